@@ -95,6 +95,15 @@ fn is_there(pid: Pid) -> bool {
     parent(pid).is_some()
 }
 
+fn is_stopped(pid: Pid) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") T "))
+}
+
+fn freeze(pid: Pid) {
+    kill(pid, Signal::SIGSTOP).expect("it runs");
+    wait_until("it stands still", || is_stopped(pid));
+}
+
 fn finish(child: Child) -> Output {
     child.wait_with_output().expect("it is ours")
 }
@@ -187,11 +196,11 @@ fn a_guard_without_its_agent_tells_the_voters_itself() {
 #[test]
 fn a_command_that_does_not_want_to_end_is_killed_before_its_lease_ends() {
     let terms = Terms { hold: Duration::from_secs(8), rest: Duration::from_secs(6) };
-    let (agent, folder) = (Agent::new(terms), Folder::new());
+    let (agent, folder) = (Agent::new(LONG), Folder::new());
     let script = "trap '' TERM; echo $$ >pid; while :; do sleep 0.05; done";
     let child = lock(&agent, &folder, &["-grace=1h", "-stop=echo >stop"], script).spawn();
     let pid = folder.pid("pid");
-    let until = agent.stop_extending();
+    let until = agent.run_out(terms);
     wait_until("it is killed", || !is_there(pid));
     assert!(now() < until);
     let output = finish(child.expect("it starts"));
@@ -214,13 +223,13 @@ fn a_daemon_that_is_left_behind_ends_before_the_lease_is_given_back() {
 #[test]
 fn a_guard_that_stood_still_ends_everything_at_once() {
     let terms = Terms { hold: Duration::from_secs(2), rest: Duration::from_secs(1) };
-    let (agent, folder) = (Agent::new(terms), Folder::new());
+    let (agent, folder) = (Agent::new(LONG), Folder::new());
     let script = "trap 'echo >asked; exit' TERM; echo $$ >pid; while :; do sleep 0.05; done";
     let child = lock(&agent, &folder, &["-stop=echo >stop"], script).spawn().expect("it starts");
     let pid = folder.pid("pid");
     let guard = parent(pid).expect("it runs");
-    kill(guard, Signal::SIGSTOP).expect("the guard runs");
-    let until = agent.stop_extending();
+    freeze(guard);
+    let until = agent.run_out(terms);
     wait_until("the lease is over", || now() > until);
     assert!(is_there(pid), "nobody can end it");
     kill(guard, Signal::SIGCONT).expect("the guard is there");
@@ -232,13 +241,14 @@ fn a_guard_that_stood_still_ends_everything_at_once() {
 
 #[test]
 fn a_guard_that_stood_still_goes_on_if_its_lease_does() {
-    let terms = Terms { hold: Duration::from_secs(6), rest: Duration::from_secs(5) };
+    let terms = Terms { hold: Duration::from_secs(7), rest: Duration::from_secs(1) };
     let (agent, folder) = (Agent::new(terms), Folder::new());
     let script = "echo $$ >pid; while [ ! -e go ]; do sleep 0.05; done";
     let child = lock(&agent, &folder, &[], script).spawn().expect("it starts");
     let guard = parent(folder.pid("pid")).expect("it runs");
-    kill(guard, Signal::SIGSTOP).expect("the guard runs");
-    let end = now() + 7_000_000_000;
+    freeze(guard);
+    let end = agent.extend(terms);
+    agent.extend(LONG);
     wait_until("the times that the guard knows are over", || now() > end);
     kill(guard, Signal::SIGCONT).expect("the guard is there");
     fs::write(folder.0.join("go"), "").expect("it can be written");
@@ -299,7 +309,7 @@ fn what_a_shell_left_running_is_not_touched() {
 #[test]
 fn nobody_has_to_read_what_a_guard_says() {
     let terms = Terms { hold: Duration::from_secs(8), rest: Duration::from_secs(6) };
-    let (agent, folder) = (Agent::new(terms), Folder::new());
+    let (agent, folder) = (Agent::new(LONG), Folder::new());
     let (reader, writer) = std::io::pipe().expect("there are pipes");
     let mut full = File::from(std::os::fd::OwnedFd::from(writer.try_clone().expect("it is open")));
     rustix::io::ioctl_fionbio(&full, true).expect("a pipe can do that");
@@ -308,7 +318,7 @@ fn nobody_has_to_read_what_a_guard_says() {
     let mut command = lock(&agent, &folder, &["-stop=echo >stop"], "echo $$ >pid; exec sleep 1000");
     let mut child = command.stderr(writer).spawn().expect("it starts");
     let pid = folder.pid("pid");
-    let until = agent.stop_extending();
+    let until = agent.run_out(terms);
     folder.line("stop");
     assert!(!is_there(pid) && now() < until);
     assert_eq!(child.wait().expect("it is ours").code(), Some(143));
@@ -382,16 +392,20 @@ fn a_command_goes_on_with_the_next_agent() {
     agent.offer_folder(&folder.0.join("run"));
     let child = lock(&agent, &folder, &[], "echo $$ >pid; while [ ! -e go ]; do sleep 0.05; done").spawn();
     let pid = folder.pid("pid");
-    agent.die();
+    agent.restart();
     let resumed = agent.wait_asked(2).resume.expect("it has a lease");
+    agent.extend(LONG);
     assert!(resumed.number == 7 && is_there(pid));
     fs::write(folder.0.join("go"), "").expect("it can be written");
     assert_eq!(finish(child.expect("it starts")).status.code(), Some(0));
+    agent.wait_returned(1);
 }
 
 #[test]
 fn a_new_guard_first_ends_what_a_dead_one_has_left() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
+    // Processes are found by the name and the number of their lease, and all tests have the same numbers.
+    let name = format!("left-{}", std::process::id());
     let duty = |run: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
         command.args([
@@ -402,14 +416,16 @@ fn a_new_guard_first_ends_what_a_dead_one_has_left() {
             "-mark=mark/x",
             "-stop=echo >>stops",
         ]);
-        command.args(["--", "vip", "/bin/sh", "-c", run]).current_dir(&folder.0);
+        command.args(["--", &name, "/bin/sh", "-c", run]).current_dir(&folder.0);
         command.env("SERF_RPC_ADDR", &agent.addr).stdin(Stdio::null()).stderr(Stdio::null());
         command.spawn().expect("it starts")
     };
     let mut first = duty("setsid sh -c 'echo $$ >left; exec sleep 1000' & wait");
     let left = folder.pid("left");
     let guard = parent(parent(left).expect("it runs")).expect("its shell runs");
-    for killed in [front(&first), guard] {
+    // Either of the two would end everything if it saw the other one die.
+    freeze(front(&first));
+    for killed in [guard, front(&first)] {
         kill(killed, Signal::SIGKILL).expect("it runs");
     }
     first.wait().expect("it is ours");
@@ -487,7 +503,7 @@ fn a_shell_stops_the_command_and_has_it_go_on() {
     let pid = folder.pid("pid");
     terminal.type_in("\x1a");
     terminal.wait("Stopped");
-    assert!(fs::read_to_string(format!("/proc/{pid}/stat")).expect("it is there").contains(") T "));
+    wait_until("the command stands still", || is_stopped(pid));
     terminal.type_in("fg\n");
     wait_until("it goes on", || {
         fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") S "))

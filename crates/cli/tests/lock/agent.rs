@@ -33,6 +33,8 @@ struct State {
     is_taken: bool,
     /// Whether leases are extended.
     extends: bool,
+    /// Whether new connections are closed at once.
+    is_dead: bool,
     /// What the agent tells of its host: the boot, and a place for files of guards.
     boot: String,
     folder: String,
@@ -71,6 +73,7 @@ impl Agent {
             terms,
             is_taken: false,
             extends: true,
+            is_dead: false,
             boot: String::new(),
             folder: String::new(),
             number: 7,
@@ -131,11 +134,21 @@ impl Agent {
         self.state().is_taken = false;
     }
 
-    /// Does not extend the lease any more. Returns its end.
-    pub(crate) fn stop_extending(&self) -> u64 {
+    /// Extends the lease on these terms from now on, and waits for the first time. Returns its end.
+    pub(crate) fn extend(&self, terms: Terms) -> u64 {
+        self.change(terms, true)
+    }
+
+    /// Extends the lease a last time, on these terms. Returns its end.
+    pub(crate) fn run_out(&self, terms: Terms) -> u64 {
+        self.change(terms, false)
+    }
+
+    fn change(&self, terms: Terms, extends: bool) -> u64 {
         let mut state = self.state();
-        state.extends = false;
-        state.until
+        (state.terms, state.extends, state.until) = (terms, extends, 0);
+        drop(state);
+        self.wait("the lease is extended", |state| state.until != 0).until
     }
 
     /// Is on another host from now on.
@@ -155,11 +168,15 @@ impl Agent {
         send(client, *seq, Some(LeaseRecord::End(why.into())));
     }
 
-    /// Loses the connection, as an agent that is killed.
+    /// Loses the connection and takes no other one, as an agent that is killed.
     pub(crate) fn die(&self) {
-        let mut state = self.state();
-        state.extends = false;
-        let (client, _) = state.client.take().expect("there is a holder");
+        self.state().is_dead = true;
+        self.restart();
+    }
+
+    /// Loses the connection, as an agent that is replaced.
+    pub(crate) fn restart(&self) {
+        let (client, _) = self.state().client.take().expect("there is a holder");
         client.shutdown(Shutdown::Both).expect("it is open");
     }
 
@@ -192,6 +209,9 @@ fn serve(mut socket: TcpStream, shared: &Arc<(Mutex<State>, Condvar)>, voter: &s
         }
         while let Some((header, request)) = decoder.next_request().expect("guards speak the protocol") {
             let mut state = shared.0.lock().expect("no thread has panicked");
+            if state.is_dead {
+                return;
+            }
             send(&mut socket, header.seq, None);
             match request {
                 Request::Lock(lock) => {
@@ -228,15 +248,13 @@ fn hold(ask: usize, shared: &Arc<(Mutex<State>, Condvar)>, voter: &str) {
     loop {
         let mut state = shared.0.lock().expect("no thread has panicked");
         let State { terms, is_taken, extends, .. } = *state;
-        let (next, boot, folder) = (state.number, state.boot.as_str().into(), state.folder.as_str().into());
+        let next = state.asked[ask - 1].resume.as_ref().map_or(state.number, |lease| lease.number);
+        let (boot, folder) = (state.boot.as_str().into(), state.folder.as_str().into());
         let is_last = state.asked.len() == ask;
         let Some((client, seq)) = state.client.as_mut().filter(|_| is_last) else { return };
         let record = if is_taken && number.is_none() {
             LeaseRecord::Waiting("web1 holds it".into())
         } else {
-            if !extends && number.is_some() {
-                return;
-            }
             let number = *number.get_or_insert(next);
             let until = now() + terms.hold.as_nanos() as u64;
             let farewell = vec![Parting { packet: number.to_string().into_bytes(), to: voter.into() }];
@@ -256,6 +274,10 @@ fn hold(ask: usize, shared: &Arc<(Mutex<State>, Condvar)>, voter: &str) {
             (state.number, state.until) = (held.number + 1, held.until);
         }
         drop(state);
+        shared.1.notify_all();
+        if !extends {
+            return;
+        }
         thread::sleep((terms.hold / 10).min(Duration::from_millis(100)));
     }
 }

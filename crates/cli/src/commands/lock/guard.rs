@@ -283,8 +283,7 @@ impl Guard {
 
     fn hear_agent(&mut self) {
         let Some(link) = &mut self.link else { return };
-        self.place.now = now();
-        let (heard, end) = link.hear(&self.place);
+        let (heard, end) = link.hear(&mut self.place);
         for input in heard {
             self.give(input);
         }
@@ -492,7 +491,7 @@ impl Guard {
 }
 
 /// Time of the clock of leases.
-fn now() -> Nanos {
+pub(super) fn now() -> Nanos {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     time.tv_sec.cast_unsigned() * 1_000_000_000 + time.tv_nsec.cast_unsigned()
 }

@@ -107,7 +107,7 @@ impl Link {
     }
 
     /// Reads all that has arrived. `Err` is the reason for the end of the connection, and may come with last records.
-    pub(super) fn hear(&mut self, place: &Place) -> (Vec<Input>, Result<(), String>) {
+    pub(super) fn hear(&mut self, place: &mut Place) -> (Vec<Input>, Result<(), String>) {
         let mut chunk = [0; 16 << 10];
         let mut heard = Vec::new();
         let end = loop {
@@ -119,6 +119,8 @@ impl Link {
                 Err(error) => break Err(lost(&villein_host::os_words(&error))),
             }
         };
+        // The guard may have stood still before it read. With an earlier time, the agent's clock would seem to be ahead.
+        place.now = super::guard::now();
         let understood = self.understand(place, &mut heard);
         (heard, understood.and(end))
     }
