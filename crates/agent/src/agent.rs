@@ -229,6 +229,7 @@ impl Agent {
             Input::Signal(signal) => with_cx!(self, out, |cx| self.lifecycle.on_signal(signal, cx)),
             Input::Saved { id, result } => with_cx!(self, out, |cx| self.keeping.on_saved(id, result, cx)),
             Input::File { id, result } => with_cx!(self, out, |cx| {
+                self.http.on_file(id, &result, cx);
                 if !self.duties.on_file(id, &result, cx) {
                     self.follower.on_file(id, result, cx);
                 }

@@ -32,7 +32,7 @@ use villein_core::time::Duration;
 pub const RPC_ADDR: &str = "127.0.0.1:7373";
 
 /// Default domain below which members have names in DNS.
-const DNS_DOMAIN: &str = "cluster.internal";
+pub(crate) const DNS_DOMAIN: &str = "cluster.internal";
 
 /// Default timing profile.
 const PROFILE: &str = "lan";

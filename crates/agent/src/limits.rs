@@ -204,6 +204,15 @@ pub const EXIT_ALLOWANCE: Duration = Duration::from_secs(15);
 /// each take a tenth of this, and all of it takes some tenths of a second.
 pub const TEMPLATE_STEPS: u64 = 5_000_000;
 
+/// Steps of a template for one member alone, at least, while the members are sought at which it fails.
+pub const TEMPLATE_STEPS_ALONE: u64 = 10_000;
+
+/// Further attempts in that search, and the members in all of them together: about a second of work.
+pub const TEMPLATE_TRIALS: (usize, usize) = (64, 100_000);
+
+/// Lines that are shown of a program that refuses a file, and characters of each.
+pub const REFUSAL_LINES: (usize, usize) = (3, 400);
+
 /// Probe intervals without a packet from anybody after which an agent with several live others is cut off. With two
 /// others, one that is heard of less often than this has lost ten packets in a row.
 pub const SILENT_PROBES: u32 = 3;
@@ -320,6 +329,9 @@ pub const HTTP_RECENT_RECORDS: usize = 32;
 
 /// Bytes of these events.
 pub const HTTP_JOURNAL_BYTES: usize = 2 << 20;
+
+/// Longest time without an agent that counts as a restart. After a longer one, clients hear that events may be missing.
+pub const HTTP_JOURNAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// Commands of other hosts that run here at once: more than people start on one host at a time. Each may print 2 MiB
 /// that are kept.

@@ -73,8 +73,10 @@ fn a_stream_begins_with_the_state_and_goes_on_after_a_pause() {
     let first = records(&cluster.page(0, 1));
     assert_eq!((first.len(), &first[0]["type"], &first[0]["self"]), (1, &"members".into(), &"alpha".into()));
     assert_eq!(first[0]["members"].as_array().map(Vec::len), Some(2));
-    let fire =
-        |name: &str| format!("POST /v1/events/{name} HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi").into_bytes();
+    let fire = |name: &str| {
+        format!("POST /v1/events/{name} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\nhi")
+            .into_bytes()
+    };
     cluster.browse(0, 2, SOCKET, &fire("one"));
     cluster.browse_on(0, 2, &fire("two"));
     cluster.pass(SECOND * 2);
@@ -92,8 +94,9 @@ fn a_stream_begins_with_the_state_and_goes_on_after_a_pause() {
     let told = records(&cluster.page(0, 4));
     assert_eq!((&told[0]["type"], &told[0]["missed"]), (&"members".into(), &true.into()));
     // A browser gets the same in the form of its own.
-    let asked =
-        format!("GET /v1/events HTTP/1.1\r\nAccept: text/event-stream\r\nLast-Event-ID: {id}\r\n\r\n");
+    let asked = format!(
+        "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\nLast-Event-ID: {id}\r\n\r\n"
+    );
     cluster.browse(0, 5, NEAR, asked.as_bytes());
     let page = cluster.page(0, 5);
     assert!(
@@ -112,7 +115,9 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
     cluster.browse(0, 1, NEAR, &get("/v1/events"));
     cluster.nodes[0].reads = false;
     let body = "x".repeat(400);
-    let fire = format!("POST /v1/events/load?coalesce=false HTTP/1.1\r\nContent-Length: 400\r\n\r\n{body}");
+    let fire = format!(
+        "POST /v1/events/load?coalesce=false HTTP/1.1\r\nHost: localhost\r\nContent-Length: 400\r\n\r\n{body}"
+    );
     for number in 0..11_000 {
         cluster.browse(0, 100 + number, SOCKET, fire.as_bytes());
         cluster.give(
@@ -136,7 +141,7 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
 fn a_query_ends_with_who_did_not_answer() {
     let mut cluster = two();
     cluster.nodes[1].side = 1;
-    cluster.browse(0, 1, SOCKET, b"POST /v1/queries/load?timeout=2s HTTP/1.1\r\n\r\n");
+    cluster.browse(0, 1, SOCKET, b"POST /v1/queries/load?timeout=2s HTTP/1.1\r\nHost: localhost\r\n\r\n");
     cluster.pass(SECOND * 3);
     let page = cluster.page(0, 1);
     let all = records(&page);
@@ -168,8 +173,10 @@ fn idle_clients_are_closed_and_streams_are_not() {
 #[test]
 fn wrong_tokens_are_counted_and_close_the_connection() {
     let mut cluster = Cluster::new([Config { http_read_token: "sekret".into(), ..config_of("alpha", 1) }]);
-    let ask =
-        |token: &str| format!("GET /v1/info HTTP/1.1\r\nAuthorization: Bearer {token}\r\n\r\n").into_bytes();
+    let ask = |token: &str| {
+        format!("GET /v1/info HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n")
+            .into_bytes()
+    };
     for (conn, token, expected, closes) in
         [(1, "guess", "401", true), (2, "sekret", "200", false), (3, "", "401", false)]
     {
@@ -196,4 +203,101 @@ fn commands_of_handlers_are_for_those_who_may_change_something() {
         assert_eq!(info.matches("sekret").count(), shown, "{info}");
         assert!(info.contains("user:deploy"), "{info}");
     }
+}
+
+fn post(path: &str) -> Vec<u8> {
+    format!("POST {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").into_bytes()
+}
+
+#[test]
+fn a_stream_goes_on_over_a_restart_or_says_that_it_cannot() {
+    for (signal, pause, expected) in [
+        (Some(Signal::Terminate), 3, "two three"),
+        (Some(Signal::Interrupt), 9, "two three"),
+        (Some(Signal::Terminate), 600, "missed two three"),
+        (None, 3, "missed three"),
+    ] {
+        let mut config = Config { answers_http: true, ..config_of("alpha", 1) };
+        config.sources.merged.snapshot_path = Some("/s".into());
+        let mut cluster = Cluster::new([config.clone()]);
+        cluster.browse(0, 1, NEAR, &get("/v1/events"));
+        cluster.browse(0, 2, SOCKET, &post("/v1/events/one?coalesce=false"));
+        let seen = records(&cluster.page(0, 1));
+        let [first, last] = [0, seen.len() - 1].map(|at| seen[at]["id"].as_str().expect("it has one"));
+        cluster.browse_on(0, 2, &post("/v1/events/two?coalesce=false"));
+        match signal {
+            Some(signal) => cluster.give(0, Input::Signal(signal)),
+            None => cluster.nodes[0].exit = Some(137),
+        }
+        cluster.pass(SECOND * pause);
+        let at = cluster.start_with(config, cluster.nodes[0].files.clone());
+        cluster.browse(at, 2, SOCKET, &post("/v1/events/three?coalesce=false"));
+        assert!(!cluster.nodes[at].files.contains_key("/s.stream"), "a crash must not leave it");
+        let again = format!("GET /v1/events?since={first} HTTP/1.0\r\nLast-Event-ID: {last}\r\n\r\n");
+        cluster.browse(at, 1, NEAR, again.as_bytes());
+        let told = records(&cluster.page(at, 1));
+        let names = told
+            .iter()
+            .filter_map(|record| record.get("missed").map_or(record["name"].as_str(), |_| Some("missed")));
+        assert_eq!(names.collect::<Vec<_>>().join(" "), expected, "{signal:?} {pause}");
+        if !expected.starts_with("missed") {
+            let ids = [last].into_iter().chain(told.iter().filter_map(|record| record["id"].as_str()));
+            let numbers: Vec<u64> = ids.filter_map(|id| id.split_once('-')?.1.parse().ok()).collect();
+            assert_eq!(numbers, (numbers[0]..).take(told.len() + 1).collect::<Vec<_>>());
+        }
+    }
+}
+
+#[test]
+fn requests_get_the_answers_that_the_standards_want() {
+    let mut cluster = two();
+    let raw = |text: &str| format!("{}\r\n\r\n", text.replace('|', "\r\n")).into_bytes();
+    let cases = [
+        (get("/livez"), 200, " GMT\r\n", false),
+        (raw("HEAD /v1/events HTTP/1.1|Host: a"), 200, "Date: ", false),
+        (raw("HEAD /v1/events HTTP/1.0"), 200, "Connection: close", true),
+        (raw("GET /livez HTTP/1.1|Host: a|Connection: TE, close"), 200, "Connection: close", true),
+        (raw("GET /livez HTTP/1.1|Host: a|Connection: Close,TE|Connection: x"), 200, "runs", true),
+        (raw("GET /livez HTTP/1.1|Host: a|Connection: keep-alive, Upgrade"), 200, "runs", false),
+        (raw("GET /livez HTTP/1.1"), 400, "Host: localhost", true),
+        (raw("GET /livez HTTP/1.0"), 200, "runs", true),
+        (raw("GET /v1/events HTTP/1.1|Host: a|Last-Event-ID: "), 200, "\"missed\":false", false),
+        (post("/v1/members"), 405, "Allow: GET, HEAD\r\n", false),
+        (post("/v1/events"), 405, "/v1/events/NAME", false),
+        (get("/v1/queries/load"), 405, "Allow: POST\r\n", false),
+        (post("/v1/events/"), 400, "write /v1/events/NAME", false),
+        (post("/v1/events/?coalesce=false"), 400, "the name is missing", false),
+        (post("/v1/queries/"), 400, "write /v1/queries/NAME", false),
+        (post("/v1/queries/load?node="), 400, "node= is empty", false),
+        (post("/v1/queries/load?node=beta&node"), 400, "node= is empty", false),
+        (post("/v1/queries/load?tag="), 400, "tag=NAME=EXPRESSION", false),
+        (post("/v1/queries/load?tag=role="), 400, "write tag=role=^$", false),
+        (post("/v1/queries/load?tag=a=b&tag=role%3D"), 400, "empty expression", false),
+        (post("/v1/queries/load?tag=role=^$"), 200, "\"from\":\"alpha\"", false),
+        (get("/v1/members?name=&tag=role="), 200, "beta", false),
+    ];
+    for ((request, status, part, closes), conn) in cases.into_iter().zip(1..) {
+        cluster.browse(0, conn, SOCKET, &request);
+        let (page, request) = (cluster.page(0, conn), String::from_utf8_lossy(&request));
+        assert!(page.starts_with(&format!("HTTP/1.1 {status} ")) && page.contains(part), "{request}{page}");
+        assert_eq!(cluster.nodes[0].closed.contains(&conn), closes, "{request}");
+    }
+    cluster.browse_on(0, 2, &get("/livez"));
+    assert!(cluster.page(0, 2).starts_with("HTTP/1.1 200"), "a connection goes on after HEAD");
+    cluster.browse(0, 99, SOCKET, &raw("POST /v1/events/x HTTP/1.0|Expect: 100-continue|Content-Length: 1"));
+    assert_eq!(cluster.page(0, 99), "", "HTTP/1.0 has no status 100");
+}
+
+#[test]
+fn prometheus_keeps_its_targets_while_the_cluster_is_not_reached() {
+    let seeker = Config { retry_join: vec!["127.0.0.2:7946".to_owned()], ..config_of("alpha", 1) };
+    let mut cluster = Cluster::new([seeker]);
+    cluster.pass(SECOND * 3);
+    cluster.browse(0, 1, NEAR, &get("/v1/targets?port=9100"));
+    assert!(cluster.page(0, 1).starts_with("HTTP/1.1 503"));
+    let beta = cluster.start(config_of("beta", 2), villein_core::snapshot::Restored::default());
+    cluster.join(beta, 0);
+    cluster.pass(SECOND * 5);
+    cluster.browse_on(0, 1, &get("/v1/targets?port=9100"));
+    assert_eq!(cluster.page(0, 1).matches(":9100").count(), 2);
 }

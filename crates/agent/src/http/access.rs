@@ -8,7 +8,7 @@
 use super::answer::{Refusal, refuse};
 use super::request::Request;
 use crate::access::{Need, is_on_socket};
-use crate::config::Config;
+use crate::config::{Config, DNS_DOMAIN};
 use crate::rpc::equal_in_constant_time;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
@@ -75,19 +75,31 @@ fn name_of(host: &str) -> &str {
 
 /// Whether a name means this host. No web site can have an address as its name.
 fn is_own(name: &str, config: &Config) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
     let is = |own: &str| name.eq_ignore_ascii_case(own);
     name.parse::<IpAddr>().is_ok()
         || is("localhost")
         || is(&config.host_name)
         || is(config.host_name.split('.').next().unwrap_or_default())
         || is(&config.node.name.to_string())
-        || config.http_hosts.iter().any(|own| is(own))
+        || config.http_hosts.iter().any(|own| is(own.trim_end_matches('.')))
+        || full_names(config).any(|own| is(&own))
+}
+
+/// Names that this node has in the cluster's DNS and in hosts files. Another agent may be the one that answers DNS.
+fn full_names(config: &Config) -> impl Iterator<Item = String> {
+    let of_dns = config.sources.merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), ToString::to_string);
+    let of_files = config.files.iter().filter_map(|file| Some(file.domain.as_ref()?.to_string()));
+    let node = config.node.name.to_string();
+    of_files.chain([of_dns]).map(move |domain| {
+        format!("{}.{}", node.split('.').next().unwrap_or_default(), domain.trim_matches('.'))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Machine;
+    use crate::config::{FileSpec, Machine};
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
 
@@ -97,11 +109,12 @@ mod tests {
         let mut config = Config::new(NodeConfig::new("web1".into(), addr, 7946), machine);
         (config.rpc_auth, config.http_read_token) = (auth.into(), read.into());
         config.http_hosts = vec!["status.example.com".to_owned()];
+        config.files = vec![FileSpec { domain: Some("lan".into()), ..FileSpec::default() }];
         config
     }
 
     fn status(peer: &str, need: Need, tokens: (&str, &str), headers: &str) -> u16 {
-        let text = format!("GET / HTTP/1.1\r\n{headers}\r\n");
+        let text = format!("GET / HTTP/1.0\r\n{headers}\r\n");
         let (request, _) = Request::read(text.as_bytes()).expect("it is right").expect("it is whole");
         let peer = peer.parse().expect("an address");
         check(&request, peer, need, &config(tokens.0, tokens.1)).map_or_else(|why| why.status, |()| 200)
@@ -135,6 +148,11 @@ mod tests {
         for (headers, expected) in [
             ("Host: localhost:7380\r\n", 200),
             ("Host: [::1]:7380\r\n", 200),
+            ("Host: web1.cluster.internal:7380\r\n", 200),
+            ("Host: web1.cluster.internal.\r\n", 200),
+            ("Host: web1.lan\r\n", 200),
+            ("Host: web2.cluster.internal\r\n", 403),
+            ("Host: web1.example.com\r\n", 403),
             ("Host: WEB1\r\n", 200),
             ("Host: status.example.com\r\n", 200),
             ("Host: evil.example.com:7380\r\n", 403),

@@ -35,10 +35,19 @@ impl Asking {
         // As for the command, 0 leaves the time to the size of the cluster.
         let timeout = timeout.filter(|time| *time > Duration::ZERO);
         let nodes: Vec<Text> = request.parameters("node").cloned().collect();
+        if nodes.iter().any(|node| node.is_empty()) {
+            return Err("node= is empty: name a member, or leave it out to ask all".to_owned());
+        }
         let mut tags = Vec::new();
         for tag in request.parameters("tag") {
             let at = tag.iter().position(|&byte| byte == b'=').filter(|&at| at > 0);
             let at = at.ok_or_else(|| format!("tag={tag}: write tag=NAME=EXPRESSION"))?;
+            if at + 1 == tag.len() {
+                // Expressions of queries match a part of the value, so only anchors mean "nothing".
+                return Err(format!(
+                    "tag={tag} has an empty expression, which would ask all hosts: write tag={tag}^$ for hosts without this tag"
+                ));
+            }
             tags.push((Text::from(&tag[..at]), Text::from(&tag[at + 1..])));
         }
         let mut allowance = Allowance::new(tags.len(), QUERY_EXPRESSIONS_TEXT).ok_or("too many tags")?;

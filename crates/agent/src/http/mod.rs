@@ -23,7 +23,7 @@ use self::session::{Doing, Session};
 use crate::cluster::company::Standing;
 use crate::cx::Cx;
 use crate::errand::Waiter;
-use crate::io::{Conn, ConnEvent};
+use crate::io::{Conn, ConnEvent, FileId, Held};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
@@ -149,13 +149,14 @@ impl Http {
             Next::Events { for_browser, since } => {
                 let kind = if for_browser { "text/event-stream" } else { "application/x-ndjson" };
                 let mut head = Vec::new();
-                begin_stream(kind, session.in_chunks, session.is_last, &mut head);
+                begin_stream(kind, session.in_chunks, session.is_last, cx.clock, &mut head);
                 session.write(&head, cx);
-                if request.method == Method::Head {
-                    return self.close(conn, cx);
+                if request.method != Method::Head {
+                    session.doing = Doing::Resuming { for_browser, since };
+                    self.catch_up(conn, cx);
+                } else if session.is_last {
+                    self.close(conn, cx);
                 }
-                session.doing = Doing::Streaming { for_browser };
-                self.catch_up(conn, since.as_deref(), cx);
             }
             Next::Fire(command) => {
                 session.doing = Doing::Firing;
@@ -168,25 +169,41 @@ impl Http {
         }
     }
 
-    /// Sends a new stream what it missed, or the state if that is no longer known.
-    fn catch_up(&mut self, conn: u64, since: Option<&str>, cx: &mut Cx<'_>) {
-        let journal = self.journal.get_or_insert_with(|| Journal::new(cx.clock.unix_seconds));
-        let missed = since.and_then(|id| Some(journal.since(id)?.cloned().collect::<Vec<_>>()));
-        let first = missed.unwrap_or_else(|| {
+    /// Sends a new stream the events that it has not seen. The state comes first, unless these are all that followed.
+    fn catch_up(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| journal.reading().is_none()) else {
+            return;
+        };
+        let Doing::Resuming { for_browser, since } = &session.doing else { return };
+        let sequel = since.as_deref().and_then(|id| journal.since(id));
+        let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
             let members = cx.node.members().map(|member| records::member(&member, cx.node, cx.node.name()));
-            let state = json!({
-                "id": journal.last_id(),
+            line(&json!({
+                "id": sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after),
                 "type": "members",
                 "time": records::time(cx.clock.unix_seconds),
                 "self": records::text(cx.node.name()),
                 "missed": since.is_some(),
-                "recent": journal.recent(),
+                "recent": if sequel.is_some() { Vec::new() } else { journal.recent() },
                 "members": members.collect::<Vec<_>>(),
-            });
-            vec![line(&state)]
+            }))
         });
-        for record in first {
+        session.doing = Doing::Streaming { for_browser: *for_browser };
+        for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
             self.send(conn, &record, cx);
+        }
+    }
+
+    /// Handles the end of an operation on a file, which may be the journal of the last agent.
+    pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<Held>, &str>, cx: &mut Cx<'_>) {
+        let Some(journal) = self.journal.as_mut().filter(|journal| journal.reading() == Some(id)) else {
+            return;
+        };
+        let file = if let Ok(Some(Held(file))) = result { &file[..] } else { &[] };
+        journal.resume(file, cx.clock.unix_seconds);
+        for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
+            self.catch_up(conn, cx);
         }
     }
 
@@ -195,6 +212,7 @@ impl Http {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let is_sent = match session.doing {
             Doing::Streaming { for_browser: true } => session.stream(&for_browser(record), cx),
+            Doing::Resuming { .. } => return,
             _ => session.stream(record, cx),
         };
         if !is_sent {
@@ -209,7 +227,7 @@ impl Http {
     fn answer(&mut self, conn: u64, answer: &Answer, has_body: bool, cx: &mut Cx<'_>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let mut bytes = Vec::with_capacity(answer.body.len() + 256);
-        answer.write(session.is_last, has_body, &mut bytes);
+        answer.write(session.is_last, has_body, cx.clock, &mut bytes);
         session.write(&bytes, cx);
         session.doing = Doing::Reading;
         if session.is_last {
@@ -227,7 +245,7 @@ impl Http {
                 };
                 self.queries.insert(*key, conn);
                 let mut head = Vec::new();
-                begin_stream("application/x-ndjson", session.in_chunks, session.is_last, &mut head);
+                begin_stream("application/x-ndjson", session.in_chunks, session.is_last, cx.clock, &mut head);
                 session.write(&head, cx);
                 return;
             }
@@ -246,9 +264,9 @@ impl Http {
             if !cx.config.answers_http && self.journal.is_none() {
                 return;
             }
-            let journal = self.journal.get_or_insert_with(|| Journal::new(cx.clock.unix_seconds));
-            let Some(record) = records::event(event, &journal.next_id(), cx.clock, cx.node) else { return };
-            journal.push(record.clone());
+            let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+            let Some(fields) = records::event(event, cx.clock, cx.node) else { return };
+            let record = journal.push(fields);
             let streams = self.sessions.values().filter(|session| session.is_streaming());
             for conn in streams.map(|session| session.conn).collect::<Vec<_>>() {
                 self.send(conn, &record, cx);
@@ -300,8 +318,11 @@ impl Http {
         self.sweep
     }
 
-    /// Closes all connections before the process ends.
+    /// Closes all connections and keeps the journal, before the process ends.
     pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        if let Some(journal) = &self.journal {
+            journal.close(cx);
+        }
         for conn in std::mem::take(&mut self.sessions).into_keys() {
             cx.out.close(Conn::Http(conn));
         }

@@ -20,10 +20,9 @@ pub(super) fn member(member: &Member, node: &Node, from: &[u8]) -> Value {
     Value::Object(object)
 }
 
-/// The record of an event; `None` for events that no client hears of.
-pub(super) fn event(event: &Event, id: &str, clock: Clock, node: &Node) -> Option<Vec<u8>> {
+/// The fields of an event; `None` for events that no client hears of.
+pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<String, Value>> {
     let mut record = Map::new();
-    record.insert("id".to_owned(), id.into());
     let (kind, rest) = match event {
         Event::Members { kind, members } => {
             let all = members.iter().map(|gone| member(gone, node, node.name())).collect();
@@ -36,7 +35,7 @@ pub(super) fn event(event: &Event, id: &str, clock: Clock, node: &Node) -> Optio
     record.insert("type".to_owned(), kind.into());
     record.insert("time".to_owned(), time(clock.unix_seconds).into());
     record.extend(rest.into_iter().map(|(key, value)| (key.to_owned(), value)));
-    Some(line(&Value::Object(record)))
+    Some(record)
 }
 
 fn kind_name(kind: MemberEventKind) -> &'static str {

@@ -91,9 +91,12 @@ impl Request {
                 "origin" => request.origin = Some(value()),
                 "authorization" => request.token = token(header.value),
                 "accept" => request.accept = value(),
-                "last-event-id" => request.last_event = Some(value()),
-                "connection" => request.is_last |= value().eq_ignore_ascii_case("close"),
-                "expect" => request.asks_first = value().eq_ignore_ascii_case("100-continue"),
+                "last-event-id" => request.last_event = Some(value()).filter(|id| !id.is_empty()),
+                "connection" => {
+                    request.is_last |=
+                        value().split(',').any(|option| option.trim().eq_ignore_ascii_case("close"));
+                }
+                "expect" => request.asks_first = is_1_1 && value().eq_ignore_ascii_case("100-continue"),
                 "transfer-encoding" => {
                     return Err(refuse(411, "send the body with a Content-Length, not in chunks"));
                 }
@@ -108,6 +111,9 @@ impl Request {
         }
         if request.length > HTTP_BODY {
             return Err(refuse(413, &format!("the body has more than {HTTP_BODY} bytes")));
+        }
+        if is_1_1 && request.host.is_none() {
+            return Err(refuse(400, "HTTP/1.1 needs a Host header: send 'Host: localhost'"));
         }
         Ok(request)
     }

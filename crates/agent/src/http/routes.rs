@@ -87,8 +87,14 @@ pub(super) fn next(
         return Next::Answer(refusal);
     }
     if asked != method {
-        let wanted = if method == Method::Post { "POST" } else { "GET" };
-        return Next::Answer(refuse(405, &format!("this path wants {wanted}")));
+        let (why, headers) = match (method, &path[..]) {
+            (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
+            (_, ["v1", "events"]) => {
+                ("this path wants GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
+            }
+            _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
+        };
+        return Next::Answer(Answer { headers, ..refuse(405, why) });
     }
     if let Err(why) = check_parameters(&path, request) {
         return Next::Answer(refuse(400, &why));
@@ -111,10 +117,12 @@ pub(super) fn next(
         ["v1", "info"] => Ok(info(access::check(request, peer, Need::Change, cx.config).is_ok(), cx)),
         ["v1", "coordinates"] => Ok(coordinates(cx)),
         ["v1", "events"] => {
+            // An `EventSource` comes back with the URL of its first request, so the header is the newer one.
             let since =
-                request.parameter("since").map(Text::to_string).or_else(|| request.last_event.clone());
+                request.last_event.clone().or_else(|| request.parameter("since").map(Text::to_string));
             return Next::Events { for_browser: request.accept.contains("text/event-stream"), since };
         }
+        ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
         ["v1", "events", _] => {
             let coalesce = match request.parameter("coalesce").map(Text::as_bytes) {
                 None | Some(b"true") => true,
@@ -183,6 +191,10 @@ fn targets(request: &Request, cx: &Cx<'_>) -> Result<Answer, String> {
         request.parameter("port").and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0);
     let port = port.ok_or("the port that Prometheus asks is missing, or none: write port=9100")?;
     let filter = filter(request, "alive|failed")?;
+    if let Some((_, why)) = cx.doubt {
+        // After an error Prometheus keeps its targets. A shorter list would end alarms.
+        return Ok(refuse(503, why));
+    }
     let chosen = cx.node.members().filter(|member| filter.matches(member));
     let hosts: Vec<Host> = chosen.map(|member| Host::of(&member, cx.node)).collect();
     let contents = Form::Prometheus { port }.render(&hosts, &Host::default(), None)?;

@@ -44,6 +44,8 @@ pub(super) enum Doing {
     Reading,
     /// An event was given to the node.
     Firing,
+    /// Events are wanted, and the journal of the last agent is being read.
+    Resuming { for_browser: bool, since: Option<String> },
     /// Events are streamed; for a browser each has the lines of an `EventSource`.
     Streaming { for_browser: bool },
     /// Answers to a query are streamed.
@@ -76,7 +78,7 @@ impl Session {
     }
 
     pub(super) fn is_streaming(&self) -> bool {
-        matches!(self.doing, Doing::Streaming { .. })
+        matches!(self.doing, Doing::Streaming { .. } | Doing::Resuming { .. })
     }
 
     fn has_room(&self) -> bool {

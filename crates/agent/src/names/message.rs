@@ -73,6 +73,8 @@ pub(super) enum Outcome {
 struct Edns {
     size: u16,
     version: u8,
+    /// The bit "DNSSEC OK" in its byte, which an answer repeats (RFC 3225 3).
+    dnssec_ok: u8,
 }
 
 /// A question, with everything that its answer repeats.
@@ -136,10 +138,12 @@ impl<'a> Question<'a> {
         for _ in 0..records.into_iter().map(u32::from).sum() {
             reader.skip_name()?;
             let (kind, size) = (reader.number()?, reader.number()?);
-            let [_, version, ..] = *reader.take(4)? else { return None };
+            let [_, version, flags, _] = *reader.take(4)? else { return None };
             let length = reader.number()?;
             reader.take(usize::from(length))?;
-            if kind == kind::OPT && self.edns.replace(Edns { size, version }).is_some() {
+            if kind == kind::OPT
+                && self.edns.replace(Edns { size, version, dnssec_ok: flags & 0x80 }).is_some()
+            {
                 return None;
             }
         }
@@ -319,12 +323,12 @@ impl<'a> Answer<'a> {
         let code = outcome as u16;
         let Question { id, flags, section, edns, .. } = *self.question;
         let mut additional = self.counts[2];
-        if edns.is_some() {
+        if let Some(edns) = edns {
             additional += 1;
             self.bytes.push(0);
             self.numbers([kind::OPT, DATAGRAM]);
             // The upper bits of the outcome, the version, the flags, and the length of the data.
-            self.put(&[(code >> 4) as u8, 0, 0, 0, 0, 0]);
+            self.put(&[(code >> 4) as u8, 0, edns.dnssec_ok, 0, 0, 0]);
         }
         let flag = |is_set: bool, flag: u16| if is_set { flag } else { 0 };
         let flags = RESPONSE

@@ -219,7 +219,9 @@ fn what_is_no_question_is_told_so() {
     // The upper bits of "unknown version" stand in the OPT record.
     let version = good.len() - 5;
     let told = answer_to(&changed(version, 1), Some(&index));
-    assert_eq!((told[3] & 0xf, &told[told.len() - 11..]), (0, &b"\0\0\x29\x04\xd0\x01\0\0\0\0\0"[..]));
+    assert_eq!((told[3] & 0xf, &told[told.len() - 11..]), (0, &b"\0\0\x29\x04\xd0\x01\0\x80\0\0\0"[..]));
+    let told = answer_to(&changed(version + 1, 0xff), Some(&index));
+    assert_eq!(told[told.len() - 4..], [0x80, 0, 0, 0], "of the flags only DNSSEC OK comes back");
 }
 
 /// Types that the library does not know are asked for by programs such as `ssh`.

@@ -340,6 +340,7 @@ impl Cluster {
                 files.insert(path.to_owned(), text(new));
             }
             FileOp::Remove => drop(files.remove(path)),
+            FileOp::Take if path.ends_with("stream") => return files.remove(path).map(String::into_bytes),
             FileOp::Take => return memory.take(),
             FileOp::ReadLocked => {
                 return files.get(path).filter(|_| locked.contains(path)).cloned().map(String::into_bytes);

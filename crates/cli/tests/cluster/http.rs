@@ -242,7 +242,11 @@ fn a_thousand_clients_leave_room_for_one_more() {
     let connect = |_| std::os::unix::net::UnixStream::connect(&socket).expect("somebody listens");
     let mut idle: Vec<_> = (0..1000).map(connect).collect();
     for (number, client) in idle.iter_mut().enumerate() {
-        let request = if number % 2 == 0 { &b"GET /v1/events HTTP/1.1\r\n\r\n"[..] } else { b"GET /v1/mem" };
+        let request = if number % 2 == 0 {
+            &b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n"[..]
+        } else {
+            b"GET /v1/mem"
+        };
         client.write_all(request).expect("it reads");
     }
     let mut fetch = Command::new("curl");

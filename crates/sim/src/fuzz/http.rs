@@ -26,6 +26,9 @@ pub fn http(bytes: &[u8]) {
     agent.page.clear();
     let honest = Conn::Http(2);
     agent.give(Input::Conn { conn: honest, event: ConnEvent::Accepted { from } });
-    agent.give(Input::Conn { conn: honest, event: ConnEvent::Data(b"GET /livez HTTP/1.1\r\n\r\n") });
+    agent.give(Input::Conn {
+        conn: honest,
+        event: ConnEvent::Data(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+    });
     assert!(agent.page.starts_with(b"HTTP/1.1 200 OK\r\n"), "{}", agent.page.escape_ascii());
 }

@@ -176,9 +176,9 @@ fn of_questions() -> Vec<Seed> {
 fn of_clients_and_files() -> Vec<Seed> {
     let requests: [&[u8]; 4] = [
         b"GET /v1/members?tag=role%3Dweb&near=a HTTP/1.1\r\nHost: a\r\n\r\n",
-        b"GET /v1/events HTTP/1.1\r\nAccept: text/event-stream\r\nLast-Event-ID: 0-0\r\n\r\n<|>\xc0x",
-        b"POST /v1/events/x HTTP/1.1\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n<|>\0hello",
-        b"POST /v1/queries/load?timeout=1s HTTP/1.1\r\n\r\n<|>\xc0GET /metrics HTTP/1.0\r\n\r\n",
+        b"GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\nLast-Event-ID: 0-0\r\n\r\n<|>\xc0x",
+        b"POST /v1/events/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n<|>\0hello",
+        b"POST /v1/queries/load?timeout=1s HTTP/1.1\r\nHost: localhost\r\n\r\n<|>\xc0GET /metrics HTTP/1.0\r\n\r\n",
     ];
     let files: [&[u8]; 2] = [
         b"127.0.0.1 localhost\n<|>\x01web1<|>\x02db.lan<|>\x03a b",
