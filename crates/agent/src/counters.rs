@@ -31,6 +31,8 @@ pub(crate) struct Counters {
     /// Lines of `info` about each file that follows the cluster, and about each check of this host, by path or name.
     pub(crate) files: BTreeMap<String, String>,
     pub(crate) checks: BTreeMap<String, String>,
+    /// Members that each file lacks, and other remarks about its contents, by path.
+    pub(crate) file_remarks: BTreeMap<String, Vec<String>>,
     /// Lines of `info` about each duty and lock that this host holds or waits for, by name.
     pub(crate) duties: BTreeMap<String, String>,
     /// What hinders this host from doing what a duty or lock is for, by name.

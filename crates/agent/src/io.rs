@@ -86,6 +86,12 @@ pub enum FileOp<'a> {
     Take,
     /// Read the file if a process has a lock on it (`flock(2)`). Without one it counts as missing.
     ReadLocked,
+    /// Read a template. That fails if it is the same file as its target.
+    ReadTemplate {
+        /// File that is made of the template.
+        #[serde(skip)]
+        target: &'a Path,
+    },
 }
 
 /// Kind of DNS lookup.

@@ -5,9 +5,10 @@
 //! programs add to the target meanwhile are not lost: the caller hears of them.
 //!
 //! Invariant: a file is written in place, where a crash could cut it off, only if it cannot be replaced: its directory
-//! is not writable, or the file is a mount of its own, as in containers.
+//! is not writable, it is a mount of its own, as in containers, or no new file can get its ACL or label.
 
-use crate::files::{check_writable, destination, folder_of, read, said};
+use crate::attributes;
+use crate::files::{check_writable, destination, folder_of, read_shared, said};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
 use std::ffi::OsString;
@@ -42,7 +43,7 @@ fn rename_draft(
     name.push(".villein");
     let mut draft = Draft::create(target.with_file_name(name), PRIVATE)?;
     match old {
-        Some(old) => draft.resemble(old)?,
+        Some(old) => draft.resemble(target, old)?,
         None => draft.allow(mode)?,
     }
     draft.fill(bytes)?;
@@ -66,7 +67,7 @@ impl Known<'_> {
     /// Checks whether the file at `path` still holds this.
     fn check(self, path: &Path) -> Result<(), Unsaved> {
         let Known::Holds(known) = self else { return Ok(()) };
-        let now = read(path)?;
+        let now = read_shared(path)?;
         if now.as_deref() == known { Ok(()) } else { Err(Unsaved::Changed(now)) }
     }
 }
@@ -147,15 +148,21 @@ impl Draft {
         Ok(Draft { path, file: Some(file.map_err(Failure::of("open"))?) })
     }
 
-    /// Takes over mode, group and owner of the old file, as far as the system allows. If the group cannot be kept, the
+    /// Takes over the attributes of the old file, and its mode, group and owner if it may. If the group cannot be kept, the
     /// new group gets only the rights of all others, because the group's rights were meant for the old one.
-    pub(crate) fn resemble(&self, old: &Metadata) -> Result<(), Failure> {
+    pub(crate) fn resemble(&self, path: &Path, old: &Metadata) -> Result<(), Failure> {
         let file = self.file();
         let own = file.metadata().map_err(Failure::of("stat"))?;
         let mut mode = old.mode() & 0o7777;
         if own.gid() != old.gid() && fchown(file, None, Some(old.gid())).is_err() {
             mode &= !0o070 | (mode & 0o007) << 3;
         }
+        attributes::copy(path, file).map_err(|errno| {
+            let error = io::Error::from(errno);
+            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+            // A refusal has the old file written in place, where it keeps its attributes.
+            Failure::of("setxattr")(if is_full { error } else { Errno::EPERM.into() })
+        })?;
         file.set_permissions(Permissions::from_mode(mode)).map_err(Failure::of("chmod"))?;
         if own.uid() != old.uid() {
             // Only root can change the owner. For other users the file belongs to them from now on.
@@ -242,8 +249,8 @@ fn write_in_place(target: &Path, bytes: &[u8]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::exchange;
     use crate::files::tests::Folder;
+    use crate::files::{exchange, read};
 
     #[test]
     fn lines_that_others_add_meanwhile_stay() {

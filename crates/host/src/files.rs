@@ -86,8 +86,29 @@ pub fn read_existing(path: &Path) -> Result<Vec<u8>, String> {
 /// Reads a whole file of at most [`limits::FILE`] bytes; `None` if it does not exist. `Err` is for instance
 /// `read PATH: is a directory`.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    read_up_to(path, limits::FILE)
+}
+
+/// The same for a file that other programs write too, which may be much larger.
+pub(crate) fn read_shared(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    read_up_to(path, limits::SHARED_FILE)
+}
+
+/// Checks that writing `target` leaves `template` as it is, whatever links lead to them.
+pub fn check_distinct(template: &Path, target: &Path) -> Result<(), String> {
+    let identity = |path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    if template == target || identity(template).is_some_and(|one| identity(target) == Some(one)) {
+        let name = template.display();
+        return Err(format!(
+            "{name} would be overwritten by its own output: keep the template in another file"
+        ));
+    }
+    Ok(())
+}
+
+fn read_up_to(path: &Path, bound: usize) -> Result<Option<Vec<u8>>, String> {
     match File::open(path) {
-        Ok(file) => read_whole(&file, path, limits::FILE).map(Some),
+        Ok(file) => read_whole(&file, path, bound).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(said("open", path, &error)),
     }

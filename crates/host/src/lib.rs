@@ -15,6 +15,7 @@
 
 pub mod address;
 pub mod announced;
+mod attributes;
 pub mod bind;
 pub mod boot;
 mod caller;

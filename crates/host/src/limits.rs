@@ -145,6 +145,12 @@ pub const CONSOLE_RETRY: Duration = Duration::from_millis(20);
 /// KiB.
 pub const FILE: usize = 4 << 20;
 
+/// Size of a file that follows the cluster. A hosts file may block a million names of advertisers.
+pub const SHARED_FILE: usize = 64 << 20;
+
+/// Size of an extended attribute, and of the list of their names: the limit of Linux.
+pub const FILE_ATTRIBUTE: usize = 64 << 10;
+
 /// Total size of all configuration files, in bytes. They are in memory at the same time.
 pub const CONFIG_BYTES: usize = 16 << 20;
 

@@ -72,6 +72,7 @@ enum SharedOp {
     Remove,
     Take,
     ReadLocked,
+    ReadTemplate(PathBuf),
 }
 
 impl SharedOp {
@@ -86,6 +87,7 @@ impl SharedOp {
             FileOp::Remove => SharedOp::Remove,
             FileOp::Take => SharedOp::Take,
             FileOp::ReadLocked => SharedOp::ReadLocked,
+            FileOp::ReadTemplate { target } => SharedOp::ReadTemplate(target.to_owned()),
         }
     }
 }
@@ -112,6 +114,7 @@ impl FileJob {
                     SharedOp::Remove => FileOp::Remove,
                     SharedOp::Take => FileOp::Take,
                     SharedOp::ReadLocked => FileOp::ReadLocked,
+                    SharedOp::ReadTemplate(target) => FileOp::ReadTemplate { target },
                 };
                 Arrival::File { id, result: files::work_on(&path, op).map(|bytes| bytes.map(Held)) }
             }

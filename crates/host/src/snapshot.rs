@@ -214,7 +214,7 @@ impl Snapshot {
     fn renamed(&self, lines: &[u8]) -> Result<File, Failure> {
         let mut draft = Draft::create(compact(&self.target), self.kind.mode)?;
         if let Ok(old) = fs::metadata(&self.target) {
-            draft.resemble(&old)?;
+            draft.resemble(&self.target, &old)?;
         }
         draft.fill(lines)?;
         // The file is locked before other agents can see it. This can fail only on a file system without locks, where

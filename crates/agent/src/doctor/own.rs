@@ -38,12 +38,7 @@ pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
         let what = format!("{} and this host have no encryption key in common", hosts.join(", "));
         found.push(about(Weight::Bad, what, NO_KEY));
     }
-    for (path, state) in &cx.counters.files {
-        if let Some(why) = state.strip_prefix("not written") {
-            let what = format!("{path} is not written{why}");
-            found.push(about(Weight::Bad, what, "correct that; the agent tries again by itself"));
-        }
-    }
+    found.extend(of_files(cx));
     if let Some(why) = local.tags.get(&Text::from(OUT)) {
         found.push(about(
             Weight::Odd,
@@ -75,6 +70,23 @@ pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
         found.push(about(Weight::Odd, what, "look what else keeps the processors of this host busy"));
     }
     found
+}
+
+/// Findings about files that follow the cluster.
+fn of_files(cx: &Cx<'_>) -> Vec<Finding> {
+    let name = cx.node.local_member().name;
+    let unwritten = cx.counters.files.iter().filter(|(_, state)| state.starts_with("not written"));
+    let unwritten = unwritten.map(|(path, state)| {
+        Finding::new(
+            Weight::Bad,
+            &name,
+            &format!("{path} is {state}"),
+            "correct that; the agent tries again by itself",
+        )
+    });
+    let remedy = "correct the member, or the file or its template and then reload the agent";
+    let remarks = cx.counters.file_remarks.values().flatten();
+    unwritten.chain(remarks.map(|what| Finding::new(Weight::Odd, &name, what, remedy))).collect()
 }
 
 /// Live members whose agents give keys to every user of their host, if this host runs commands for others: those of Serf,

@@ -38,6 +38,8 @@ pub struct Contents {
     pub members: usize,
     /// Members that it cannot hold, with the reasons.
     pub left_out: Vec<String>,
+    /// Things in it that are probably not meant.
+    pub remarks: Vec<String>,
 }
 
 impl Form {
@@ -62,7 +64,7 @@ impl Form {
             Form::Json => {
                 let members: Vec<Member> = members.iter().map(|host| host.member.clone()).collect();
                 let bytes = [listing::json(&members).as_bytes(), b"\n"].concat();
-                Ok(Contents { bytes, members: members.len(), left_out: Vec::new() })
+                Ok(Contents { bytes, members: members.len(), ..Contents::default() })
             }
             Form::Template(template) => template::render(template, members, me),
         }

@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::escape;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::report::log::time_text;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
@@ -33,7 +34,8 @@ pub(super) struct Followed {
     fault: Option<String>,
     /// Whether the contents that were made last had too few members.
     has_too_few: bool,
-    left_out: Vec<String>,
+    /// Remarks about the contents that were made last.
+    remarks: BTreeSet<String>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -56,7 +58,7 @@ impl Followed {
             held_for: None,
             fault: None,
             has_too_few: false,
-            left_out: Vec::new(),
+            remarks: BTreeSet::new(),
             members: 0,
             distances: Distances::default(),
             made: None,
@@ -87,6 +89,7 @@ impl Followed {
     /// Makes the new contents, and logs which members they cannot hold.
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.has_too_few = false;
+        cx.counters.file_remarks.remove(&self.shown());
         let form = match (&self.rule.source, &self.template) {
             (Source::Format(form), _) => form.clone(),
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
@@ -102,7 +105,7 @@ impl Followed {
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
         (self.members, self.made_of) = (contents.members, cx.node.changes());
-        self.tell_left_out(&contents, cx);
+        self.tell_remarks(&contents, cx);
         self.has_too_few = contents.members < self.rule.at_least;
         if self.has_too_few {
             let (members, least) = (counted(contents.members), self.rule.at_least);
@@ -132,15 +135,23 @@ impl Followed {
         }
     }
 
-    fn tell_left_out(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
-        if contents.left_out == self.left_out {
-            return;
+    /// Logs the remarks about the contents that are new, and keeps all for `doctor`.
+    fn tell_remarks(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
+        let name = self.shown();
+        let lacking = contents.left_out.iter().map(|why| format!("{name} lacks a member: {why}"));
+        let all: Vec<String> =
+            lacking.chain(contents.remarks.iter().map(|text| format!("{name}: {text}"))).collect();
+        let some = |remarks: Vec<&String>| {
+            let more = remarks.len().saturating_sub(LEFT_OUT_NAMED);
+            let rest =
+                (more > 0).then(|| format!("{name}: {more} more remarks, which 'villein render' shows"));
+            remarks.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
+        };
+        for text in some(all.iter().filter(|text| !self.remarks.contains(*text)).collect()) {
+            cx.log(Level::Warn, "agent", &format!("file {text}"));
         }
-        let news = contents.left_out.iter().filter(|why| !self.left_out.contains(why));
-        for why in news.take(LEFT_OUT_NAMED) {
-            cx.log(Level::Warn, "agent", &format!("file {} lacks a member: {why}", self.shown()));
-        }
-        self.left_out.clone_from(&contents.left_out);
+        cx.counters.file_remarks.insert(name.clone(), some(all.iter().collect()));
+        self.remarks = all.into_iter().collect();
     }
 
     /// Leaves the file as it is, and logs why, once.

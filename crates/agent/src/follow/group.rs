@@ -5,6 +5,7 @@
 
 use super::file::Followed;
 use super::record::Record;
+use super::refusal::explained;
 use super::round::{Answer, Change, End, Plan, Round, Wish};
 use super::rule::FileRule;
 use super::schedule::{Schedule, Urgency};
@@ -184,7 +185,7 @@ impl Group {
         if let Some(Running { awaited: Awaited::Command(command), .. }) = &self.running
             && command.id == id
         {
-            let result = command.ended(status, output);
+            let result = command.ended(status, &[]).map_err(|ending| explained(ending, output));
             self.go_on(Answer::Ran(result), record, cx);
         }
     }
@@ -211,7 +212,7 @@ impl Group {
                     Some(file) => match file.unread_template() {
                         Some(template) => {
                             let id = cx.new_file();
-                            cx.out.file(id, template.to_owned(), FileOp::Read);
+                            cx.out.file(id, template.to_owned(), FileOp::ReadTemplate { target: path });
                             running.awaited = Awaited::Template(id);
                             self.running = Some(running);
                             return;

@@ -8,13 +8,17 @@
 use super::contents::Contents;
 use super::host::Host;
 use crate::escape;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::ops::Range;
 
-/// Beginnings of the lines around the block. What follows them on the line is for people.
+/// Lines around the block. A colon and a text for people may follow.
 const BEGIN: &str = "# BEGIN villein";
 const END: &str = "# END villein";
+
+/// Byte-order mark, which some editors put before the first line.
+const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// Names that no member may have, whether or not they stand in the file.
 const RESERVED: [&str; 5] = ["localhost", "localdomain", "ip6-localhost", "ip6-loopback", "broadcasthost"];
@@ -27,8 +31,8 @@ const LABEL: usize = 63;
 pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Result<Contents, String> {
     let place = block(file)?;
     let (before, after) = (&file[..place.start], &file[place.end..]);
-    let mut taken = names_in(before);
-    taken.extend(names_in(after));
+    let elsewhere = entries_in([before, after], members, domain);
+    let mut taken = elsewhere.keys().cloned().collect();
     let mut lines = format!("{BEGIN}: members of the cluster; the agent rewrites this block\n");
     let mut contents = Contents::default();
     let has_capitals = |host: &Host| host.member.name.iter().any(u8::is_ascii_uppercase);
@@ -40,6 +44,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
             contents.left_out.push(format!("'{name}' is the name of another member, but for capitals"));
             continue;
         }
+        contents.remarks.extend(hidden(host, domain, &elsewhere));
         match line(host, domain, &mut taken) {
             // Without a line, the file has the host already.
             Ok(line) => written.push(((has_capitals(host), &host.member.name), line.unwrap_or_default())),
@@ -51,7 +56,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     written.sort();
     lines.extend(written.into_iter().map(|(_, line)| line));
     writeln!(lines, "{END}").expect("a String takes everything");
-    let gap: &[u8] = if before.is_empty() || before.ends_with(b"\n") { b"" } else { b"\n" };
+    let gap: &[u8] = if before.is_empty() || before == BOM || before.ends_with(b"\n") { b"" } else { b"\n" };
     contents.bytes = [before, gap, lines.as_bytes(), after].concat();
     Ok(contents)
 }
@@ -73,8 +78,29 @@ fn line(
     domain: Option<&str>,
     taken: &mut BTreeSet<String>,
 ) -> Result<Option<String>, &'static str> {
-    let name = host.name().to_lowercase();
     let ip = host.ip().ok_or("has no address")?;
+    let mut names = names_of(host, domain)?;
+    names.retain(|name| taken.insert(name.clone()));
+    Ok((!names.is_empty()).then(|| format!("{ip} {}\n", names.join(" "))))
+}
+
+/// Says so if a line outside the block gives a name of this member to another address.
+fn hidden(host: &Host, domain: Option<&str>, elsewhere: &Entries) -> Option<String> {
+    let ip = host.ip()?;
+    // Installers give the machine's own name a loopback address.
+    let competes =
+        |other: &&IpAddr| other.is_ipv4() == ip.is_ipv4() && (ip.is_loopback() || !other.is_loopback());
+    names_of(host, domain).ok()?.into_iter().find_map(|name| {
+        let other = elsewhere.get(&name).filter(|all| !all.contains(&ip))?.iter().find(competes)?;
+        Some(format!(
+            "'{name}' is at {ip}, but a line outside the block says {other} and counts more: delete that line"
+        ))
+    })
+}
+
+/// Names of a member. The full one comes first, because resolvers take the first as the canonical name.
+fn names_of(host: &Host, domain: Option<&str>) -> Result<Vec<String>, &'static str> {
+    let name = host.name().to_lowercase();
     if host.has_control_characters() {
         return Err("has a control character in its name or a tag");
     }
@@ -84,14 +110,14 @@ fn line(
     if RESERVED.contains(&name.as_str()) || name.ends_with(".localhost") {
         return Err("is a name that every machine has for itself");
     }
-    let names = match domain {
-        _ if !name.contains('.') => [Some(name.clone()), domain.map(|domain| format!("{name}.{domain}"))],
-        Some(domain) if is_below(&name, domain) => [Some(name), None],
-        Some(_) => return Err("has a dot, and is not below 'domain'"),
-        None => return Err("has a dot, and there is no 'domain' that it could be below"),
-    };
-    let names: Vec<String> = names.into_iter().flatten().filter(|name| taken.insert(name.clone())).collect();
-    Ok((!names.is_empty()).then(|| format!("{ip} {}\n", names.join(" "))))
+    match domain {
+        _ if !name.contains('.') => {
+            Ok(domain.map(|domain| format!("{name}.{domain}")).into_iter().chain([name]).collect())
+        }
+        Some(domain) if is_below(&name, domain) => Ok(vec![name]),
+        Some(_) => Err("has a dot, and is not below 'domain'"),
+        None => Err("has a dot, and there is no 'domain' that it could be below"),
+    }
 }
 
 /// Whether a text is a name that a host can have (RFC 1123). Resolvers skip lines with other names.
@@ -115,8 +141,14 @@ fn is_below(name: &str, domain: &str) -> bool {
 
 /// Place of the block in the file. Without a block it is empty, and at the end.
 fn block(file: &[u8]) -> Result<Range<usize>, String> {
-    let (mut begin, mut found, mut at) = (None, None, 0);
-    for line in file.split_inclusive(|&byte| byte == b'\n') {
+    // Release 0.2 wrote a second block behind one with edited marks. Such a file goes on with the second.
+    let exact = between(file, |line, mark| line.starts_with(mark.as_bytes()) && is_mark(line, mark));
+    exact.ok().filter(|place| !place.is_empty()).map_or_else(|| between(file, is_mark), Ok)
+}
+
+fn between(file: &[u8], is_mark: fn(&[u8], &str) -> bool) -> Result<Range<usize>, String> {
+    let (mut begin, mut found, mut at) = (None, None, if file.starts_with(BOM) { BOM.len() } else { 0 });
+    for line in file[at..].split_inclusive(|&byte| byte == b'\n') {
         let text = line.trim_ascii();
         let end = at + line.len();
         if is_mark(text, BEGIN) {
@@ -125,8 +157,9 @@ fn block(file: &[u8]) -> Result<Range<usize>, String> {
             }
             begin = Some(at);
         } else if is_mark(text, END) {
-            let begin =
-                begin.take().ok_or_else(|| format!("'{END}' has no '{BEGIN}' before it: delete it"))?;
+            let begin = begin.take().ok_or_else(|| {
+                format!("'{END}' has no '{BEGIN}' before it: write that line where the block begins")
+            })?;
             found = Some(begin..end);
         }
         at = end;
@@ -143,20 +176,33 @@ pub(super) fn has_block(file: &[u8]) -> bool {
         .any(|line| is_mark(line.trim_ascii(), BEGIN) || is_mark(line.trim_ascii(), END))
 }
 
-/// Whether a line begins with the mark, and not with a longer word.
+/// Whether a line is the mark, in any case and spacing. `# BEGIN villein-extra` belongs to another tool.
 fn is_mark(line: &[u8], mark: &str) -> bool {
-    line.strip_prefix(mark.as_bytes())
-        .is_some_and(|rest| !rest.first().is_some_and(u8::is_ascii_alphanumeric))
+    fn letters(line: &[u8]) -> impl Iterator<Item = u8> {
+        let before_colon = line.iter().take_while(|&&byte| byte != b':');
+        before_colon.filter(|byte| !byte.is_ascii_whitespace()).map(u8::to_ascii_lowercase)
+    }
+    line.starts_with(b"#") && letters(line).eq(letters(mark.as_bytes()))
 }
 
-/// All names that lines of a hosts file define.
-fn names_in(lines: &[u8]) -> BTreeSet<String> {
-    let text = String::from_utf8_lossy(lines);
-    let defined = text.lines().flat_map(|line| {
-        let line = line.split('#').next().unwrap_or_default();
-        line.split_ascii_whitespace().skip(1).map(str::to_lowercase)
-    });
-    defined.collect()
+/// Names with their addresses.
+type Entries = BTreeMap<String, Vec<IpAddr>>;
+
+/// The names of members that these parts of a hosts file define. There may be a million others.
+fn entries_in(parts: [&[u8]; 2], members: &[Host], domain: Option<&str>) -> Entries {
+    let wanted: BTreeSet<String> =
+        members.iter().flat_map(|host| names_of(host, domain).unwrap_or_default()).collect();
+    let mut entries = Entries::new();
+    for part in parts {
+        for line in String::from_utf8_lossy(part).to_ascii_lowercase().lines() {
+            let mut words = line.split('#').next().unwrap_or_default().split_ascii_whitespace();
+            let address = words.next().unwrap_or_default();
+            for name in words.filter(|name| wanted.contains(*name)) {
+                entries.entry(name.to_owned()).or_default().extend(address.parse::<IpAddr>());
+            }
+        }
+    }
+    entries
 }
 
 #[cfg(test)]
@@ -178,7 +224,7 @@ mod tests {
         let (first, contents) = written(&members, Some("lan"), OLD);
         let expected = format!(
             "{OLD}# BEGIN villein: members of the cluster; the agent rewrites this block\n\
-             10.0.0.2 db1 db1.lan\nfe80::1 web1 web1.lan\n# END villein\n"
+             10.0.0.2 db1.lan db1\nfe80::1 web1.lan web1\n# END villein\n"
         );
         assert_eq!(first, expected);
         assert_eq!((contents.members, contents.left_out.len()), (2, 0));
@@ -198,7 +244,7 @@ mod tests {
             ("a.localhost", Some("localhost"), None),
             ("deb.debian.org", None, None),
             ("deb.debian.org", Some("lan"), None),
-            ("xlan", Some("lan"), Some("xlan xlan.lan")),
+            ("xlan", Some("lan"), Some("xlan.lan xlan")),
             ("a.xlan", Some("lan"), None),
             ("a.lan", Some("lan"), Some("a.lan")),
             ("x\n1.2.3.4 bank", None, None),
@@ -257,7 +303,56 @@ mod tests {
         assert!(render(&[], None, b"# BEGIN villeinage\n").is_ok());
     }
 
+    #[test]
+    fn blocks_of_other_tools_stay() {
+        for name in [
+            "villein-extra hosts by ansible",
+            "villein hosts",
+            "villein_old",
+            "villein.local",
+            "villein2",
+            "villein/db",
+            "villein (staging)",
+            "villein-db: managed",
+            "not villein",
+            "ANSIBLE MANAGED BLOCK villein",
+            "VILLEIN NODES",
+        ] {
+            let file = format!("# BEGIN {name}\n10.5.5.5 ldap kdc\n# END {name}\n");
+            assert!(!has_block(file.as_bytes()), "{name}");
+            let (text, _) = written(&[host("a", "10.0.0.1", &[])], None, &file);
+            assert!(text.starts_with(&file) && text.ends_with("10.0.0.1 a\n# END villein\n"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_name_at_another_address_gets_a_remark() {
+        for (file, is_odd) in [
+            ("10.0.0.9 web1\n", true),
+            ("10.0.0.9\tx WEB1.lan\r\n", true),
+            ("#BEGIN villein\n10.0.0.9 web1\n#END villein\n# BEGIN villein\n# END villein\n", true),
+            ("10.0.0.1 web1\n10.0.0.9 web1\n", false),
+            ("127.0.1.1 web1\n", false),
+            ("fd00::9 web1\n", false),
+            ("10.0.0.9 x # web1\n", false),
+        ] {
+            let remarks = written(&[host("web1", "10.0.0.1", &[])], Some("lan"), file).1.remarks.concat();
+            assert_eq!((remarks.contains("says 10.0.0.9"), remarks.is_empty()), (is_odd, !is_odd), "{file}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn case_spaces_and_line_ends_of_the_marks_mean_nothing(
+            bom in "\u{feff}?",
+            begin in "[ \t]?#[ \t]{0,2}(BEGIN|Begin|begin)[ \t]{1,2}(villein|Villein|VILLEIN) ?(: [a-z]{0,5})?\r?\n",
+            end in "[ \t]?#[ \t]{0,2}(END|End|end)[ \t]{1,2}(villein|Villein|VILLEIN) ?(\r?\n)?",
+        ) {
+            let members = [host("web1", "10.0.0.1", &[])];
+            let (text, _) = written(&members, None, &format!("{bom}{begin}10.0.0.99 web1\n{end}"));
+            prop_assert_eq!(text, bom + &written(&members, None, "").0);
+        }
+
         /// No name of a member changes anything outside the block.
         #[test]
         fn all_else_stays(name in ".{0,20}", before in "([ -~]{0,12}\n){0,3}", after in "([ -~]{0,12}\n){0,3}") {

@@ -16,6 +16,7 @@ mod hosts;
 pub mod listing;
 mod prometheus;
 mod record;
+mod refusal;
 pub mod round;
 pub mod rule;
 mod schedule;
@@ -115,6 +116,7 @@ impl Follower {
             self.groups[at].restart(files, cx.clock.now);
         }
         cx.counters.files.clear();
+        cx.counters.file_remarks.clear();
         if !self.groups.is_empty() {
             self.record.begin(cx);
         }

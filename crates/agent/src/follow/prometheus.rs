@@ -13,7 +13,7 @@ const RESERVED: [&str; 3] = ["name", "job", "instance"];
 /// Writes all members with this port.
 pub(super) fn render(members: &[Host], port: u16) -> Contents {
     let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port)).collect();
-    Contents { members: groups.len(), bytes: json(&Value::Array(groups)), left_out: Vec::new() }
+    Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
 }
 
 /// Takes the groups of these members from what the file holds now. After an upgrade the agent does not know the tags of

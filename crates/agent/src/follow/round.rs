@@ -518,7 +518,7 @@ mod tests {
 
         fn work_on(&mut self, path: PathBuf, op: FileOp<'_>) -> Option<Vec<u8>> {
             match op {
-                FileOp::Read => return self.files.get(&path).cloned(),
+                FileOp::Read | FileOp::ReadTemplate { .. } => return self.files.get(&path).cloned(),
                 FileOp::Keep(bytes) => drop(self.files.insert(path, bytes.0.to_vec())),
                 FileOp::Remove => drop(self.files.remove(&path)),
                 FileOp::Take | FileOp::ReadLocked => panic!("other programs need the file"),

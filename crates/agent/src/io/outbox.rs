@@ -60,6 +60,7 @@ enum FileEntry {
     Remove,
     Take,
     ReadLocked,
+    ReadTemplate(PathBuf),
 }
 
 impl Outbox {
@@ -118,7 +119,7 @@ impl Outbox {
         })
     }
 
-    fn file_op(&self, entry: &FileEntry) -> FileOp<'_> {
+    fn file_op<'a>(&'a self, entry: &'a FileEntry) -> FileOp<'a> {
         let bytes = |range: &Range<usize>| Contents(&self.bytes[range.clone()]);
         match entry {
             FileEntry::Read => FileOp::Read,
@@ -129,6 +130,7 @@ impl Outbox {
             FileEntry::Remove => FileOp::Remove,
             FileEntry::Take => FileOp::Take,
             FileEntry::ReadLocked => FileOp::ReadLocked,
+            FileEntry::ReadTemplate(target) => FileOp::ReadTemplate { target },
         }
     }
 
@@ -217,6 +219,7 @@ impl Outbox {
             FileOp::Remove => FileEntry::Remove,
             FileOp::Take => FileEntry::Take,
             FileOp::ReadLocked => FileEntry::ReadLocked,
+            FileOp::ReadTemplate { target } => FileEntry::ReadTemplate(target.to_owned()),
         };
         self.entries.push(Entry::File(id, path, entry));
     }

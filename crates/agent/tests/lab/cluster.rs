@@ -330,7 +330,9 @@ impl Cluster {
         let Place { files, locked, memory, .. } = &mut self.nodes[at];
         let text = |bytes: Contents<'_>| String::from_utf8(bytes.0.to_vec()).expect("all of it is text");
         match op {
-            FileOp::Read => return files.get(path).cloned().map(String::into_bytes),
+            FileOp::Read | FileOp::ReadTemplate { .. } => {
+                return files.get(path).cloned().map(String::into_bytes);
+            }
             FileOp::Keep(bytes) if bytes.0.starts_with(b"villein votes") => *memory = Some(bytes.0.to_vec()),
             FileOp::Keep(bytes) => drop(files.insert(path.to_owned(), text(bytes))),
             FileOp::Replace { old, new, .. } => {

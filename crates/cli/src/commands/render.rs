@@ -54,6 +54,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         for why in &contents.left_out {
             remark(&format!("left out: {why}"));
         }
+        contents.remarks.iter().for_each(|text| remark(text));
         let least = usize::try_from(args.at_least).unwrap_or(0);
         if contents.members < least {
             return Err(format!("{} members match, and at least {least} are wanted", contents.members));

@@ -1,6 +1,6 @@
 //! Operations on files that other programs or other agents use too.
 
-use super::{destination, exchange, read, read_whole, remove, said, save};
+use super::{check_distinct, destination, exchange, read, read_shared, read_whole, remove, said, save};
 use crate::limits;
 use std::fs::{File, TryLockError};
 use std::io;
@@ -14,6 +14,11 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
         FileOp::Read => {
             // Opening a pipe may take for ever, and other files wait.
             destination(path)?;
+            return read_shared(path);
+        }
+        FileOp::ReadTemplate { target } => {
+            destination(path)?;
+            check_distinct(path, target)?;
             return read(path);
         }
         FileOp::Keep(bytes) => save(path, bytes.0)?,
