@@ -4,12 +4,14 @@
 //! Other hosts tell the voters, some of which may remember them as voters of an earlier list.
 //! The invariant: while a voter knows of another list that counts, and for as long as a lease under that list may still
 //! run, it grants nothing new. A list counts if a majority of its own voters has it, and not just a single host.
+//! A voter that changes its list leaves grants behind. It tells for how long they run, and the voters of the new list wait.
 
 use super::Terms;
-use super::message::Roll;
+use super::message::{LONGEST, Roll};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Time after which a voter tells its list again, for members that have not heard it.
@@ -18,22 +20,75 @@ const AGAIN: Duration = Duration::from_mins(1);
 /// Time after which a voter that tells nothing any more is forgotten. Two messages may be lost.
 const SILENCE: Duration = Duration::from_secs(150);
 
-/// What other voters have told, by their names, and when this one speaks.
+/// Times that a host repeats its list right after its start, before the first new lease can be granted.
+const REPEATS: u8 = 2;
+
+/// Knowledge about lists that outlives a restart in order.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Legacy {
+    /// End of that life of the agent.
+    ended: Instant,
+    /// End of its last grant under its list, and under earlier ones.
+    granted: Instant,
+    earlier: Instant,
+    /// Time for which it would have granted nothing new if it had heard of no other list any more.
+    barred: Duration,
+    is_shared: bool,
+}
+
+/// Lists that other voters have told, by their names, and when this one speaks.
 #[derive(Clone, Debug)]
 pub(super) struct Lists {
     /// Only lists that differ from the own one.
     told: BTreeMap<Text, (Roll, Instant)>,
     /// End of the time for which leases under lists that do not count any more may run.
     runs_until: Instant,
-    /// Time at which the own list is told again.
+    /// End of the grants that this host gave under earlier lists.
+    earlier: Instant,
+    /// Time at which the own list is told again, and the repeats that are left.
     speak_at: Instant,
+    repeats: u8,
     /// Whether another host uses the own list too.
     is_shared: bool,
 }
 
+impl Legacy {
+    /// Whether an agent can have written this before now.
+    pub(super) fn is_sound(&self, now: Instant) -> bool {
+        self.ended <= now && self.granted.max(self.earlier).since(now).max(self.barred / 2) <= LONGEST
+    }
+}
+
 impl Lists {
-    pub(super) fn new(now: Instant) -> Lists {
-        Lists { told: BTreeMap::new(), runs_until: Instant::ORIGIN, speak_at: now, is_shared: false }
+    /// `legacy` is that of the last life, with whether that had the same list.
+    pub(super) fn new(now: Instant, terms: &Terms, legacy: Option<(Legacy, bool)>) -> Lists {
+        let (mut runs_until, mut earlier, mut is_shared) = (Instant::ORIGIN, Instant::ORIGIN, false);
+        match legacy {
+            Some((last, true)) => {
+                // A voter of another list that started during a short absence still abstains, and both hear of each other
+                // in time. After a long one, this voter listens first.
+                let half = terms.time / 2;
+                let listens = if now.since(last.ended) > half { half } else { Duration::ZERO };
+                runs_until = now + last.barred.max(listens);
+                (earlier, is_shared) = (last.earlier, last.is_shared);
+            }
+            Some((last, false)) => earlier = last.earlier.max(last.granted),
+            None => {}
+        }
+        let runs_until = runs_until.max(earlier);
+        Lists { told: BTreeMap::new(), runs_until, earlier, speak_at: now, repeats: REPEATS, is_shared }
+    }
+
+    /// Knowledge for the next life. `granted` is the end of the last grant of this one.
+    pub(super) fn into_legacy(mut self, now: Instant, granted: Instant) -> Legacy {
+        self.settle(now);
+        let Lists { runs_until, earlier, is_shared, .. } = self;
+        Legacy { ended: now, granted, earlier, barred: runs_until.since(now), is_shared }
+    }
+
+    /// Whether grants that this host gave under an earlier list may still run.
+    pub(super) fn has_earlier(&self, now: Instant) -> bool {
+        now < self.earlier
     }
 
     /// Takes note that another host uses the own list. A list of a single voter counts only then, and this voter says so.
@@ -48,6 +103,8 @@ impl Lists {
     pub(super) fn on_told(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
         self.settle(now);
         if roll.list == own {
+            // The sender's clock may be slow, and this one fast.
+            self.runs_until = self.runs_until.max(now + Duration::from_millis(roll.earlier) * 5 / 4);
             self.on_shared(now);
         }
         if roll.list == own || !roll.voters.iter().any(|voter| **voter == *from) {
@@ -72,14 +129,16 @@ impl Lists {
         if self.speak_at > now {
             return None;
         }
-        self.speak_at = now + AGAIN;
-        (!terms.voters.is_empty()).then(|| self.own(terms, longest, true))
+        self.speak_at = now + if self.repeats > 0 { terms.resend() * 2 } else { AGAIN };
+        self.repeats = self.repeats.saturating_sub(1);
+        (!terms.voters.is_empty()).then(|| self.own(now, terms, longest, true))
     }
 
     /// What this host tells of itself. `longest` is the longest time of its grants.
-    pub(super) fn own(&self, terms: &Terms, longest: Duration, asks: bool) -> Roll {
+    pub(super) fn own(&self, now: Instant, terms: &Terms, longest: Duration, asks: bool) -> Roll {
         let (list, voters) = (terms.list, terms.voters.clone());
-        Roll { list, voters, longest: longest.as_millis() as u64, is_shared: self.is_shared, asks }
+        let earlier = self.earlier.since(now).as_nanos().div_ceil(1_000_000) as u64;
+        Roll { list, voters, longest: longest.as_millis() as u64, earlier, is_shared: self.is_shared, asks }
     }
 
     pub(super) fn due(&self) -> Instant {

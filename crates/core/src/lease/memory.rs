@@ -2,9 +2,10 @@
 //!
 //! A voter that ends in order writes down what it has promised and granted, and the next one goes on as if it had only
 //! stood still. The invariant: a memory counts for the very next life, on the same boot of the same machine, under the
-//! same terms. Whatever differs, the voter abstains as after a crash.
+//! same terms. Whatever differs, the voter abstains as after a crash. Only its [`Legacy`] also counts under other terms.
 
 use super::Terms;
+use super::lists::Legacy;
 use super::voter::Votes;
 use crate::limits;
 use crate::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use crate::wire::native;
 use serde::{Deserialize, Serialize};
 
 /// First bytes, with the number of the form. What follows is postcard.
-const FORM: &[u8] = b"villein votes 1\n";
+const FORM: &[u8] = b"villein votes 2\n";
 
 /// What earlier lives of an agent have left.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,12 +49,24 @@ impl Past<'_> {
         self.bound.max(self.clock)
     }
 
+    /// Head and legacy of a memory from this boot, and the bytes behind them.
+    fn open(&self, now: Instant) -> Option<(Head<'_>, Legacy, &[u8])> {
+        let bytes = self.memory.strip_prefix(FORM).filter(|bytes| bytes.len() <= limits::LEASE_MEMORY)?;
+        let ((head, legacy), rest) = postcard::take_from_bytes::<(Head<'_>, Legacy)>(bytes).ok()?;
+        (head.boot == self.boot && !self.boot.is_empty() && legacy.is_sound(now))
+            .then_some((head, legacy, rest))
+    }
+
+    /// Knowledge of the last life about lists, and whether it had the same one.
+    pub(super) fn legacy(&self, terms: &Terms, now: Instant) -> Option<(Legacy, bool)> {
+        self.open(now).map(|(head, legacy, _)| (legacy, head.list == terms.list))
+    }
+
     /// What the last life knew, if that counts.
     pub(super) fn votes(&self, terms: &Terms, now: Instant) -> Option<Votes> {
         let head = Head { boot: self.boot, own: &terms.own, list: terms.list, bound: self.bound };
-        let bytes = self.memory.strip_prefix(FORM).filter(|bytes| bytes.len() <= limits::LEASE_MEMORY)?;
-        let (found, bytes) = postcard::take_from_bytes::<Head<'_>>(bytes).ok()?;
-        if found != head || self.boot.is_empty() || self.bound == 0 {
+        let (found, _, bytes) = self.open(now)?;
+        if found != head || self.bound == 0 {
             return None;
         }
         let (votes, rest) = postcard::take_from_bytes::<Votes>(bytes).ok()?;
@@ -62,9 +75,17 @@ impl Past<'_> {
 }
 
 /// The bytes of what a voter knows; `None` if they are too many.
-pub(super) fn write(terms: &Terms, boot: &[u8], bound: u64, mut votes: Votes) -> Option<Vec<u8>> {
+pub(super) fn write(
+    terms: &Terms,
+    boot: &[u8],
+    legacy: Legacy,
+    votes: Option<(u64, Votes)>,
+) -> Option<Vec<u8>> {
+    let bound = votes.as_ref().map_or(0, |(bound, _)| *bound);
     let mut bytes = FORM.to_vec();
     native::append(&Head { boot, own: &terms.own, list: terms.list, bound }, &mut bytes);
+    native::append(&legacy, &mut bytes);
+    let Some((_, mut votes)) = votes else { return Some(bytes) };
     let head = bytes.len();
     native::append(&votes, &mut bytes);
     if bytes.len() > limits::LEASE_MEMORY {

@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize};
 /// Bytes that a word takes beside its names, at most.
 const WORD: usize = 42;
 
+/// Upper bound of the time of any grant.
+pub(super) const LONGEST: Duration = TIMES[1].saturating_add(limits::LEASE_ENDS_IN).saturating_mul(2);
+
 /// One packet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
@@ -36,9 +39,11 @@ pub struct Roll {
     pub voters: Vec<Text>,
     /// Longest time of a grant, in milliseconds.
     pub longest: u64,
+    /// Milliseconds for which grants may still run that the host gave under an earlier list.
+    pub earlier: u64,
     /// Whether the host knows another one with this list.
     pub is_shared: bool,
-    /// Whether a voter with another list shall tell its own one.
+    /// Whether a voter with another list, or a host with earlier grants, shall answer.
     pub asks: bool,
 }
 
@@ -195,9 +200,8 @@ impl Message {
             }),
             Message::Answers(letter) => letter.words.iter().all(|answer| is_name(&answer.name)),
             Message::Tells(roll) => {
-                let longest = TIMES[1] * 2 + limits::LEASE_ENDS_IN * 2;
                 (1..=limits::LEASE_VOTERS).contains(&roll.voters.len())
-                    && u128::from(roll.longest) <= longest.as_millis()
+                    && u128::from(roll.longest.max(roll.earlier)) <= LONGEST.as_millis()
             }
         };
         is_sound.then_some(message)

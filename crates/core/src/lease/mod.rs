@@ -232,14 +232,20 @@ impl Leases {
     pub fn new(terms: Terms, seed: [u8; 32], past: &Past<'_>, now: Instant) -> Leases {
         let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
-        let (asker, lists) = (Asker::new(Rng::new(seed), past.floor()), Lists::new(now));
+        let (asker, lists) =
+            (Asker::new(Rng::new(seed), past.floor()), Lists::new(now, &terms, past.legacy(&terms, now)));
         Leases { now, voter, asker, lists, silent: [None; limits::LEASE_VOTERS], boot, terms }
     }
 
-    /// What this voter has promised and granted, for [`Past::memory`]; nothing if it is none. It answers nobody any more.
+    /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants runs. It
+    /// answers nobody any more.
     pub fn memory(self) -> Option<Vec<u8>> {
-        let (bound, votes) = self.voter?.into_votes();
-        memory::write(&self.terms, &self.boot, bound, votes)
+        if self.voter.is_none() && !self.lists.has_earlier(self.now) {
+            return None;
+        }
+        let votes = self.voter.map(Voter::into_votes);
+        let granted = votes.as_ref().map_or(Instant::ORIGIN, |(_, votes)| votes.end());
+        memory::write(&self.terms, &self.boot, self.lists.into_legacy(self.now, granted), votes)
     }
 
     /// Handles an input, and appends the resulting actions in their order. No input makes it fail or panic.
@@ -256,7 +262,7 @@ impl Leases {
             Input::Tick => {}
             Input::Joined(node) => {
                 if self.voter.is_some() || self.terms.place(node).is_some() {
-                    let roll = self.lists.own(&self.terms, self.longest(), true);
+                    let roll = self.lists.own(self.now, &self.terms, self.longest(), true);
                     out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });
                 }
             }
@@ -402,8 +408,8 @@ impl Leases {
             (Some(Message::Tells(roll)), voter) => {
                 let (list, asks) = (roll.list, roll.asks);
                 self.lists.on_told(self.now, from, roll, self.terms.list);
-                if voter.is_some() && asks && list != self.terms.list {
-                    let roll = self.lists.own(&self.terms, self.longest(), false);
+                if asks && (voter.is_some() && list != self.terms.list || self.lists.has_earlier(self.now)) {
+                    let roll = self.lists.own(self.now, &self.terms, self.longest(), false);
                     out.push(Action::Send { to: from.into(), bytes: Message::Tells(roll).encode() });
                 }
             }

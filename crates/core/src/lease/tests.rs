@@ -80,8 +80,12 @@ impl Cluster {
 
     /// Ends an agent in order, and starts the next one with what it remembers.
     fn restart(&mut self, name: &str) {
+        self.restart_as(name, self.agents[&text(name)].0.terms.clone());
+    }
+
+    fn restart_as(&mut self, name: &str, terms: Terms) {
         let (leases, disk) = self.agents.remove(&text(name)).expect("it runs");
-        let (terms, memory) = (leases.terms.clone(), leases.memory().unwrap_or_default());
+        let memory = leases.memory().unwrap_or_default();
         let placeholder = Leases::new(terms.clone(), [0; 32], &Past::default(), self.now);
         self.agents.insert(text(name), (placeholder, disk));
         self.start_with(terms, &memory);
@@ -725,7 +729,7 @@ fn a_host_that_only_tries_leaves_nothing_undone() {
 
 #[test]
 fn while_two_lists_have_majorities_nobody_gets_a_new_lease() {
-    let (old, new) = (["a", "b", "c"], ["c", "d", "e"]);
+    let new = ["c", "d", "e"];
     let mut cluster = Cluster::new(5, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(TIME);
@@ -754,8 +758,39 @@ fn while_two_lists_have_majorities_nobody_gets_a_new_lease() {
     }
     let lost = cluster.events.iter().position(|(.., event)| *event == Event::Lost);
     assert!(lost.is_some() && cluster.now.since(from) < TIME * 3, "{:?}", cluster.events);
-    cluster.start(terms("a", &new));
-    assert!(!old.contains(&"e"));
+}
+
+#[test]
+fn a_restart_does_not_make_a_voter_forget_the_other_list() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.want("a", 1, want("vip"));
+    cluster.run(TIME);
+    assert_eq!(cluster.holders().len(), 1);
+    cluster.restart_as("d", terms("d", &["d"]));
+    cluster.run(TIME * 2);
+    cluster.restart("d");
+    cluster.want("d", 1, want("vip"));
+    cluster.run(TIME * 4);
+    assert_eq!(cluster.holders(), []);
+}
+
+#[test]
+fn new_voters_wait_for_the_grants_of_the_old_ones() {
+    let mut cluster = Cluster::new(3, 1);
+    cluster.want("c", 1, Want { ends_in: TIME * 10, ..want("vip") });
+    cluster.run(TIME);
+    assert_eq!(cluster.holders().len(), 1);
+    // The new voter never sees the old list.
+    cluster.restart_as("a", terms("a", &["b"]));
+    cluster.restart("a");
+    cluster.run(TIME);
+    cluster.restart_as("b", terms("b", &["b"]));
+    cluster.want("b", 1, want("vip"));
+    cluster.run(TIME * 20);
+    let news = cluster.news();
+    let lost = news.iter().position(|(.., event)| *event == Event::Lost);
+    let held = news.iter().position(|(.., event)| matches!(event, Event::Held { .. }));
+    assert!(lost.is_some() && lost < held, "{news:?}");
 }
 
 #[test]

@@ -201,6 +201,12 @@ impl Votes {
         self.leases.len() <= limits::LEASES && self.leases.iter().all(is_sound)
     }
 
+    /// End of the last grant, also of those that a crash has wiped out.
+    pub(super) fn end(&self) -> Instant {
+        let grants = self.leases.values().flat_map(|lease| &lease.grants);
+        grants.map(|grant| grant.until).fold(self.silent_until, Instant::max)
+    }
+
     /// Forgets who waits.
     pub(super) fn forget_waiting(&mut self) {
         self.leases.values_mut().for_each(|lease| lease.waiting.clear());

@@ -208,7 +208,7 @@ fn of_leases() -> Seed {
         |words| lease::Message::Asks(Letter { list: leases::terms().list(), life: 1, words }).encode();
     let ballot = 1 << 20;
     let voters = vec!["b".into(), "c".into(), "d".into()];
-    let roll = lease::Roll { list: 1, voters, longest: 5500, is_shared: true, asks: true };
+    let roll = lease::Roll { list: 1, voters, longest: 5500, earlier: 300, is_shared: true, asks: true };
     let packets = [
         letter(vec![ask(ballot, prepare)]),
         letter(vec![
