@@ -37,6 +37,8 @@ pub(crate) struct Counters {
     pub(crate) duties: BTreeMap<String, String>,
     /// What hinders this host from doing what a duty or lock is for, by name.
     pub(crate) hindered: BTreeMap<String, String>,
+    /// Duties and locks whose work cannot be ended here.
+    pub(crate) stuck: Vec<String>,
     /// Voters that have been asked about leases and have not answered, each with the time since then.
     pub(crate) silent_voters: BTreeMap<Text, Instant>,
 }

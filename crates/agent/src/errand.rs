@@ -105,6 +105,8 @@ pub(crate) enum LeaseErrand {
     List(Ticket),
     /// Tell a client what is known of leases.
     TellList(Ticket, Duties),
+    /// Look for faults in these duties and in the cluster, for this client.
+    Examine(Ticket, Duties),
 }
 
 /// Receiver of the reply to a command.

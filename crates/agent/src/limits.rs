@@ -408,6 +408,21 @@ pub const LISTINGS: usize = 64;
 /// Leases that a voter tells for a list: more than anybody reads.
 pub const LEASES_LISTED: usize = 1000;
 
+/// Offers of duties that a voter keeps: sixteen for each of a thousand hosts. Further ones are not listed.
+pub const OFFERS: usize = 1 << 14;
+
+/// Bytes of the reason why a host cannot do a duty. The longest sentence fits.
+pub const OFFER_REASON: usize = 200;
+
+/// Offers in a datagram. They fit with the longest names and reasons.
+pub const OFFERS_AT_ONCE: usize = 3;
+
+/// Time after which a voter forgets the offers of a live host that does not repeat them. It asks every minute.
+pub const OFFER_SILENCE: Duration = Duration::from_secs(150);
+
+/// Time for which a voter may be missing before the log warns, and the pause between two warnings.
+pub const VOTER_MISSING: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
+
 /// Shortest and longest pause before a duty that has ended by itself is offered again. Each pause is twice as long as
 /// the one before; after a run that was longer than the second, the first one counts again.
 pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));

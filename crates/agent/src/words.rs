@@ -69,6 +69,29 @@ pub(crate) enum Words<'a> {
     },
     /// What still hinders that; `None` when it is done.
     Heeded(Option<&'a str>),
+    /// Duties of a host, in a datagram to a voter. Like the next two, only for members that can heed.
+    Offers {
+        /// Name of the host.
+        from: &'a [u8],
+        /// Checksum of all its offers. Datagrams with the same one add up.
+        sum: u32,
+        /// Some of them.
+        offers: Vec<Offer>,
+    },
+    /// Tell what you know of leases and offers, as a voter.
+    ListDuties,
+    /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](Words::Leases).
+    Duties(KnownLeases, Vec<(Text, Offer)>),
+}
+
+/// A duty in the configuration of a host, or a lock that is stuck there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) name: Text,
+    /// Why the host cannot do it or end it; empty if it can.
+    pub(crate) why: Text,
+    /// Whether the host keeps it until an operator helps.
+    pub(crate) is_stuck: bool,
 }
 
 /// Knowledge of a voter about all leases.

@@ -11,7 +11,7 @@ use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Ability, Drain, Ended, Lock, LockState, Resume, Stop};
-use villein_rpc::response::{Duties, FromReply, Held, LeaseRecord, ResponseHeader, Stats};
+use villein_rpc::response::{Duties, FromReply, Held, LeaseRecord, ResponseHeader, Stats, Stuck};
 use villein_rpc::{Record, Request};
 
 const SEQ: u64 = 7;
@@ -100,6 +100,60 @@ fn what_a_guard_cannot_do_is_shown_until_an_operator_says_that_nothing_runs() {
     cluster.request(0, 0, SEQ + 1, &ended);
     assert_eq!(heard(&mut cluster, 0), [LeaseRecord::Ended]);
     assert_eq!(tell(&mut cluster, Ability::Able, ""), None);
+}
+
+#[test]
+fn every_host_shows_why_nobody_has_a_duty() {
+    let duty = |number| DutySpec {
+        name: Some(format!("d{number}").into()),
+        run: Some("x".into()),
+        ..DutySpec::default()
+    };
+    let mut nodes: Vec<Config> =
+        (1..).zip(["a", "b", "c", "d"]).map(|(at, name)| node(name, at, &["a"])).collect();
+    nodes[1].duties = (0..7).map(duty).collect();
+    nodes[2].duties = vec![duty(0)];
+    let mut cluster = Cluster::new(nodes);
+    for at in 1..4 {
+        cluster.join(at, 0);
+        cluster.local_client(at, at as u64);
+    }
+    let tell = |cluster: &mut Cluster, at: usize, state, why: &str| {
+        let told = LockState { name: "d0".into(), state, why: why.into(), ..LockState::default() };
+        cluster.request(at, at as u64, SEQ, &Request::LockState(told));
+    };
+    let listed = |cluster: &mut Cluster, seconds| {
+        cluster.pass(Duration::from_secs(seconds));
+        answer::<Duties>(cluster, 3, &Request::Duties).leases
+    };
+    tell(&mut cluster, 1, Ability::Unable, "its check fails");
+    tell(&mut cluster, 2, Ability::Unable, "its check fails");
+    let all = listed(&mut cluster, 400);
+    assert_eq!((all.len(), &*all[0].why.to_string()), (7, "on b, c: its check fails"));
+    tell(&mut cluster, 2, Ability::Stuck, "its stop fails");
+    cluster.request(1, 1, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
+    let all = listed(&mut cluster, 1);
+    assert_eq!(all[0].stuck, [Stuck { node: "c".into(), why: "its stop fails".into() }]);
+    assert!(all[6].why.starts_with(b"on b: no work is taken"), "{all:?}");
+    cluster.nodes[1].side = 1;
+    assert_eq!(listed(&mut cluster, 400)[6].why.to_string(), "on b: the agent has failed");
+}
+
+#[test]
+fn the_log_warns_of_a_missing_voter_and_of_one_without_a_disk() {
+    let names = ["a", "b", "cc"];
+    let mut cluster = Cluster::new([node("a", 1, &names), lasting("b", 2, &names), node("c", 3, &names)]);
+    cluster.join(1, 0);
+    cluster.join(2, 0);
+    let counts =
+        |cluster: &Cluster, text: &str| [0, 1, 2].map(|at| cluster.nodes[at].printed.matches(text).count());
+    cluster.pass(Duration::from_secs(50));
+    assert_eq!(counts(&cluster, "set snapshot_path"), [1, 0, 0]);
+    assert_eq!(counts(&cluster, "is missing"), [0; 3]);
+    cluster.pass(Duration::from_secs(15));
+    assert_eq!(counts(&cluster, "[WARN] agent: the voter cc is missing: no member has that name"), [1; 3]);
+    cluster.pass(Duration::from_mins(5));
+    assert_eq!(counts(&cluster, "is missing"), [1; 3]);
 }
 
 #[test]
@@ -194,6 +248,24 @@ fn a_duty_has_a_guard_while_the_host_takes_work() {
     assert!(cluster.nodes[0].programs.is_empty());
     cluster.pass(Duration::from_secs(1));
     assert_eq!(cluster.nodes[0].programs.len(), 1);
+}
+
+#[test]
+fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
+    let (mut cluster, mut id) = holder();
+    for is_drained in [false, false, false, true, true] {
+        cluster.request(0, 0, 1, &Request::Drain(Drain { off: !is_drained, seconds: 0 }));
+        cluster.pass(Duration::from_secs(2));
+        let (status, output) = (ChildStatus::Exited(137), Printed::default());
+        cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
+        cluster.pass(Duration::from_millis(1));
+        let (next, program) = cluster.nodes[0].programs.pop().expect("another guard runs");
+        assert_eq!(program.words.contains(&b"-only-clear=true".to_vec()), is_drained);
+        id = next;
+    }
+    end(&mut cluster, id);
+    cluster.pass(Duration::from_mins(1));
+    assert!(cluster.nodes[0].programs.is_empty());
 }
 
 #[test]

@@ -180,6 +180,28 @@ fn everything_ends_with_a_killed_guard() {
 }
 
 #[test]
+fn stop_runs_under_the_lease_of_a_killed_guard() {
+    let (agent, folder) = (Agent::new(LONG), Folder::new());
+    let stop = "-stop=echo $VILLEIN_LEASE_NUMBER >stop; while [ ! -e go ]; do sleep 0.05; done";
+    let child = lock(&agent, &folder, &[stop], "echo $$ >pid; exec sleep 1000").spawn().expect("it starts");
+    kill(parent(folder.pid("pid")).expect("it runs"), Signal::SIGKILL).expect("the guard runs");
+    assert_eq!(agent.wait_asked(2).resume.map(|lease| lease.number), Some(7));
+    assert_eq!((folder.line("stop"), agent.returned()), ("7".to_owned(), 0));
+    fs::write(folder.0.join("go"), "").expect("it can be written");
+    agent.wait_returned(1);
+    assert_eq!(finish(child).status.code(), Some(137));
+}
+
+#[test]
+fn only_the_agent_gets_the_token() {
+    let (agent, folder) = (Agent::new(LONG), Folder::new());
+    let output = lock(&agent, &folder, &["-rpc-auth=sekret"], "cat /proc/$PPID/cmdline; env").output();
+    let shown = text(&output.expect("it starts").stdout);
+    assert!(shown.contains("lock-guard") && !shown.contains("sekret"));
+    assert_eq!(agent.token(), b"sekret");
+}
+
+#[test]
 fn a_guard_without_its_agent_tells_the_voters_itself() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
     let child = lock(&agent, &folder, &[], "echo $$ >pid; exec sleep 1000").spawn().expect("it starts");
@@ -270,19 +292,23 @@ fn a_lease_that_another_host_wants_is_given_back() {
 #[test]
 fn a_check_decides_where_the_command_runs() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
-    let flags =
-        ["-check=test -e healthy", "-check-interval=50ms", "-fence=echo $VILLEIN_LEASE_NUMBER >fence"];
-    let script = "echo $$ >pid$VILLEIN_LEASE_NUMBER; exec sleep 1000";
+    // The interval is also the longest time of a check, which a busy machine must not reach.
+    let flags = [
+        "-check=test -e healthy",
+        "-check-interval=3s",
+        "-fence=echo $VILLEIN_LEASE_NUMBER >fence$VILLEIN_LEASE_NUMBER",
+    ];
+    let script = "test -s fence$VILLEIN_LEASE_NUMBER && echo $$ >pid && exec sleep 1000";
     let child = lock(&agent, &folder, &flags, script).spawn().expect("it starts");
     let healthy = folder.0.join("healthy");
     fs::write(&healthy, "").expect("it can be written");
-    let pid = folder.pid("pid7");
-    assert_eq!(folder.line("fence"), "7");
+    let pid = folder.pid("pid");
     fs::remove_file(&healthy).expect("it is there");
     agent.wait_returned(1);
     assert!(!is_there(pid));
+    fs::remove_file(folder.0.join("pid")).expect("it is there");
     fs::write(&healthy, "").expect("it can be written");
-    let pid = folder.pid("pid8");
+    let pid = folder.pid("pid");
     kill(front(&child), Signal::SIGINT).expect("it runs");
     assert_eq!(finish(child).status.code(), Some(143));
     assert!(!is_there(pid));

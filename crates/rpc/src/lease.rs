@@ -239,7 +239,7 @@ pub struct Ended {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Duties {
-    /// Leases that somebody holds or waits for, by name.
+    /// Leases that somebody holds, waits for or has as a duty, by name.
     #[serde(deserialize_with = "or_default")]
     pub leases: Vec<Duty>,
     /// The voters.
@@ -261,6 +261,21 @@ pub struct Duty {
     #[serde(deserialize_with = "or_default")]
     pub waiting: Vec<Text>,
     /// Why nobody holds it; empty if somebody does.
+    #[serde(deserialize_with = "or_default")]
+    pub why: Text,
+    /// Hosts on which its work may run until an operator helps.
+    #[serde(deserialize_with = "or_default")]
+    pub stuck: Vec<Stuck>,
+}
+
+/// A host that cannot end the work under a lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Stuck {
+    /// Name of the host.
+    #[serde(deserialize_with = "or_default")]
+    pub node: Text,
+    /// The reason.
     #[serde(deserialize_with = "or_default")]
     pub why: Text,
 }
@@ -315,9 +330,16 @@ impl Put for Duty {
         record!(out, {
             "Holders" => List(&self.holders),
             "Name" => self.name,
+            "Stuck" => List(&self.stuck),
             "Waiting" => self.waiting,
             "Why" => self.why,
         });
+    }
+}
+
+impl Put for Stuck {
+    fn put(&self, out: &mut Vec<u8>) {
+        record!(out, { "Node" => self.node, "Why" => self.why });
     }
 }
 
@@ -458,6 +480,7 @@ mod tests {
         let lease = |name: &str, holders: &[Holder]| Duty {
             name: name.into(),
             holders: holders.to_vec(),
+            stuck: vec![Stuck { node: "web1".into(), why: "y".into() }],
             waiting: vec!["web2".into()],
             why: "x".into(),
         };

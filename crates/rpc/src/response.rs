@@ -9,7 +9,7 @@ use crate::decode::{self, bytes, flag, or_default};
 pub use crate::doctor::Finding;
 use crate::encode::{self, Put, record};
 pub use crate::exec::{ExecEnd, ExecRecord};
-pub use crate::lease::{Duties, Duty, Held, Holder, LeaseRecord, Parting, Voter, VoterState};
+pub use crate::lease::{Duties, Duty, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState};
 use crate::text::Text;
 pub use crate::why::{Account, Trace};
 use serde::Deserialize;

@@ -5,12 +5,14 @@
 use super::Agent;
 use crate::cluster::discovery::Discovery;
 use crate::cx::Cx;
-use crate::errand::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Waiter, WorkErrand};
+use crate::duties::Occasion;
+use crate::errand::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Ticket, Waiter, WorkErrand};
 use crate::exec::Exec;
 use crate::handlers::answers;
 use crate::io::Outbox;
 use villein_core::command::{Command, CommandId, Reply};
 use villein_core::io as node_io;
+use villein_core::text::Text;
 
 impl Agent {
     pub(super) fn on_reply(&mut self, id: CommandId, reply: &Reply, out: &mut Outbox) {
@@ -78,9 +80,7 @@ impl Agent {
                     self.exec.forget(conn, cx);
                     self.duties.forget(conn, cx);
                 }),
-                Errand::Doctor(client, names) => {
-                    with_cx!(self, out, |cx| self.doctor.begin(client, &names, cx));
-                }
+                Errand::Doctor(client, names) => self.examine(client, &names, out),
                 Errand::TellFound(client, found) => {
                     with_cx!(self, out, |cx| self.rpc.on_found(client, &found, cx));
                 }
@@ -119,6 +119,15 @@ impl Agent {
         });
     }
 
+    /// Begins `doctor`. An examination of the whole cluster asks the voters first.
+    fn examine(&mut self, client: Ticket, names: &[Text], out: &mut Outbox) {
+        if names.is_empty() && !self.config.lease_voters.is_empty() {
+            with_cx!(self, out, |cx| self.duties.list(client, Occasion::Doctor, cx));
+        } else {
+            with_cx!(self, out, |cx| self.doctor.begin(client, names, None, cx));
+        }
+    }
+
     fn run_lease_errand(&mut self, errand: LeaseErrand, out: &mut Outbox) {
         with_cx!(self, out, |cx| match errand {
             LeaseErrand::Lock(client, lock) => self.duties.lock(client, lock, cx),
@@ -128,7 +137,8 @@ impl Agent {
                 self.rpc.on_left(client, result, cx);
             }
             LeaseErrand::Tell(client, record) => self.rpc.on_lease(client, record, cx),
-            LeaseErrand::List(client) => self.duties.list(client, cx),
+            LeaseErrand::List(client) => self.duties.list(client, Occasion::Duties, cx),
+            LeaseErrand::Examine(client, duties) => self.doctor.begin(client, &[], Some(&duties), cx),
             LeaseErrand::TellList(client, duties) => self.rpc.on_duties(client, duties, cx),
         });
     }

@@ -8,6 +8,7 @@
 //!
 //! Invariant: each request of a client is answered once, when all of its tests are over.
 
+mod duties;
 mod fault;
 mod findings;
 mod own;
@@ -31,6 +32,7 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply as Body;
+use villein_rpc::response::Duties;
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]
@@ -82,9 +84,10 @@ impl Doctor {
     }
 
     /// Begins to test the network to these members; without a name, to all or to a random part of them.
-    pub(crate) fn begin(&mut self, client: Ticket, names: &[Text], cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, client: Ticket, names: &[Text], duties: Option<&Duties>, cx: &mut Cx<'_>) {
         let own = cx.node.name().to_vec();
         let mut findings = own::findings(cx);
+        findings.extend(duties.into_iter().flat_map(|duties| duties::of_cluster(duties, cx)));
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
         members.retain(|member| match member.status {

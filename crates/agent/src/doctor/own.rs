@@ -15,7 +15,7 @@ pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
     let local = cx.node.local_member();
     let about = |weight, what: String, remedy: &str| Finding::new(weight, &local.name, &what, remedy);
     let noted = |note: &str| cx.counters.notes.get(note).copied().unwrap_or(0);
-    let mut found = Vec::new();
+    let mut found = super::duties::of_host(cx);
     if let Some((_, why)) = cx.doubt {
         found.push(about(
             Weight::Bad,

@@ -45,6 +45,14 @@ impl Guards {
         let hindered = self.0.values().filter(|(_, told)| told.state != Ability::Able);
         let line = |(_, told): &(Ticket, LockState)| (told.name.to_string(), escape::line(&told.why).into());
         cx.counters.hindered = hindered.map(line).collect();
+        cx.counters.stuck = self.stuck().map(ToString::to_string).collect();
+    }
+
+    /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
+    pub(super) fn hindrance(&self, name: &Text) -> Option<(&[u8], bool)> {
+        let all = self.0.values().map(|(_, told)| told).filter(|told| told.name == *name);
+        let worst = all.max_by_key(|told| told.state).filter(|told| told.state != Ability::Able)?;
+        Some((&worst.why, worst.state != Ability::Unable))
     }
 
     /// Names of the leases under which something runs that its guard cannot end.
@@ -61,6 +69,9 @@ impl Guards {
 impl Duties {
     /// Takes note of what a guard says of itself.
     pub(crate) fn on_state(&mut self, client: Ticket, told: LockState, cx: &mut Cx<'_>) {
+        if told.duty != 0 {
+            self.offered.on_asked(client, (&told.name, told.duty), cx);
+        }
         self.guards.hear(client, told, cx);
     }
 

@@ -1,13 +1,14 @@
 //! Knowledge of the voters about all leases, gathered for a client.
 //!
-//! Each voter is asked in a call of its own. A host counts as the holder of a lease if a majority of the voters says so.
+//! Each voter is asked in a call of its own.
 //! Invariant: a client is answered once, after [`LISTING`] at the latest.
 
-use super::{address, reasons};
+use super::address;
+use super::summary::{Offered, merged};
 use crate::cx::Cx;
 use crate::errand::{Errand, LeaseErrand, Ticket, Waiter};
 use crate::limits::{LEASES_LISTED, LISTING, LISTINGS};
-use crate::words::{KnownLease, KnownLeases, Words};
+use crate::words::{KnownLease, KnownLeases, Offer, Words};
 use std::collections::BTreeMap;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -15,7 +16,6 @@ use villein_core::lease::Leases;
 use villein_core::member::{CallNews, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::response::{Duties, Duty, Holder, VoterState};
 
 /// Knowledge of this host as a voter; `None` if it is none.
 pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
@@ -37,6 +37,13 @@ pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked(u64, usize);
 
+/// The command that a list is gathered for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Occasion {
+    Duties,
+    Doctor,
+}
+
 /// Requests of clients that are not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
@@ -47,14 +54,17 @@ pub(super) struct Listing {
 #[derive(Debug)]
 struct Round {
     client: Ticket,
+    occasion: Occasion,
+    offers: Offered,
     until: Instant,
     /// The voters, with the answer of each or why there is none.
     voters: Vec<(Text, Answer)>,
     calls: BTreeMap<StreamId, usize>,
 }
 
+/// Answer of a voter.
 #[derive(Debug)]
-enum Answer {
+pub(super) enum Answer {
     Awaited,
     Missing(String),
     Known(KnownLeases),
@@ -62,7 +72,13 @@ enum Answer {
 
 impl Listing {
     /// Asks all voters. `own` is what this host knows, if it is one of them.
-    pub(super) fn begin(&mut self, client: Ticket, own: Option<KnownLeases>, cx: &mut Cx<'_>) {
+    pub(super) fn begin(
+        &mut self,
+        (client, occasion): (Ticket, Occasion),
+        own: Option<KnownLeases>,
+        offers: Vec<(Text, Offer)>,
+        cx: &mut Cx<'_>,
+    ) {
         let number = self.next;
         self.next += 1;
         let mut own = own;
@@ -77,7 +93,9 @@ impl Listing {
                         "its agent knows no leases: it is one of Serf or an older Villein".to_owned(),
                     ),
                     Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
-                        let call = Command::Call { to: address(&member), body: Words::ListLeases.encode() };
+                        let question =
+                            if member.versions.can_heed() { Words::ListDuties } else { Words::ListLeases };
+                        let call = Command::Call { to: address(&member), body: question.encode() };
                         cx.command(Waiter::Voter(Asked(number, place)), call);
                         Answer::Awaited
                     }
@@ -87,7 +105,10 @@ impl Listing {
             voters.push((name, answer));
         }
         let until = cx.clock.now + LISTING;
-        self.rounds.insert(number, Round { client, until, voters, calls: BTreeMap::new() });
+        let mut round =
+            Round { client, occasion, offers: Offered::new(), until, voters, calls: BTreeMap::new() };
+        round.add(offers);
+        self.rounds.insert(number, round);
         if self.rounds.len() > LISTINGS
             && let Some((_, oldest)) = self.rounds.pop_first()
         {
@@ -116,6 +137,10 @@ impl Listing {
                 cx.command(Waiter::Nobody, Command::HangUp(call));
                 match Words::decode(body) {
                     Some(Words::Leases(Some(known))) => Answer::Known(known),
+                    Some(Words::Duties(known, offers)) => {
+                        round.add(offers);
+                        Answer::Known(known)
+                    }
                     Some(Words::Leases(None)) => Answer::Missing(
                         "it is no voter, says its own configuration (lease_voters)".to_owned(),
                     ),
@@ -159,99 +184,18 @@ impl Listing {
 }
 
 impl Round {
+    /// Takes note of offers. The first word about a host counts, because this host knows itself best.
+    fn add(&mut self, offers: Vec<(Text, Offer)>) {
+        for (node, offer) in offers {
+            self.offers.entry(offer.name.clone()).or_default().entry(node).or_insert(offer);
+        }
+    }
+
     fn answer(self, cx: &mut Cx<'_>) {
-        cx.errand(Errand::Lease(LeaseErrand::TellList(self.client, merged(self.voters, cx))));
-    }
-}
-
-/// Makes one list of what the voters know.
-fn merged(voters: Vec<(Text, Answer)>, cx: &Cx<'_>) -> Duties {
-    let majority = voters.len() / 2 + 1;
-    let lists = |list: u64| {
-        let same =
-            |(_, answer): &&(Text, Answer)| matches!(answer, Answer::Known(known) if known.list == list);
-        voters.iter().filter(same).count()
-    };
-    // The list that most voters have is the one that counts.
-    let known = voters.iter().filter_map(|(_, answer)| match answer {
-        Answer::Known(known) => Some(known.list),
-        _ => None,
-    });
-    let list = known.max_by_key(|list| lists(*list));
-    let mut told = Duties::default();
-    let mut leases = BTreeMap::<Text, Vec<KnownLease>>::new();
-    for (node, answer) in voters {
-        let why = match answer {
-            Answer::Awaited => "it does not answer".to_owned(),
-            Answer::Missing(why) => why,
-            Answer::Known(known) if Some(known.list) != list => {
-                "it has other voters or another lease time: lease_voters and lease_time must be the same on all hosts"
-                    .to_owned()
-            }
-            Answer::Known(known) => {
-                for lease in known.leases {
-                    leases.entry(lease.name.clone()).or_default().push(lease);
-                }
-                if known.abstains { reasons::told(&villein_core::lease::Why::Abstaining, cx) } else { String::new() }
-            }
-        };
-        told.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });
-    }
-    let votes = told.voters.iter().filter(|voter| voter.votes).count();
-    told.leases = leases.into_iter().map(|(name, known)| duty(name, &known, (votes, majority))).collect();
-    told
-}
-
-/// Sums up what several voters know of a lease.
-fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> Duty {
-    let mut grants = BTreeMap::<(&Text, u64), (usize, u64)>::new();
-    for (node, number, seconds) in known.iter().flat_map(|lease| &lease.holders) {
-        let (count, longest) = grants.entry((node, *number)).or_default();
-        (*count, *longest) = (*count + 1, (*longest).max(*seconds));
-    }
-    let holds = grants.iter().filter(|(_, (count, _))| *count >= majority);
-    let holders: Vec<Holder> = holds
-        .map(|(&(node, number), &(_, seconds))| Holder { node: node.clone(), number, seconds })
-        .collect();
-    let mut waiting: Vec<Text> = Vec::new();
-    for node in known.iter().flat_map(|lease| &lease.waiting) {
-        if !waiting.contains(node) && !holders.iter().any(|holder| holder.node == *node) {
-            waiting.push(node.clone());
-        }
-    }
-    let why = match grants.keys().next() {
-        _ if !holders.is_empty() => String::new(),
-        _ if votes < majority => format!("too few voters vote: {votes}, and it takes {majority}"),
-        Some((node, _)) => format!("only a minority of the voters still knows {node} as its holder"),
-        None => "the next host is about to take it".to_owned(),
-    };
-    Duty { name, holders, waiting, why: why.into() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lease(holders: &[(&str, u64, u64)], waiting: &[&str]) -> KnownLease {
-        KnownLease {
-            name: "vip".into(),
-            holders: holders.iter().map(|(node, number, age)| ((*node).into(), *number, *age)).collect(),
-            waiting: waiting.iter().map(|node| (*node).into()).collect(),
-        }
-    }
-
-    #[test]
-    fn a_majority_says_who_holds_a_lease() {
-        let held = lease(&[("a", 7, 3)], &["b"]);
-        let told = duty("vip".into(), &[held.clone(), lease(&[("a", 7, 4)], &["c", "b"])], (3, 2));
-        assert_eq!(told.holders, [Holder { node: "a".into(), number: 7, seconds: 4 }]);
-        assert_eq!((told.waiting, told.why), (vec!["b".into(), "c".into()], "".into()));
-        let told = duty("vip".into(), &[held.clone(), lease(&[], &["b"])], (3, 2));
-        assert!(told.holders.is_empty() && told.why.to_string().contains("minority"), "{told:?}");
-        let told = duty("vip".into(), &[held], (1, 2));
-        assert!(
-            told.holders.is_empty() && told.why.to_string().contains("too few voters vote: 1,"),
-            "{told:?}"
-        );
+        let duties = merged(self.voters, &self.offers, cx);
+        cx.errand(Errand::Lease(match self.occasion {
+            Occasion::Duties => LeaseErrand::TellList(self.client, duties),
+            Occasion::Doctor => LeaseErrand::Examine(self.client, duties),
+        }));
     }
 }

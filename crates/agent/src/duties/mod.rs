@@ -8,22 +8,28 @@
 //! Invariant: a lease is given back only when its client says that nothing is done under it any more. A client that is
 //! gone without that word leaves a lease that runs out.
 
+mod absence;
 mod clearing;
 mod disk;
 mod guards;
 mod listing;
 pub(crate) mod offered;
+mod offers;
 mod reasons;
 mod spreading;
+mod summary;
 mod ways;
 
+use self::absence::Absence;
 use self::clearing::Clearing;
 use self::disk::{Disk, Found, News};
 use self::guards::Guards;
-pub(crate) use self::listing::Asked;
 use self::listing::Listing;
+pub(crate) use self::listing::{Asked, Occasion};
 use self::offered::Offered;
+use self::offers::Offers;
 use self::spreading::Spreading;
+pub(crate) use self::summary::{SOON, STARTED};
 use self::ways::Ways;
 use crate::cx::Cx;
 use crate::errand::{Errand, LeaseErrand, Ticket, Waiter};
@@ -68,6 +74,8 @@ pub(crate) struct Duties {
     early: Vec<(Ticket, Lock)>,
     disk: Disk,
     offered: Offered,
+    offers: Offers,
+    absence: Absence,
     guards: Guards,
     listing: Listing,
     spreading: Spreading,
@@ -83,6 +91,8 @@ struct Client {
     name: Text,
     /// The lease as the client is told it, without the packets that give it back.
     held: Option<Held>,
+    /// Why it waits, if the configurations of the hosts do not fit together.
+    obstacle: Option<Text>,
 }
 
 impl Duties {
@@ -97,6 +107,8 @@ impl Duties {
             early: Vec::new(),
             disk: Disk::default(),
             offered: Offered::default(),
+            offers: Offers::default(),
+            absence: Absence::default(),
             guards: Guards::default(),
             listing: Listing::default(),
             spreading: Spreading::default(),
@@ -111,6 +123,10 @@ impl Duties {
         if cx.config.lease_voters.is_empty() {
             return;
         }
+        if let Some((what, remedy)) = forgetful(cx) {
+            cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
+        }
+        self.absence.look(cx);
         if !self.disk.read(cx) {
             self.found = Some(Found::default());
         }
@@ -167,7 +183,7 @@ impl Duties {
         }
         let id = self.next_want;
         self.next_want += 1;
-        self.clients.insert(id, Client { ticket, name: lock.name.clone(), held: None });
+        self.clients.insert(id, Client { ticket, name: lock.name.clone(), held: None, obstacle: None });
         if lock.duty != 0 {
             self.offered.on_asked(ticket, (&lock.name, lock.duty), cx);
         }
@@ -268,6 +284,12 @@ impl Duties {
 
     fn on_event(&mut self, id: WantId, event: lease::Event, cx: &mut Cx<'_>) {
         let Some(client) = self.clients.get_mut(&id) else { return };
+        client.obstacle = match &event {
+            lease::Event::Waiting(why @ (lease::Why::OtherList(_) | lease::Why::TwoLists(_))) => {
+                Some(reasons::told(why, cx).into())
+            }
+            _ => None,
+        };
         let record = match event {
             lease::Event::Held { .. } => return self.hold(id, event, cx),
             lease::Event::Waiting(why) => refusal(&why, true, cx),
@@ -325,10 +347,15 @@ impl Duties {
 
     /// Takes note of members that have come or gone. Voters tell them which list they have.
     pub(crate) fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
+        self.absence.look(cx);
         for member in members {
             match kind {
-                MemberEventKind::Join => self.give(lease::Input::Joined(&member.name), cx),
+                MemberEventKind::Join => {
+                    self.give(lease::Input::Joined(&member.name), cx);
+                    self.offers.repeat(&member.name, cx);
+                }
                 MemberEventKind::Leave | MemberEventKind::Reap => {
+                    self.offers.forget(&member.name);
                     self.give(lease::Input::Left(&member.name), cx);
                 }
                 MemberEventKind::Failed | MemberEventKind::Update => {}
@@ -339,19 +366,26 @@ impl Duties {
     /// Takes a message about leases. Returns whether it is one.
     pub(crate) fn on_told(&mut self, sender: SocketAddr, body: &[u8], cx: &mut Cx<'_>) -> bool {
         let Some(words) = body.strip_prefix(&MARK) else { return false };
-        if let Some(Words::Lease { from, message }) = Words::decode(words) {
-            if cx.node.member(from).is_none() {
-                self.ways.learn(from, sender);
+        match Words::decode(words) {
+            Some(Words::Lease { from, message }) => {
+                if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
+                    self.offers.repeat(from, cx);
+                }
+                if cx.node.member(from).is_none() {
+                    self.ways.learn(from, sender);
+                }
+                self.give(lease::Input::Message { from, bytes: message }, cx);
             }
-            self.give(lease::Input::Message { from, bytes: message }, cx);
+            Some(Words::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
+            _ => {}
         }
         true
     }
 
     /// Begins to list all leases for this client.
-    pub(crate) fn list(&mut self, ticket: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn list(&mut self, ticket: Ticket, occasion: Occasion, cx: &mut Cx<'_>) {
         let own = self.leases.as_ref().and_then(|leases| listing::own(leases, self.now(cx)));
-        self.listing.begin(ticket, own, cx);
+        self.listing.begin((ticket, occasion), own, self.offers.known(cx), cx);
     }
 
     /// Handles the reply to a call that asks a voter.
@@ -362,10 +396,15 @@ impl Duties {
     /// Handles what happens in a call. Returns whether the call is one of this part.
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
         if let CallNews::Heard { body, .. } = news
-            && let Some(Words::ListLeases) = Words::decode(body)
+            && let Some(question @ (Words::ListLeases | Words::ListDuties)) = Words::decode(body)
         {
             let known = self.leases.as_ref().and_then(|leases| listing::own(leases, self.now(cx)));
-            let body = Words::Leases(known).encode();
+            let body = match known {
+                Some(known) if question == Words::ListDuties => {
+                    Words::Duties(known, self.offers.known(cx)).encode()
+                }
+                known => Words::Leases(known).encode(),
+            };
             cx.command(Waiter::Nobody, Command::Say { call, body });
             return true;
         }
@@ -384,6 +423,10 @@ impl Duties {
             self.give(lease::Input::Tick, cx);
         }
         self.offered.on_tick(takes_work, cx);
+        self.tell_offers(takes_work, cx);
+        if self.absence.deadline().is_some_and(|due| due <= cx.clock.now) {
+            self.absence.look(cx);
+        }
         self.look_whether_over(cx);
         self.listing.on_tick(cx);
         self.spreading.on_tick(cx);
@@ -402,6 +445,7 @@ impl Duties {
             leases.map(|due| Instant::from_nanos(due.as_nanos().saturating_sub(ahead.as_nanos() as u64)));
         let own = [
             self.offered.deadline(),
+            self.absence.deadline(),
             self.listing.deadline(),
             self.spreading.deadline(),
             self.clearing_ends(),
@@ -430,6 +474,13 @@ impl Duties {
         }
         true
     }
+}
+
+/// Says so, with the remedy, if this host votes and keeps nothing on its disk.
+pub(crate) fn forgetful(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
+    let votes = cx.config.lease_voters.iter().any(|voter| **voter == *cx.node.name());
+    let what = "this voter keeps nothing over a restart: it then abstains, forgets the time of ends_in, and takes the numbers of leases from its clock";
+    (votes && cx.config.sources.merged.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
 }
 
 /// Whether a lease was granted by the voters of this agent's list.

@@ -6,7 +6,7 @@
 //!
 //! Invariants: a duty has one guard at most, also while it has not connected yet: it has a lock on a file, and before each
 //! start somebody looks for that. The guard of a duty that is not wanted any more is asked to end once, and never killed: it
-//! must first end what it runs.
+//! must first end what it runs. If a guard may have left something, another one ends that, also on a host that takes no work.
 
 use crate::config::table::{File, Record, Slot};
 use crate::config::{Config, DutySpec};
@@ -100,6 +100,8 @@ fn fault(spec: &DutySpec) -> Option<(&'static str, String)> {
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
 pub(super) struct Offered {
+    /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
+    has_begun: bool,
     is_running: bool,
     /// Whether the agent runs and this host takes work, as of the last tick.
     is_open: bool,
@@ -118,6 +120,8 @@ struct Duty {
     /// Whether the configuration still has it.
     is_offered: bool,
     guard: Option<Guard>,
+    /// Whether the last guard is known to have ended in order.
+    is_clear: bool,
     /// Time of the next start, and the pause after another early end.
     next: Instant,
     pause: Duration,
@@ -136,14 +140,25 @@ enum Guard {
 impl Duty {
     fn new(name: Text, mark: u64, spec: Option<DutySpec>, cx: &Cx<'_>) -> Duty {
         let (is_offered, next, pause) = (spec.is_some(), cx.clock.now, GUARD_PAUSES.0);
-        Duty { name, mark, spec, is_offered, guard: None, next, pause }
+        Duty { name, mark, spec, is_offered, guard: None, is_clear: false, next, pause }
     }
 
-    fn start(&mut self, cx: &mut Cx<'_>) {
+    /// Whether it needs a guard, to do it or to end what is left of it. `is_open` says whether this host takes work.
+    fn needs_guard(&self, is_open: bool) -> bool {
+        is_open && self.is_offered || !self.is_clear && self.spec.is_some()
+    }
+
+    /// Whether a guard is started when its pause is over. `taken` names duties whose earlier form must end first.
+    fn may_start(&self, is_open: bool, taken: &[Text]) -> bool {
+        self.guard.is_none() && self.needs_guard(is_open) && !(self.is_offered && taken.contains(&self.name))
+    }
+
+    fn start(&mut self, is_open: bool, cx: &mut Cx<'_>) {
         if let Some(spec) = &self.spec {
             let (id, began) = (cx.new_child(), cx.clock.now);
-            cx.out.run(id, guard_of(spec, cx));
-            self.guard = Some(Guard::Started { id, began, is_ending: false });
+            let is_ending = !(is_open && self.is_offered);
+            cx.out.run(id, guard_of(spec, is_ending, cx));
+            self.guard = Some(Guard::Started { id, began, is_ending });
         }
     }
 
@@ -170,7 +185,7 @@ impl Duty {
 
 impl Offered {
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
-        self.is_running = true;
+        (self.has_begun, self.is_running) = (true, true);
         self.replace(cx);
     }
 
@@ -181,7 +196,7 @@ impl Offered {
 
     /// Ends all guards: the agent is about to end.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_>) {
-        self.is_running = false;
+        (self.has_begun, self.is_running) = (true, false);
         self.on_tick(false, cx);
     }
 
@@ -208,16 +223,20 @@ impl Offered {
 
     /// Starts and ends guards.
     pub(super) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+        if !self.has_begun {
+            return;
+        }
         self.is_open = self.is_running && takes_work;
         let taken = self.taken();
         for duty in &mut self.duties {
             let is_wanted = self.is_open && duty.is_offered;
             if !is_wanted {
                 duty.end(self.is_running, cx);
-            } else if duty.guard.is_none() && duty.next <= cx.clock.now && !taken.contains(&duty.name) {
+            }
+            if duty.may_start(self.is_open, &taken) && duty.next <= cx.clock.now {
                 let folder = &cx.config.surroundings.run_files;
                 if folder.is_empty() {
-                    duty.start(cx);
+                    duty.start(self.is_open, cx);
                     continue;
                 }
                 let id = FileId(LOOKS + self.looks);
@@ -226,7 +245,7 @@ impl Offered {
                 duty.guard = Some(Guard::Sought(id));
             }
         }
-        self.duties.retain(|duty| duty.is_offered || duty.guard.is_some());
+        self.duties.retain(|duty| duty.is_offered || duty.guard.is_some() || duty.needs_guard(false));
     }
 
     /// Handles the end of a look for the guard of an earlier agent. Returns whether it was one.
@@ -242,13 +261,13 @@ impl Offered {
         if let Ok(Some(_)) = result {
             // It connects to this agent within moments, or ends.
             duty.next = cx.clock.now + GUARD_LOOK;
-        } else if self.is_open && duty.is_offered {
-            duty.start(cx);
+        } else if duty.needs_guard(self.is_open) {
+            duty.start(self.is_open, cx);
         }
         true
     }
 
-    /// Takes note of a guard that asks for a lease. It may be one that an earlier agent has started.
+    /// Takes note of a guard that speaks to this agent. It may be one that an earlier agent has started.
     pub(super) fn on_asked(&mut self, client: Ticket, (name, mark): (&Text, u64), cx: &mut Cx<'_>) {
         let known = self.duties.iter().position(|duty| duty.name == *name && duty.mark == mark);
         let at = known.unwrap_or_else(|| {
@@ -256,16 +275,16 @@ impl Offered {
             self.duties.len() - 1
         });
         let duty = &mut self.duties[at];
-        let is_ending = match duty.guard {
+        match duty.guard {
             Some(Guard::Started { .. }) => return,
-            Some(Guard::Inherited { is_ending, .. }) => is_ending,
+            Some(Guard::Inherited { .. }) => {}
             _ => {
                 let text = format!("the guard of the duty {} goes on with this agent", escape::line(name));
                 cx.log(Level::Info, "agent", &text);
-                false
             }
-        };
-        duty.guard = Some(Guard::Inherited { client, is_ending });
+        }
+        // A guard hears only answers to its last request, so it is asked to end anew.
+        duty.guard = Some(Guard::Inherited { client, is_ending: false });
     }
 
     /// Handles the end of a connection, which may be that of a guard.
@@ -289,28 +308,33 @@ impl Offered {
         let is_its = |guard: &mut Guard| matches!(guard, Guard::Started { id: own, .. } if *own == id);
         let ended = self.duties.iter_mut().find_map(|duty| Some((duty.guard.take_if(is_its)?, duty)));
         let Some((Guard::Started { began, is_ending, .. }, duty)) = ended else { return };
-        if is_ending {
+        // The front tells a signal that killed its guard as a shell does. SIGTERM ends a guard in order.
+        duty.is_clear = !matches!(status, ChildStatus::Signaled(_) | ChildStatus::Exited(129..=142 | 144..));
+        if is_ending && duty.is_clear {
             duty.next = cx.clock.now;
             return;
+        }
+        let (name, how) = (escape::line(&duty.name), reason(status, errors.last).err());
+        let ended =
+            format!("the guard of the duty {name} has ended with {}", how.as_deref().unwrap_or("success"));
+        if !duty.is_clear {
+            // Nobody extends its lease meanwhile.
+            duty.next = began + GUARD_PAUSES.0;
+            return cx.log(Level::Warn, "agent", &format!("{ended}; another one ends what it has left"));
         }
         if cx.clock.now.since(began) > GUARD_PAUSES.1 {
             duty.pause = GUARD_PAUSES.0;
         }
         duty.next = cx.clock.now + duty.pause;
-        let how = reason(status, errors.last).err().unwrap_or_else(|| "success".to_owned());
-        let text = format!(
-            "the duty {} has ended with {how}; this host offers it again in {}",
-            escape::line(&duty.name),
-            duration(duty.pause)
-        );
+        let text = format!("{ended}; this host offers it again in {}", duration(duty.pause));
         cx.log(Level::Warn, "agent", &text);
         duty.pause = (duty.pause * 2).min(GUARD_PAUSES.1);
     }
 
-    /// Names of the duties that have a guard.
+    /// Names of the duties of which something may run.
     pub(super) fn left(&self) -> impl Iterator<Item = &Text> {
         let has_guard =
-            |duty: &&Duty| duty.guard.as_ref().is_some_and(|guard| !matches!(guard, Guard::Sought(_)));
+            |duty: &&Duty| duty.needs_guard(false) || !matches!(duty.guard, None | Some(Guard::Sought(_)));
         self.duties.iter().filter(has_guard).map(|duty| &duty.name)
     }
 
@@ -321,9 +345,8 @@ impl Offered {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let taken = self.taken();
-        let may_start = |duty: &&Duty| duty.guard.is_none() && duty.is_offered && !taken.contains(&duty.name);
-        let waiting = self.duties.iter().filter(may_start);
-        waiting.map(|duty| duty.next).min().filter(|_| self.is_open)
+        let waiting = self.duties.iter().filter(|duty| duty.may_start(self.is_open, &taken));
+        waiting.map(|duty| duty.next).min().filter(|_| self.has_begun)
     }
 }
 
@@ -366,7 +389,7 @@ pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
 }
 
 /// The guard of a duty: `villein lock` without its front.
-fn guard_of(spec: &DutySpec, cx: &Cx<'_>) -> Program {
+fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
     let mut words = vec![b"/proc/self/exe".to_vec(), GUARD.into(), b"-tidy=true".to_vec()];
     words.push(format!("-duty={}", mark(spec, cx.config)).into());
     let mut flag = |name: &str, value: &[u8]| words.push([b"-", name.as_bytes(), b"=", value].concat());
@@ -376,6 +399,9 @@ fn guard_of(spec: &DutySpec, cx: &Cx<'_>) -> Program {
         if let Some(text) = text.as_ref().filter(|text| !text.is_empty()) {
             flag(name, text);
         }
+    }
+    if only_clears {
+        flag("only-clear", b"true");
     }
     flag("take-back", if spec.take_back == Some(true) { b"true" } else { b"false" });
     let numbers = [("at-most", spec.at_most.unwrap_or(1)), ("priority", spec.priority.unwrap_or(0))];

@@ -1,5 +1,6 @@
 //! Reasons why a lease cannot be had, in words for people.
 
+use super::STARTED;
 use crate::cx::Cx;
 use crate::escape;
 use villein_core::gotext::duration;
@@ -15,7 +16,7 @@ pub(super) fn told(why: &Why, cx: &Cx<'_>) -> String {
         Why::Full => "the voters know too many leases".to_owned(),
         Why::Abstaining => {
             let seconds = (cx.config.lease_time * 11 / 10).as_secs() + 1;
-            format!("voters have just started, and do not vote before {seconds} s are over")
+            format!("{STARTED}, and do not vote before {seconds} s are over")
         }
         Why::Held(by) if **by == *cx.node.name() => "this host holds it already".to_owned(),
         Why::Held(by) => format!("{} holds it", escape::line(by)),

@@ -19,8 +19,8 @@ pub(super) enum Then {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     New,
-    /// What earlier guards have left is being ended.
-    Clearing,
+    /// Processes that earlier guards have left are being ended.
+    Clearing(Then),
     /// The lease is asked for at this time, if this host can do the work.
     Resting(Nanos),
     Asking,
@@ -86,7 +86,7 @@ pub struct Course {
 }
 
 impl Course {
-    /// A guard that has done nothing yet. It begins with the first [`Input::Time`].
+    /// A guard that has done nothing yet. It begins with the first input.
     pub fn new(wishes: Wishes) -> Course {
         Course {
             phase: Phase::New,
@@ -132,13 +132,17 @@ impl Course {
     /// Takes in what has happened. Only [`Input::Time`] tells that a lease was not extended: a guard that stood still must
     /// first hear what the agent has said meanwhile.
     pub fn handle(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
+        if self.phase == Phase::New {
+            self.clear(out);
+        }
         // More records may have come meanwhile, which extend the lease further.
         let (is_whole, was_held) = (!matches!(input, Input::Lease(LeaseRecord::Held(_))), self.is_held());
         match input {
             Input::Time => self.on_time(now, out),
-            Input::Cleared(may_run) if self.phase == Phase::Clearing => self.on_cleared(may_run, out),
+            Input::Inherited(held) => self.on_inherited(now, held, out),
+            Input::Cleared(may_run) => self.on_cleared(may_run, out),
             Input::Ready if self.phase == Phase::Preparing => self.begin(now, out),
-            Input::Cleared(_) | Input::Ready => {}
+            Input::Ready => {}
             Input::Lease(LeaseRecord::Held(held)) => self.on_held(now, held, out),
             Input::Lease(record) => self.on_record(now, record, out),
             Input::Returned => {
@@ -178,7 +182,7 @@ impl Course {
             }
             Phase::Keeping(until, _) => until.min(self.held.as_ref().map_or(0, |held| held.until)),
             Phase::Returning(since, _) => since + PATIENCE,
-            Phase::Clearing | Phase::Asking | Phase::Over => Nanos::MAX,
+            Phase::Clearing(_) | Phase::Asking | Phase::Over => Nanos::MAX,
         };
         let check = if self.is_checked() { self.fitness.deadline() } else { Nanos::MAX };
         let reason = self.unexplained.unwrap_or(Nanos::MAX);

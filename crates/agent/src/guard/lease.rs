@@ -7,6 +7,16 @@ use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
 
 impl Course {
+    /// Keeps the lease of a dead guard until everything that ran under it has ended. Nothing starts under it.
+    pub(super) fn on_inherited(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
+        if matches!(self.phase, Phase::Clearing(_)) && now < held.until {
+            (self.held, self.is_asked) = (Some(held), true);
+            if self.alone_since.is_none() {
+                out.push(Action::Resume);
+            }
+        }
+    }
+
     pub(super) fn on_held(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
         let is_other = self.held.as_ref().is_some_and(|known| known.number != held.number);
         if is_other {
@@ -111,7 +121,7 @@ impl Course {
     pub(super) fn on_gone(&mut self, now: Nanos, why: String, outlives: bool, out: &mut Vec<Action>) {
         self.alone_since = Some(now);
         match self.phase {
-            Phase::Over | Phase::Ending(_) => {}
+            Phase::Over | Phase::Clearing(_) | Phase::Ending(_) => {}
             Phase::Returning(_, then) => self.finish(now, then, out),
             // The lease runs out, which is what the user wants.
             Phase::Keeping(..) if !outlives => self.exit(LOST, out),

@@ -19,7 +19,7 @@ mod tests;
 
 pub use self::course::Course;
 use villein_rpc::request::Ability;
-use villein_rpc::response::{LeaseRecord, Parting};
+use villein_rpc::response::{Held, LeaseRecord, Parting};
 
 /// Nanoseconds of `CLOCK_BOOTTIME`, or between two of its readings.
 pub type Nanos = u64;
@@ -49,6 +49,8 @@ pub enum Job {
 pub struct Wishes {
     /// Whether this is a duty of the configuration. Its guard stays until it is told to end.
     pub is_duty: bool,
+    /// Whether the guard only ends what a dead one has left, and asks for no new lease.
+    pub only_clears: bool,
     /// Whether to wait until the lease can be had.
     pub waits: bool,
     /// Whether nothing is said when another host has the lease.
@@ -76,6 +78,8 @@ pub struct Wishes {
 pub enum Input {
     /// It is this time, and all that the agent had said by then was handed over.
     Time,
+    /// A dead guard had this lease, and something may still run under it.
+    Inherited(Held),
     /// Nothing is left of the processes of earlier guards. Whether something else may run, which only `-stop` ends.
     Cleared(bool),
     /// All is ready for a start under the lease.

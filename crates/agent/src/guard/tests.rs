@@ -565,6 +565,48 @@ fn a_short_job_keeps_its_lease_for_a_while() {
     }
 }
 
+#[test]
+fn a_short_job_keeps_its_lease_over_many_extensions() {
+    let mut world = World::new(Wishes { at_least: 60 * SECOND, ..wishes() });
+    for _ in 0..60 {
+        assert!(!world.take().contains(&Action::GiveBack), "at {}", world.now);
+        world.give(held(7, world.now + 3 * SECOND, world.now + 4 * SECOND));
+        world.end(Job::Main, 0);
+        world.pass(SECOND);
+    }
+    assert_eq!(world.take(), [Action::GiveBack]);
+}
+
+#[test]
+fn the_lease_of_a_dead_guard_is_kept_until_its_work_has_ended() {
+    let mut course = Course::new(service());
+    let mut give = |input| {
+        let mut out = Vec::new();
+        course.handle(1, input, &mut out);
+        out.retain(|action| !matches!(action, Action::State(..)));
+        out
+    };
+    let lease = Held { number: 7, stop: LONG[0], until: LONG[1], ..Held::default() };
+    assert_eq!(give(Input::Time), [Action::Clear]);
+    assert_eq!(give(Input::Inherited(lease)), [Action::Resume]);
+    assert_eq!(give(held(7, LONG[0], LONG[1])), []);
+    assert_eq!(give(Input::Told(143)), []);
+    assert_eq!(give(Input::Cleared(true)), [Action::Run(Job::Stop)]);
+    give(Input::Ended(Job::Stop, 0));
+    assert_eq!(give(Input::Alone), [Action::Settle, Action::GiveBack]);
+    assert_eq!(give(Input::Returned), [Action::Exit(143)]);
+}
+
+#[test]
+fn stop_does_not_overtake_start() {
+    let mut world = World::new(service());
+    world.hold();
+    world.give(Input::Told(143));
+    assert_eq!(world.take(), [ASK, Action::Run(Job::Main), Action::Terminate]);
+    world.end(Job::Main, 0);
+    assert_eq!(world.take(), [Action::Run(Job::Stop)]);
+}
+
 /// Something that happens to a guard.
 #[derive(Clone, Debug)]
 enum Event {

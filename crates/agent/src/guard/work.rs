@@ -26,11 +26,22 @@ fn told(time: Nanos) -> String {
 }
 
 impl Course {
+    /// Begins to end what earlier guards have left. Nothing interrupts that.
+    pub(super) fn clear(&mut self, out: &mut Vec<Action>) {
+        self.phase = Phase::Clearing(if self.wishes.only_clears { Then::Exit(0) } else { Then::Again(0) });
+        out.push(Action::Clear);
+        if self.wishes.is_duty {
+            out.push(Action::State(Ability::Able, String::new()));
+        }
+    }
+
     /// Takes note that no earlier guard has left a process.
     pub(super) fn on_cleared(&mut self, may_run: bool, out: &mut Vec<Action>) {
+        let Phase::Clearing(then) = self.phase else { return };
         self.has_run = may_run && self.wishes.has_stop;
-        self.is_prepared = self.has_run;
-        self.end(Then::Again(0), out);
+        self.is_prepared = may_run;
+        self.wishes.at_least = if self.wishes.only_clears { 0 } else { self.wishes.at_least };
+        self.end(then, out);
     }
 
     pub(super) fn on_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
@@ -53,7 +64,7 @@ impl Course {
                 let after = *after;
                 self.give_back(now, after, out);
             }
-            Phase::Ending(after) | Phase::Returning(_, after) => {
+            Phase::Clearing(after) | Phase::Ending(after) | Phase::Returning(_, after) => {
                 if matches!(after, Then::Again(_)) {
                     *after = then;
                 }
@@ -78,7 +89,8 @@ impl Course {
     pub(super) fn end(&mut self, then: Then, out: &mut Vec<Action>) {
         self.fitness.call_off(out);
         let rules = Rules {
-            stop_first: self.wishes.serves || self.phase == Phase::Idle,
+            // A `start` that still runs is ended first, or it could bring the service up behind `stop`.
+            stop_first: self.wishes.serves && self.phase != Phase::Working || self.phase == Phase::Idle,
             grace: self.wishes.grace,
             patience: (!self.wishes.is_duty).then_some(STOP_PATIENCE.max(self.wishes.ends_in)),
         };
@@ -148,8 +160,11 @@ impl Course {
             return;
         }
         let how = format!("with status {status} after {}", told(ran));
-        let pause =
-            if ran >= PROOF { SECOND } else { self.fitness.fail(format!("its command has ended {how}")) };
+        let pause = if ran >= PROOF {
+            SECOND
+        } else {
+            self.fitness.fail(format!("its command ends with status {status}"))
+        };
         self.say(format!(
             "The command has ended {how}. This host asks for the lease again in {}.",
             told(pause)
@@ -227,13 +242,6 @@ impl Course {
             self.fitness.prove();
         }
         match self.phase {
-            Phase::New => {
-                self.phase = Phase::Clearing;
-                out.push(Action::Clear);
-                if self.wishes.is_duty {
-                    out.push(Action::State(Ability::Able, String::new()));
-                }
-            }
             Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
                 self.say("No other agent has come.");
                 self.end(Then::Exit(LOST), out);
@@ -247,7 +255,9 @@ impl Course {
                 out.push(Action::Ask { takes_back: self.takes_back });
             }
             Phase::Ending(then) => self.pass_ending(now, then, out),
-            Phase::Keeping(until, then) if now >= until => self.give_back(now, then, out),
+            Phase::Keeping(until, then) if now >= until.min(self.span().map_or(0, |(_, end)| end)) => {
+                self.give_back(now, then, out);
+            }
             Phase::Returning(since, then) if now >= since + PATIENCE => self.finish(now, then, out),
             _ => {}
         }
@@ -285,7 +295,7 @@ impl Course {
         let keeps = self.began + self.wishes.at_least;
         match span {
             Some((_, until)) if now < keeps.min(until) && matches!(then, Then::Exit(_)) => {
-                self.phase = Phase::Keeping(keeps.min(until), then);
+                self.phase = Phase::Keeping(keeps, then);
             }
             _ => self.give_back(now, then, out),
         }

@@ -111,19 +111,27 @@ fn of_duties(page: &mut Page, cx: &Cx<'_>) {
     if cx.config.lease_voters.is_empty() {
         return;
     }
-    let duty = |(name, state): (&String, &String)| {
-        let name = escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\"");
-        (format!("duty={name}"), f64::from(u8::from(state.starts_with(HELD))))
-    };
     // A duty that this host cannot do is not absent, so that an alarm sees when nobody has it.
-    let duties: Vec<(String, f64)> = stats::duties(cx).iter().map(duty).collect();
-    let duties: Vec<(&str, f64)> = duties.iter().map(|(name, held)| (name.as_str(), *held)).collect();
+    let mut duties = stats::duties(cx);
+    for name in cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()) {
+        duties.entry(name.to_string()).or_default();
+    }
+    let label = |name: &String| {
+        format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
+    };
+    let labels: Vec<String> = duties.keys().map(label).collect();
+    let (mut held, mut stuck) = (Vec::new(), Vec::new());
+    for (label, (name, state)) in labels.iter().zip(&duties) {
+        held.push((label.as_str(), f64::from(state.starts_with(HELD))));
+        stuck.push((label.as_str(), f64::from(cx.counters.stuck.contains(name))));
+    }
     page.put(
         "duty_held",
         "gauge",
         "1 for a duty or lock that this host holds, 0 if it waits or cannot.",
-        &duties,
+        &held,
     );
+    page.put("duty_stuck", "gauge", "1 for a duty or lock whose work this host cannot end.", &stuck);
 }
 
 /// Writes what the node counts and measures.

@@ -43,7 +43,7 @@ fn text(duties: &Duties, with_voters: bool) -> String {
         names.iter().map(|name| escape::line(name).into_owned()).collect::<Vec<_>>().join(", ")
     };
     let mut rows = Vec::new();
-    for Duty { name, holders, waiting, why } in &duties.leases {
+    for Duty { name, holders, waiting, why, .. } in &duties.leases {
         let name = escape::line(name);
         let waiting = if waiting.is_empty() { String::new() } else { format!("waiting: {}", list(waiting)) };
         if holders.is_empty() {
@@ -59,6 +59,12 @@ fn text(duties: &Duties, with_voters: bool) -> String {
     let mut text = String::from_utf8_lossy(&table(&rows)).into_owned();
     if !rows.is_empty() {
         text.push('\n');
+    }
+    for duty in &duties.leases {
+        for stuck in &duty.stuck {
+            let [name, node, why] = [&duty.name, &stuck.node, &stuck.why].map(|text| escape::line(text));
+            text.extend(["Stuck: ", &name, " on ", &node, ": ", &why, "\n"]);
+        }
     }
     if with_voters {
         let votes = duties.voters.iter().filter(|voter| voter.votes);
@@ -84,6 +90,13 @@ fn json(duties: &Duties) -> String {
         holders: Vec<Holder>,
         waiting: Vec<String>,
         why: String,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        stuck: Vec<Stuck>,
+    }
+    #[derive(Serialize)]
+    struct Stuck {
+        node: String,
+        why: String,
     }
     #[derive(Serialize)]
     struct Holder {
@@ -104,6 +117,9 @@ fn json(duties: &Duties) -> String {
             .collect(),
         waiting: duty.waiting.iter().map(ToString::to_string).collect(),
         why: duty.why.to_string(),
+        stuck: (duty.stuck.iter())
+            .map(|stuck| Stuck { node: stuck.node.to_string(), why: stuck.why.to_string() })
+            .collect(),
     };
     let voter = |voter: &VoterState| Voter {
         node: voter.node.to_string(),
@@ -120,7 +136,7 @@ fn json(duties: &Duties) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_rpc::response::Holder;
+    use villein_rpc::response::{Holder, Stuck};
 
     #[test]
     fn duties_are_a_table() {
@@ -130,6 +146,11 @@ mod tests {
             holders: holders.iter().map(|node| holder(node)).collect(),
             waiting: waiting.iter().map(|node| (*node).into()).collect(),
             why: why.into(),
+            stuck: holders
+                .iter()
+                .skip(1)
+                .map(|node| Stuck { node: (*node).into(), why: "no".into() })
+                .collect(),
         };
         let voter =
             |node: &str, why: &str| VoterState { node: node.into(), votes: why.is_empty(), why: why.into() };
@@ -141,6 +162,7 @@ mod tests {
 backup  nobody  x\\ny               waiting: a
 vip     a       for 1m5s, lease 7  waiting: c, d
 vip     b       for 1m5s, lease 7  
+Stuck: vip on b: no
 Voters: a, b
 c does not vote: it is gone
 ";

@@ -13,6 +13,7 @@ mod traces;
 mod voice;
 
 use std::ffi::{OsStr, OsString};
+use std::fs::File;
 use std::io::{self, PipeWriter, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
@@ -25,6 +26,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_core::text::Secret;
@@ -40,6 +42,9 @@ use crate::args::LockArgs;
 /// First word of the command line of a guard.
 pub(crate) const GUARD: &str = "lock-guard";
 
+/// Variable in which a guard gets the value of `-rpc-auth`, because every user can read its command line.
+const TOKEN: &str = "VILLEIN_GUARD_TOKEN";
+
 /// Shortest and longest pause between two looks whether killed processes are gone.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
@@ -54,14 +59,24 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
         return Err(Failure::Remark("Write -- before the command: villein lock NAME -- COMMAND".into()));
     }
     request(args).map_err(|why| Failure::Remark(why.into_bytes()))?;
-    match lead(&words(args))? {
+    let notes = File::from(memfd_create("lease", MemfdFlags::empty()).map_err(io::Error::from)?);
+    let mut words = words(args);
+    words.insert(0, format!("-notes={}", notes.as_raw_fd()).into());
+    let token = args.rpc.rpc_auth.as_ref();
+    let ended = lead(&words, token)?;
+    // A killed guard has not run `-stop`. Another one does, and keeps the lease meanwhile.
+    if matches!(ended, WaitStatus::Signaled(..)) && args.stop.is_some() && notes.metadata()?.len() > 0 {
+        words.insert(0, "-only-clear=true".into());
+        lead(&words, token)?;
+    }
+    match children::status_of(ended).unwrap_or(1) {
         0 => Ok(()),
         status => Err(Failure::Status(status)),
     }
 }
 
 /// Starts a guard with these words, and stays with it until it has ended. Returns its status.
-fn lead(words: &[OsString]) -> io::Result<u8> {
+fn lead(words: &[OsString], token: Option<&Secret>) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;
     // A shell that has replaced itself by this program may have left children of its own.
     let others = children::descendants(&[]);
@@ -70,6 +85,7 @@ fn lead(words: &[OsString]) -> io::Result<u8> {
     fcntl_setfd(&lifeline, FdFlags::empty()).map_err(io::Error::from)?;
     let mut guard = Command::new("/proc/self/exe");
     guard.arg0(crate::args::PROGRAM).arg(GUARD).arg(format!("-front={}", lifeline.as_raw_fd())).args(words);
+    guard.envs(token.map(|token| (TOKEN, OsStr::from_bytes(token.reveal()))));
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);
@@ -81,7 +97,7 @@ fn lead(words: &[OsString]) -> io::Result<u8> {
             voice.finish(guard::LAST_WORDS);
         }
     }
-    Ok(children::status_of(ended).unwrap_or(1))
+    Ok(ended)
 }
 
 /// Passes signals on to the guard until that has ended.
@@ -172,7 +188,6 @@ fn words(args: &LockArgs) -> Vec<OsString> {
         ("rpc-addr", &args.rpc.rpc_addr),
     ];
     words.extend(texts.into_iter().filter_map(|(name, text)| Some(flag(name, text.as_ref()?))));
-    words.extend(args.rpc.rpc_auth.as_ref().map(|token| flag("rpc-auth", Secret::reveal(token))));
     words.push("--".into());
     words.extend(args.words.iter().map(|word| OsStr::from_bytes(word).to_owned()));
     words
@@ -185,12 +200,11 @@ mod tests {
     #[test]
     fn a_guard_gets_all_that_was_typed() {
         let typed = "-try -quiet -ends-in=1m -at-least=2s -at-most=2 -priority=-3 -take-back -stop=a=b -fence=f -check=c -check-interval=2s -grace=1ms \
-                     -rpc-addr=127.0.0.1:1 -rpc-auth=sekret web -- echo -n --";
+                     -rpc-addr=127.0.0.1:1 web -- echo -n --";
         let typed: Vec<OsString> = typed.split_ascii_whitespace().map(OsString::from).collect();
         let first = guard::GuardArgs::read(&typed).expect("it is right").lock;
         let second = guard::GuardArgs::read(&words(&first)).expect("it is right").lock;
         assert_eq!(format!("{first:?}"), format!("{second:?}"));
-        assert_eq!(second.rpc.rpc_auth.as_ref().map(Secret::reveal), Some(&b"sekret"[..]));
         assert_eq!(command(&second).iter().map(Text::to_string).collect::<Vec<_>>(), ["echo", "-n", "--"]);
         let request = request(&second).expect("it is right");
         let expected = Lock {

@@ -1,6 +1,12 @@
 //! Leases among real agents: who holds a name, and how fast it goes on to the next host.
 
-use crate::support::{Agent, Folder, Kind, Printed, Program, Runtime, on_every_runtime, run, wait_until};
+use crate::support::{
+    Agent, Folder, Kind, Printed, Program, Runtime, available, on_every_runtime, run, serf_is_here,
+    wait_until,
+};
+use std::ffi::OsStr;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::process::Command;
 use villein_rpc::request::Lock;
 use villein_rpc::response::{Held, LeaseRecord};
@@ -10,6 +16,8 @@ on_every_runtime! {
     a_lease_has_one_holder_and_goes_on_to_the_next,
     a_lease_whose_client_is_gone_runs_out,
     without_voters_nothing_is_held,
+    restarts_move_nothing_beside_serf_and_older_releases,
+    doctor_and_metrics_tell_what_is_wrong_with_duties,
 }
 
 /// A cluster whose hosts vote.
@@ -124,5 +132,111 @@ fn without_voters_nothing_is_held(runtime: Runtime) {
         let printed = run(command.args(words).env("SERF_RPC_ADDR", &agent.rpc));
         assert_eq!(printed.status, Some(1), "it is no lease that somebody else has: {printed:?}");
         assert_eq!(printed.stderr.matches("set lease_voters").count(), 1, "{printed:?}");
+    }
+}
+
+/// The voters are two agents of this release and one of 0.2.0; agents of 0.1.0 and of Serf are members.
+fn restarts_move_nothing_beside_serf_and_older_releases(runtime: Runtime) {
+    let released = |name| {
+        let program = std::env::var_os(name);
+        available(&format!("the program of a release ({name})"), program.is_some()).then_some(program?)
+    };
+    let (Some(first), Some(second), true) =
+        (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), serf_is_here())
+    else {
+        return;
+    };
+    let folder = Folder::new("duties-releases");
+    let ip = |number: usize| runtime.here(&format!("127.51.4.{}", number + 1));
+    // The lease leaves a busy machine twelve seconds for a restart.
+    let text = r#"{"lease_voters": ["a", "b", "c"], "lease_time": "20s", "duties": [{"name": "x",
+        "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
+    std::fs::write(folder.path("agent.json"), text).expect("the folder can be written");
+    let ours = OsStr::new(Program::Villein.path());
+    let programs = [ours, ours, &second, &first, OsStr::new(Program::Serf.path())];
+    let start = |at: usize| {
+        let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
+        let mut command = Command::new(programs[at]);
+        command.args(["agent", "-node", name, "-bind", &ip(at), "-rpc-addr", &rpc, "-snapshot", name]);
+        command.args(["-retry-join", &ip(0), "-retry-interval=1s"]);
+        command.args((at < 2).then(|| runtime.flag())).args((at < 3).then_some("-config-file=agent.json"));
+        command.current_dir(folder.root()).env("RUNTIME_DIRECTORY", folder.root());
+        let agent = Agent::spawn(command, &rpc);
+        agent.wait_for("agent: Serf agent starting");
+        agent
+    };
+    let ask = |at: usize, words: &[&str]| {
+        run(Command::new(programs[at]).args(words).env("SERF_RPC_ADDR", format!("{}:7373", ip(at)))).stdout
+    };
+    let wait = |at, words: &[&str], text: &str| {
+        wait_until(text, || ask(at, words).contains(text), || ask(at, words));
+    };
+    let has_begun =
+        |text: &str| wait_until(text, || folder.read("journal") == text, || folder.read("journal"));
+    // Each is drained while the voters still abstain, so that a gets the duty.
+    let mut agents = vec![start(0)];
+    for at in [1, 2] {
+        agents.push(start(at));
+        ask(at, &["drain"]);
+    }
+    agents.extend([3, 4].map(start));
+    has_begun("on.a\n");
+    wait(0, &["duties"], "Voters: a, b, c\n");
+    ask(2, &["drain", "-off"]);
+    wait(2, &["duties"], "waiting: c");
+    // The old voter forgets its grants, so it comes last.
+    for together in [&[0][..], &[1], &[0, 1], &[0, 1, 2, 3, 4]] {
+        for at in together {
+            agents[*at].signal("TERM");
+        }
+        for at in together {
+            agents[*at].wait();
+            agents[*at] = start(*at);
+        }
+        wait(0, &["info"], "x = held, lease");
+        assert_eq!(folder.read("journal"), "on.a\n", "{together:?}");
+    }
+    wait(2, &["duties"], "waiting: c");
+    ask(0, &["drain"]);
+    has_begun("on.a\non.c\n");
+    wait(1, &["duties"], "x  c  for ");
+}
+
+fn doctor_and_metrics_tell_what_is_wrong_with_duties(runtime: Runtime) {
+    let (folder, ip) = (Folder::new("duties-doctor"), runtime.here("127.51.5.1"));
+    let text = format!(
+        r#"{{"lease_voters": ["a"], "lease_time": "1s", "http_addr": ["{ip}:7380"], "duties": [
+            {{"name": "ill", "run": "sleep 1000", "check": "exit 3"}},
+            {{"name": "db", "start": "true", "stop": "test ! -d {}", "check": "false"}}]}}"#,
+        folder.root().display()
+    );
+    std::fs::write(folder.path("agent.json"), text).expect("the folder can be written");
+    let agent = Agent::on_loopback(
+        runtime,
+        &ip,
+        "a",
+        &[&format!("-config-file={}", folder.path("agent.json").display())],
+    );
+    let ask = |words: &[&str]| {
+        run(Command::new(Program::Villein.path()).args(words).env("SERF_RPC_ADDR", &agent.rpc)).stdout
+    };
+    for found in [
+        "a: nobody has the duty ill: on a: its check fails with status 3",
+        "a: db is stuck on this host: its 'stop' has failed with status 1",
+        "Remedy: set snapshot_path",
+    ] {
+        wait_until(found, || ask(&["doctor"]).contains(found), || ask(&["doctor"]));
+    }
+    let metrics = || {
+        let (mut stream, mut page) = (TcpStream::connect((&*ip, 7380)).expect("it listens"), String::new());
+        write!(stream, "GET /metrics HTTP/1.0\r\nHost: {ip}\r\n\r\n").expect("it reads");
+        stream.read_to_string(&mut page).expect("it answers");
+        page
+    };
+    assert!(metrics().contains("villein_duty_stuck{duty=\"db\"} 1\n"));
+    ask(&["duties", "-ended=db"]);
+    ask(&["drain"]);
+    for line in ["villein_duty_stuck{duty=\"db\"} 0\n", "villein_duty_held{duty=\"ill\"} 0\n"] {
+        wait_until(line, || metrics().contains(line), metrics);
     }
 }

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use villein_rpc::request::{Lock, Stop};
-use villein_rpc::response::{Held, LeaseRecord, Parting};
+use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 use villein_rpc::{Decoder, Record, Request, ResponseHeader};
 
 /// Longest time for anything that is expected to happen.
@@ -47,6 +47,8 @@ struct State {
     /// Leases that were asked for, and how many were given back.
     asked: Vec<Lock>,
     returned: usize,
+    /// Token that a client has shown.
+    token: Vec<u8>,
 }
 
 /// The agent.
@@ -81,6 +83,7 @@ impl Agent {
             client: None,
             asked: Vec::new(),
             returned: 0,
+            token: Vec::new(),
         };
         let agent = Agent { addr, voter, shared: Arc::new((Mutex::new(state), Condvar::new())) };
         let (shared, to) = (agent.shared.clone(), agent.voter.local_addr().expect("it is bound").to_string());
@@ -122,6 +125,10 @@ impl Agent {
 
     pub(crate) fn returned(&self) -> usize {
         self.state().returned
+    }
+
+    pub(crate) fn token(&self) -> Vec<u8> {
+        self.state().token.clone()
     }
 
     /// Has somebody else hold the lease.
@@ -235,6 +242,7 @@ fn serve(mut socket: TcpStream, shared: &Arc<(Mutex<State>, Condvar)>, voter: &s
                     state.client = None;
                     state.returned += 1;
                 }
+                Request::Auth(auth) => state.token = auth.auth_key.to_vec(),
                 _ => {}
             }
             shared.1.notify_all();
@@ -265,6 +273,7 @@ fn hold(ask: usize, shared: &Arc<(Mutex<State>, Condvar)>, voter: &str) {
                 farewell,
                 boot,
                 folder,
+                voters: vec![Voter { node: "web1".into(), to: voter.into() }],
                 clock: now(),
                 ..Held::default()
             })

@@ -4,7 +4,7 @@
 //! runs while the machine sleeps. `course` decides; this file only performs it. Invariant: nothing here waits for
 //! something whose time is not bounded.
 //!
-//! An agent starts guards too, for its duties. If the agent dies, the end of the connection ends them.
+//! An agent starts guards too, for its duties. Those that hold a lease go on with the next agent.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -20,12 +20,12 @@ use std::time::Duration;
 use clap::{ArgAction, Args, FromArgMatches};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
-use nix::sys::time::TimeSpec;
-use nix::sys::timer::{Expiration, TimerSetTimeFlags};
-use nix::sys::timerfd::{ClockId, TimerFd, TimerFlags};
 use nix::unistd::{Pid, getpgrp, setpgid};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
 use villein_agent::escape;
 use villein_agent::guard::{Action, Course, Input, Job, Nanos, Wishes};
 use villein_rpc::request::{Ability, Lock, LockState, Resume};
@@ -68,6 +68,13 @@ pub(super) struct GuardArgs {
     #[arg(long, require_equals = true, action = ArgAction::Set)]
     #[arg(default_value = "false", value_parser = boolean())]
     tidy: bool,
+    /// Whether to end what a dead guard has left, and nothing more.
+    #[arg(long, require_equals = true, action = ArgAction::Set)]
+    #[arg(default_value = "false", value_parser = boolean())]
+    only_clear: bool,
+    /// Descriptor of a file in which the front keeps the lease for the next guard.
+    #[arg(long, value_parser = integer())]
+    notes: Option<i64>,
     /// Fingerprint of the duty as configured.
     #[arg(long, default_value = "0")]
     duty: u64,
@@ -102,6 +109,7 @@ impl GuardArgs {
         let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
         Wishes {
             is_duty: self.is_duty(),
+            only_clears: self.only_clear,
             waits: !self.lock.once,
             is_quiet: self.lock.quiet,
             takes_back: self.lock.take_back,
@@ -120,11 +128,12 @@ impl GuardArgs {
         self.tidy || self.duty != 0
     }
 
-    fn about(&self) -> About {
+    fn about(&self, notes: Option<File>) -> About {
         let path = |path: &Text| OsStr::from_bytes(path).into();
         About {
             name: self.lock.words.first().map(|name| name.to_vec()).unwrap_or_default(),
             is_duty: self.is_duty(),
+            notes,
             mark: self.mark.as_ref().map(path),
             folder: self.folder.as_ref().map(path),
         }
@@ -139,7 +148,9 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     let _ = prctl::set_name(c"lock-guard");
     let ended = GuardArgs::read(words).and_then(|args| match args.front {
         Some(_) => Guard::new(args)?.watch(),
-        None => super::lead(words).map_err(|error| villein_host::os_words(&error)),
+        None => super::lead(words, None)
+            .map(|ended| children::status_of(ended).unwrap_or(1))
+            .map_err(|error| villein_host::os_words(&error)),
     });
     ended.unwrap_or_else(|why| {
         remark(&why);
@@ -154,7 +165,7 @@ struct Guard {
     course: Course,
     children: Children,
     signals: Signals,
-    timer: TimerFd,
+    timer: OwnedFd,
     link: Option<Link>,
     front: Option<File>,
     /// Process group of the front, if that has a terminal. The command joins it, and so has the terminal as without a
@@ -179,26 +190,36 @@ struct Guard {
 
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
-    fn new(args: GuardArgs) -> Result<Guard, String> {
+    fn new(mut args: GuardArgs) -> Result<Guard, String> {
         let told = |error: io::Error| villein_host::os_words(&error);
         signals::reset().map_err(told)?;
-        let front = args.front.and_then(|number| i32::try_from(number).ok()).map(inherited);
-        let front = front.transpose().map_err(told)?;
+        let open = |number: Option<i64>| {
+            number.and_then(|number| i32::try_from(number).ok()).map(inherited).transpose()
+        };
+        let (front, notes) = (open(args.front).map_err(told)?, open(args.notes).map_err(told)?);
+        if let Some(token) = std::env::var_os(super::TOKEN) {
+            args.lock.rpc.rpc_auth = Some(token.into_encoded_bytes().into());
+        }
         let request = Lock { duty: args.duty, ..super::request(&args.lock)? };
         prctl::set_child_subreaper(true).map_err(|error| told(error.into()))?;
         let client = connect(&args.lock.rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
             other => format!("{other:?}"),
-        })?;
-        let link = Link::new(client)?;
+        });
+        let (link, pending) = match client.and_then(Link::new) {
+            Ok(link) => (Some(link), VecDeque::new()),
+            // Work can be ended without an agent.
+            Err(why) if args.only_clear => (None, [Input::Gone(why, true)].into()),
+            Err(why) => return Err(why),
+        };
         let signals = Signals::take(true).map_err(told)?;
         let terminal = File::open("/dev/tty").is_ok().then(getpgrp);
         // Keys of the terminal are for the command. A guard that leads its session is alone in its group already.
         let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
-        let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC | TimerFlags::TFD_NONBLOCK);
+        let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK);
         // Threads begin after the signals were taken, which they then leave alone.
         let (teller, news) = news::channels().map_err(told)?;
-        let traces = Traces::new(args.about(), teller.try_clone().map_err(told)?).map_err(told)?;
+        let traces = Traces::new(args.about(notes), teller.try_clone().map_err(told)?).map_err(told)?;
         Ok(Guard {
             course: Course::new(args.wishes()),
             place: Place { boot: villein_host::boot_id().unwrap_or_default(), now: 0 },
@@ -207,7 +228,7 @@ impl Guard {
             children: Children::default(),
             signals,
             timer: timer.map_err(|error| told(error.into()))?,
-            link: Some(link),
+            link,
             front,
             terminal,
             voice: Voice::new().map_err(told)?,
@@ -218,7 +239,7 @@ impl Guard {
             is_seeking: false,
             is_mute: false,
             farewell: None,
-            pending: VecDeque::new(),
+            pending,
             exit: None,
         })
     }
@@ -284,8 +305,12 @@ impl Guard {
     fn hear_agent(&mut self) {
         let Some(link) = &mut self.link else { return };
         let (heard, end) = link.hear(&mut self.place);
+        let has_news = !heard.is_empty();
         for input in heard {
             self.give(input);
+        }
+        if let Some(held) = self.course.held().filter(|_| has_news) {
+            self.traces.extend(held);
         }
         if let Err(why) = end {
             self.lose_agent(why);
@@ -353,8 +378,7 @@ impl Guard {
         match action {
             Action::Clear => self.traces.clear(),
             Action::Prepare => {
-                let folder = self.course.held().map(|held| OsStr::from_bytes(&held.folder).into());
-                self.traces.prepare(self.number().unwrap_or(0), folder.unwrap_or_default());
+                self.traces.prepare(self.course.held().expect("work is prepared under a lease"));
             }
             Action::Settle => self.traces.settle(),
             Action::Ask { takes_back } => {
@@ -453,7 +477,7 @@ impl Guard {
             // The output of a check every few seconds is of no use to anybody.
             command.stdout(Stdio::null());
         }
-        command.env(children::NAME, OsStr::from_bytes(&self.request.name));
+        command.env_remove(super::TOKEN).env(children::NAME, OsStr::from_bytes(&self.request.name));
         match self.number() {
             Some(number) => command.env(children::NUMBER, number.to_string()),
             None => command.env_remove(children::NUMBER),
@@ -470,13 +494,12 @@ impl Guard {
 
     /// Waits until something happens, or something is due.
     fn wait(&self) -> io::Result<()> {
-        if let Some(deadline) = self.course.deadline() {
-            // A timer that is set to 0 never ends.
-            let at = TimeSpec::from_duration(Duration::from_nanos(deadline.max(1)));
-            self.timer.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME)?;
-        } else {
-            self.timer.unset()?;
-        }
+        // A timer that is set to 0 never ends. It is set past the C library, as the clock is read, so that a preloaded
+        // library such as faketime cannot shift one of the two.
+        let at = Duration::from_nanos(self.course.deadline().map_or(0, |deadline| deadline.max(1)));
+        let it_value = Timespec::try_from(at).map_err(io::Error::other)?;
+        let once = Itimerspec { it_value, it_interval: Timespec::default() };
+        timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &once)?;
         let mut watched = vec![
             PollFd::new(&self.signals, PollFlags::IN),
             PollFd::from_borrowed_fd(self.timer.as_fd(), PollFlags::IN),
@@ -496,7 +519,7 @@ pub(super) fn now() -> Nanos {
     time.tv_sec.cast_unsigned() * 1_000_000_000 + time.tv_nsec.cast_unsigned()
 }
 
-/// Takes the pipe that the front has opened for this process, so that no command gets it too.
+/// Takes a descriptor that the front has opened for this process, so that no command gets it too.
 #[expect(unsafe_code, reason = "a descriptor that another program has left open is known by its number only")]
 fn inherited(number: i32) -> io::Result<File> {
     // SAFETY: the front has opened this descriptor for the guard, and nothing else in the guard uses it.

@@ -1,7 +1,8 @@
 //! What a guard notes about itself, so that a later one can end what it has left.
 //!
 //! - A file in the run folder, which it keeps locked while it lives. It names the lease under which something runs. Whoever
-//!   finds one without a lock has found a dead guard, and ends the processes that have this lease in their environment.
+//!   finds one without a lock has found a dead guard, and ends the processes that have this lease in their environment. It
+//!   has the last times of the lease too, so that the finder can keep it until then.
 //! - The mark of a duty, on the disk: a file that is there while nothing runs. It outlives the boot, as what `-stop` ends may
 //!   do: an address of a cloud, for instance.
 //!
@@ -9,9 +10,9 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Seek};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
@@ -21,6 +22,9 @@ use nix::sys::signal::Signal;
 use rustix::fs::{FlockOperation, flock};
 use villein_agent::guard::{Input, file_name};
 use villein_agent::guard_file;
+use villein_rpc::framing::Limits;
+use villein_rpc::response::{Held, LeaseRecord};
+use villein_rpc::{Objects, Record};
 
 use super::children;
 use super::news::{News, Teller};
@@ -31,22 +35,29 @@ const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 /// End of the names of files of guards that belong to no duty. Several may want the same lease.
 const OF_LOCK: &str = ".lock";
 
+/// Bytes that are read of a note: more than one with seven voters has.
+const NOTE: u64 = 16 << 10;
+
 /// Task for the thread.
 #[derive(Debug)]
 enum Task {
     /// End what earlier guards have left.
     Clear,
-    /// Something is about to run under the lease with this number. The path is the beginning of those in the run folder.
-    Prepare(u64, PathBuf),
+    /// Something is about to run under this lease.
+    Prepare(Held),
+    /// The lease has new times.
+    Extend(Held),
     /// Nothing runs any more.
     Settle,
 }
 
 /// What the notes are about.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug)]
 pub(super) struct About {
     pub(super) name: Vec<u8>,
     pub(super) is_duty: bool,
+    /// File of the front, which gets the same notes as the one in the run folder.
+    pub(super) notes: Option<File>,
     pub(super) mark: Option<PathBuf>,
     /// Beginning of the paths in the run folder, if it is known from the start.
     pub(super) folder: Option<PathBuf>,
@@ -63,7 +74,8 @@ impl Traces {
     pub(super) fn new(about: About, teller: Teller) -> io::Result<Traces> {
         let (tasks, next) = channel();
         let keeper = thread::Builder::new().name("traces".to_owned());
-        let keeper = keeper.spawn(move || Keeper { about, teller, file: None }.keep(&next))?;
+        let keeper =
+            keeper.spawn(move || Keeper { about, teller, file: None, is_noted: false }.keep(&next))?;
         Ok(Traces { tasks, keeper })
     }
 
@@ -71,8 +83,12 @@ impl Traces {
         self.give(Task::Clear);
     }
 
-    pub(super) fn prepare(&self, number: u64, folder: PathBuf) {
-        self.give(Task::Prepare(number, folder));
+    pub(super) fn prepare(&self, held: &Held) {
+        self.give(Task::Prepare(held.clone()));
+    }
+
+    pub(super) fn extend(&self, held: &Held) {
+        self.give(Task::Extend(held.clone()));
     }
 
     pub(super) fn settle(&self) {
@@ -99,6 +115,8 @@ struct Keeper {
     teller: Teller,
     /// The own file in the run folder, which is locked.
     file: Option<(PathBuf, File)>,
+    /// Whether the notes say that something runs.
+    is_noted: bool,
 }
 
 impl Keeper {
@@ -109,16 +127,18 @@ impl Keeper {
                     let may_run = self.clear();
                     self.teller.tell(News::Input(Input::Cleared(may_run)));
                 }
-                Task::Prepare(number, folder) => {
-                    self.prepare(number, &folder);
+                Task::Extend(held) if self.is_noted => self.note(Some(held)),
+                Task::Extend(_) => {}
+                Task::Prepare(held) => {
+                    self.prepare(held);
                     self.teller.tell(News::Input(Input::Ready));
                 }
                 Task::Settle => self.settle(),
             }
         }
         // Nobody looks for what a guard has left that ended in order.
-        if let Some((path, mut file)) = self.file
-            && read(&mut file).is_empty()
+        if let Some((path, file)) = self.file
+            && file.metadata().is_ok_and(|file| file.len() == 0)
         {
             let _ = fs::remove_file(path);
         }
@@ -127,19 +147,51 @@ impl Keeper {
     /// Waits until no other guard has this duty, and ends what a dead one has left. Returns whether `-stop` must run.
     fn clear(&mut self) -> bool {
         if !self.about.is_duty {
-            return false;
+            self.is_noted = self.about.notes.as_ref().is_some_and(|file| self.inherit(file));
+            return self.is_noted;
         }
-        let mut was_running = false;
         if let Some(folder) = &self.about.folder {
             let path = guard_file(folder.as_os_str().as_bytes(), &self.about.name);
             // Without a run folder there is nothing to find, and `-stop` does its work.
-            if let Ok(mut file) = lock(&path, true) {
-                was_running = end_rest(&mut file, &self.about.name);
+            if let Ok(file) = lock(&path, true) {
+                self.is_noted = self.inherit(&file);
                 self.hold(path, file);
             }
         }
         let is_settled = self.about.mark.as_ref().is_some_and(|mark| mark.exists());
-        was_running || !is_settled
+        self.is_noted || !is_settled
+    }
+
+    /// Takes over the lease in this file of a dead guard, and ends its processes. Returns whether anything may have run.
+    fn inherit(&self, file: &File) -> bool {
+        if let Some(held) = read(file) {
+            let number = held.number;
+            // An agent of release 0.2.0 tells no voters, and cannot go on with a lease.
+            if !held.voters.is_empty() {
+                self.teller.tell(News::Input(Input::Inherited(held)));
+            }
+            // The front of `villein lock` has ended them already.
+            if self.about.is_duty {
+                end_rest(&self.about.name, number);
+            }
+        }
+        file.metadata().is_ok_and(|file| file.len() > 0)
+    }
+
+    /// Notes the lease under which something runs, or that nothing does.
+    fn note(&mut self, held: Option<Held>) {
+        self.is_noted = held.is_some();
+        let mut bytes = Vec::new();
+        if let Some(held) = held {
+            // Other users can read the file, and the packets would give the lease back.
+            let boot = villein_host::boot_id().unwrap_or_default().into();
+            Record::Lease(LeaseRecord::Held(Held { farewell: Vec::new(), boot, ..held })).encode(&mut bytes);
+        }
+        for file in self.file.iter().map(|(_, file)| file).chain(&self.about.notes) {
+            // The guard may be killed at any time, so the old note stays until the new one is there. If the run folder is
+            // full, a later guard finds less.
+            let _ = file.write_all_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64));
+        }
     }
 
     fn hold(&mut self, path: PathBuf, file: File) {
@@ -147,12 +199,15 @@ impl Keeper {
         self.teller.tell(News::Kept);
     }
 
-    fn prepare(&mut self, number: u64, folder: &Path) {
+    fn prepare(&mut self, held: Held) {
+        let folder = Path::new(OsStr::from_bytes(&held.folder));
         let name = file_name(&self.about.name);
         if !self.about.is_duty && self.file.is_none() && !folder.as_os_str().is_empty() {
             for path in files(folder, &format!(".{name}."), OF_LOCK) {
-                if let Ok(mut file) = lock(&path, false) {
-                    end_rest(&mut file, &self.about.name);
+                if let Ok(file) = lock(&path, false) {
+                    if let Some(left) = read(&file) {
+                        end_rest(&self.about.name, left.number);
+                    }
                     let _ = fs::remove_file(path);
                 }
             }
@@ -161,11 +216,7 @@ impl Keeper {
                 self.hold(path, file);
             }
         }
-        if let Some((_, file)) = &mut self.file {
-            let boot = villein_host::boot_id().unwrap_or_default();
-            // If the run folder is full, a later guard finds less.
-            let _ = write(file, format!("{boot} {number}\n").as_bytes());
-        }
+        self.note(Some(held));
         if let Some(mark) = &self.about.mark
             && fs::remove_file(mark).is_ok()
         {
@@ -174,9 +225,7 @@ impl Keeper {
     }
 
     fn settle(&mut self) {
-        if let Some((_, file)) = &mut self.file {
-            let _ = write(file, b"");
-        }
+        self.note(None);
         if let Some(mark) = &self.about.mark {
             // Without the mark `-stop` runs once more than it must.
             let folder = mark.parent().map_or(Ok(()), fs::create_dir_all);
@@ -223,30 +272,24 @@ fn lock(path: &Path, waits: bool) -> io::Result<File> {
     }
 }
 
-fn read(file: &mut File) -> String {
-    let mut text = String::new();
-    let read = file.rewind().and_then(|()| file.take(1000).read_to_string(&mut text));
-    read.map(|_| text).unwrap_or_default()
+/// The lease in this file, if it is one of this boot.
+fn read(mut file: &File) -> Option<Held> {
+    let (mut bytes, mut objects) = (Vec::new(), Objects::new(Limits::RESPONSE));
+    file.rewind().and_then(|()| file.take(NOTE).read_to_end(&mut bytes)).ok()?;
+    objects.push(&bytes);
+    let Record::Lease(LeaseRecord::Held(held)) = Record::decode(objects.next_object().ok()??).ok()? else {
+        return None;
+    };
+    (villein_host::boot_id()?.as_bytes() == held.boot.as_bytes()).then_some(held)
 }
 
-fn write(file: &mut File, bytes: &[u8]) -> io::Result<()> {
-    file.set_len(0)?;
-    file.rewind()?;
-    file.write_all(bytes)
-}
-
-/// Ends what runs under the lease that this file of a dead guard names. Returns whether anything may have run.
-fn end_rest(file: &mut File, name: &[u8]) -> bool {
-    let text = read(file);
-    let Some((boot, number)) = text.trim_end().split_once(' ') else { return false };
-    if villein_host::boot_id().as_deref() != Some(boot) {
-        return true;
-    }
+/// Kills all processes that run under this lease, and waits until they are gone.
+fn end_rest(name: &[u8], number: u64) {
     let [mut pause, longest] = GONE;
     loop {
-        let left = children::under_lease(OsStr::from_bytes(name), number);
+        let left = children::under_lease(OsStr::from_bytes(name), &number.to_string());
         if left.is_empty() {
-            return true;
+            return;
         }
         children::tell(&left, Signal::SIGKILL);
         thread::park_timeout(pause);
@@ -264,6 +307,7 @@ mod tests {
         let about = About {
             name: b"a/b".to_vec(),
             is_duty: true,
+            notes: None,
             mark: Some(folder.join("duties/mark")),
             folder: Some(folder.join("web1")),
         };
@@ -291,7 +335,7 @@ mod tests {
             let (traces, mut inbox) = traces(&folder);
             traces.clear();
             assert_eq!(next(&mut inbox), may_run);
-            traces.prepare(7, PathBuf::new());
+            traces.prepare(&Held { number: 7, ..Held::default() });
             next(&mut inbox);
             if ends {
                 traces.settle();
