@@ -1,6 +1,6 @@
 //! Faults of a world with leases, and their times.
 //!
-//! Each kind of fault strikes half of the worlds and draws from a random stream of its own.
+//! Each kind of fault strikes half of the rough worlds and draws from a random stream of its own.
 
 use crate::seed::Seed;
 use std::collections::BTreeSet;
@@ -32,10 +32,50 @@ pub(super) enum Fault {
     Drift,
     /// The operator changes the list of voters.
     Relist,
+    /// The same in one step, host by host.
+    Switch,
+    /// Agents are restarted in order.
+    Restart,
+    /// A voter writes its memory down, and the next agent crashes right after it has read it, or the power fails.
+    Relapse,
+    /// Guards are killed, and their work runs on.
+    KillGuard,
+    /// The agent of a host is killed together with its guard, and started again.
+    KillBoth,
+    /// Guards are told to end.
+    Drain,
+    /// `stop` fails, or takes longer than the duty says.
+    BadStop,
+}
+
+/// The mix of faults in a world. The milder it is, the more is promised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Climate {
+    /// Anything happens.
+    Rough,
+    /// Hosts reach their voters, so that nothing excuses two at work.
+    Connected,
+    /// The list of voters is changed in one step, which needs a sound network.
+    Switching,
+    /// Agents are only restarted, which moves nothing.
+    Restarting,
+}
+
+impl Climate {
+    /// Kinds of faults that all strike; none if they are drawn.
+    pub(super) fn faults(self) -> &'static [Fault] {
+        use Fault::{BadStop, Drain, Drift, KillBoth, KillGuard, Restart, Switch};
+        match self {
+            Climate::Rough => &[],
+            Climate::Connected => &[Drift, Restart, KillGuard, KillBoth, Drain, BadStop],
+            Climate::Switching => &[Drift, Restart, Switch],
+            Climate::Restarting => &[Drift, Restart],
+        }
+    }
 }
 
 impl Fault {
-    pub(super) const ALL: [Fault; 11] = [
+    pub(super) const ALL: [Fault; 18] = [
         Fault::Loss,
         Fault::Again,
         Fault::Delay,
@@ -47,6 +87,13 @@ impl Fault {
         Fault::LoseDisk,
         Fault::Drift,
         Fault::Relist,
+        Fault::Switch,
+        Fault::Restart,
+        Fault::Relapse,
+        Fault::KillGuard,
+        Fault::KillBoth,
+        Fault::Drain,
+        Fault::BadStop,
     ];
 }
 
@@ -64,6 +111,7 @@ pub(super) struct Spell {
 /// The faults of a world.
 #[derive(Debug)]
 pub(super) struct Faults {
+    pub(super) climate: Climate,
     pub(super) struck: BTreeSet<Fault>,
     pub(super) spells: Vec<Spell>,
 }
@@ -72,21 +120,23 @@ impl Faults {
     /// Draws the faults of a world that lie between two times; `time` is that of a lease. If there are `only` some kinds,
     /// each of them strikes.
     pub(super) fn draw(
-        (seed, only): (&Seed, &[Fault]),
+        seed: &Seed,
+        (climate, only): (Climate, &[Fault]),
         hosts: usize,
         time: Duration,
         (from, until): (Instant, Instant),
     ) -> Faults {
-        let mut faults = Faults { struck: BTreeSet::new(), spells: Vec::new() };
+        let mut faults = Faults { climate, struck: BTreeSet::new(), spells: Vec::new() };
         for fault in Fault::ALL {
             let mut rng = seed.rng(&format!("fault {fault:?}"));
             let count = 1 + rng.below(6);
-            let strikes = rng.below(2) == 0;
+            let strikes = rng.below(2) == 0 && fault != Fault::Switch;
             if !(if only.is_empty() { strikes } else { only.contains(&fault) }) {
                 continue;
             }
             faults.struck.insert(fault);
-            for _ in 0..if matches!(fault, Fault::Drift | Fault::Relist) { 1 } else { count } {
+            for _ in 0..if matches!(fault, Fault::Drift | Fault::Relist | Fault::Switch) { 1 } else { count }
+            {
                 let begin = from + rng.duration_below(until.since(from));
                 // Many last about as long as a lease, because the interesting things happen around its end.
                 let most = time * [1, 2, 4][rng.below(3)];
@@ -105,6 +155,11 @@ impl Faults {
 
     fn now(&self, now: Instant) -> impl Iterator<Item = &Spell> {
         self.spells.iter().filter(move |spell| spell.from <= now && now < spell.until)
+    }
+
+    /// Whether a fault lasts on this host now.
+    pub(super) fn strikes(&self, fault: Fault, host: usize, now: Instant) -> bool {
+        self.now(now).any(|spell| spell.fault == fault && spell.hosts >> host & 1 == 1)
     }
 
     /// Delays with which a packet arrives; none if it is lost. `end` is that of the trouble.

@@ -1,7 +1,10 @@
 //! What can happen in a world with leases.
 
+use super::faults::Fault;
+use villein_agent::guard::{Input, Job};
 use villein_core::lease::{Receipt, WantId};
 use villein_core::time::Duration;
+use villein_rpc::response::LeaseRecord;
 
 /// Something that happens at its time.
 #[derive(Clone, Debug)]
@@ -50,6 +53,24 @@ pub(super) enum Happening {
         list: usize,
     },
     ChangeList,
+    /// A fault strikes the processes of these hosts, one bit for each.
+    Strike(Fault, u32),
+    StartGuard(usize),
+    Guard {
+        host: usize,
+        id: u64,
+        news: Box<News>,
+    },
+}
+
+/// News for a guard.
+#[derive(Clone, Debug)]
+pub(super) enum News {
+    Input(Input),
+    /// The agent answers this request.
+    Record(WantId, LeaseRecord),
+    /// The process with this number ends with this status.
+    Ended(Job, u64, u8),
 }
 
 impl Happening {
@@ -57,6 +78,8 @@ impl Happening {
     pub(super) fn of(&self) -> Option<usize> {
         match self {
             Happening::Packet { to: host, .. }
+            | Happening::StartGuard(host)
+            | Happening::Guard { host, .. }
             | Happening::Alarm(host)
             | Happening::Saved { host, .. }
             | Happening::SavedTime { host, .. }

@@ -1,9 +1,13 @@
-//! Many small worlds in which hosts want leases and much goes wrong: there are never more holders than allowed.
+//! Many small worlds in which hosts want leases and much goes wrong: there are never more holders than allowed,
+//! and never two hosts at work.
 
+mod duty;
 mod faults;
+mod guards;
 mod happening;
 mod mistakes;
 mod rules;
+mod trouble;
 mod world;
 
 use crate::report::numbers::{count, seconds};
@@ -94,15 +98,26 @@ mod tests {
         assert!(run(&Seed::new("leases"), 50, false));
     }
 
+    fn is_found(mistake: Mistake, rule: &str) -> bool {
+        (0..1000).any(|number| {
+            let outcome = world::live(&Seed::new(format!("mistake/{number}")), Some(mistake), false);
+            outcome.broken.is_some_and(|what| what.contains(rule))
+        })
+    }
+
     #[test]
-    fn each_mistake_is_found() {
+    fn each_mistake_about_leases_is_found() {
         for mistake in [Mistake::VoteAtOnce, Mistake::CountFromAnswer, Mistake::AnyList, Mistake::WrongClocks]
         {
-            let is_found = (0..300).any(|number| {
-                let outcome = world::live(&Seed::new(format!("mistake/{number}")), Some(mistake), false);
-                outcome.broken.is_some_and(|what| what.contains("no more holders"))
-            });
-            assert!(is_found, "{mistake:?}");
+            assert!(is_found(mistake, "no more holders"), "{mistake:?}");
+        }
+    }
+
+    #[test]
+    fn each_mistake_about_work_is_found() {
+        use Mistake::{DropLease, ForgetGrants, FreeWithoutWord, LeaveRest, ShortLease, TrustStop};
+        for mistake in [TrustStop, FreeWithoutWord, LeaveRest, DropLease, ShortLease, ForgetGrants] {
+            assert!(is_found(mistake, "never two at work"), "{mistake:?}");
         }
     }
 }

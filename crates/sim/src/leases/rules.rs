@@ -33,6 +33,8 @@ struct Lease {
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     leases: BTreeMap<Text, Lease>,
+    /// Times that a host has begun the work of the duty.
+    begun: u32,
     /// Whether a voter has lost its disk and the time of day. Then numbers may begin anew.
     pub(super) is_number_lost: bool,
     /// How often each rule was applied.
@@ -82,6 +84,28 @@ impl Judge {
             self.judge("a hand-over takes less than 0.2 s", taken < HAND_OVER, || format!("{taken:?}"))?;
         }
         Ok(())
+    }
+
+    /// A host begins the work of the duty while these others do it, each with whether the manual excuses that.
+    pub(super) fn begin_work(&mut self, host: usize, others: &[(usize, bool)]) -> Verdict {
+        self.begun += 1;
+        if !others.is_empty() {
+            *self.judged.entry("(excused: frozen, or late while voters may be out of reach)").or_default() +=
+                1;
+        }
+        self.judge("never two at work", others.iter().all(|(_, is_excused)| *is_excused), || {
+            format!("host{host} begins beside {others:?}")
+        })
+    }
+
+    /// The world ends with this number of hosts at work. `may_move` says whether more than restarts has happened.
+    pub(super) fn end_work(&mut self, working: usize, may_move: bool) -> Verdict {
+        self.judge("one host is at work after the trouble", working == 1, || format!("{working} are"))?;
+        let begun = self.begun;
+        if may_move {
+            return Ok(());
+        }
+        self.judge("restarts move nothing", begun == 1, || format!("the work began {begun} times"))
     }
 
     /// A host stops what it does under a lease, and has stopped at this time.
@@ -165,6 +189,10 @@ mod tests {
         assert_eq!(judge.recovered(at(9), &vip), Ok(()));
         judge.hand_over(at(9), &vip);
         assert!(judge.recovered(at(9), &vip).is_err_and(|what| what.contains("nobody takes")));
+
+        assert_eq!((judge.begin_work(0, &[(1, true)]), judge.end_work(1, false)), (Ok(()), Ok(())));
+        assert!(judge.begin_work(1, &[(0, false)]).is_err());
+        assert!(judge.end_work(1, false).is_err() && judge.end_work(0, true).is_err());
 
         assert_eq!(judge.idle(24, Duration::from_secs(10), 1, 0), Ok(()));
         assert!(judge.idle(25, Duration::from_secs(10), 1, 0).is_err());

@@ -3,7 +3,9 @@
 //! It drives the state machines as an agent does, with commands that run under leases, their guards, disks and clocks.
 //! A world has a time of trouble and a time of peace; in peace each lease must find a holder soon.
 
-use super::faults::{Fault, Faults};
+use super::duty::{Duty, Site};
+use super::faults::{Climate, Fault, Faults};
+use super::guards::Guard;
 use super::happening::Happening;
 use super::mistakes::Mistake;
 use super::rules::{HAND_OVER, Judge, Verdict};
@@ -12,9 +14,7 @@ use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
 use std::collections::{BTreeMap, BTreeSet};
-use villein_core::lease::{
-    Action, Event, Input, Leases, Letter, Message, Past, Receipt, Roll, Terms, Want, WantId,
-};
+use villein_core::lease::{Action, Event, Input, Leases, Letter, Message, Receipt, Roll, Want, WantId};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -33,57 +33,95 @@ pub(super) struct Outcome {
 }
 
 #[derive(Debug)]
-struct Goal {
+pub(super) struct Goal {
     name: Text,
     at_most: u8,
 }
 
 /// Work of a host under a lease.
 #[derive(Debug)]
-struct Work {
+pub(super) struct Work {
     goal: usize,
-    receipt: Option<Receipt>,
+    pub(super) receipt: Option<Receipt>,
 }
 
 #[derive(Debug)]
-struct Host {
-    name: Text,
-    drift: Drift,
+pub(super) struct Host {
+    pub(super) name: Text,
+    pub(super) drift: Drift,
     /// Place of the list of voters in its configuration.
-    list: usize,
-    leases: Option<Leases>,
-    life: u64,
-    bound: u64,
+    pub(super) list: usize,
+    pub(super) leases: Option<Leases>,
+    pub(super) life: u64,
+    pub(super) bound: u64,
     /// Longest time of a grant, as the disk has it.
-    longest: Duration,
+    pub(super) longest: Duration,
     /// Whether it knows the time of day.
-    has_time: bool,
-    is_paused: bool,
-    held: Vec<Happening>,
+    pub(super) has_time: bool,
+    pub(super) is_paused: bool,
+    pub(super) held: Vec<Happening>,
     alarm: Instant,
-    works: BTreeMap<WantId, Work>,
+    pub(super) works: BTreeMap<WantId, Work>,
     next_id: WantId,
     /// Packets that it got and sent as a voter.
     packets: u64,
+    /// Number of its boot, and the voter's file in the run folder.
+    pub(super) boot: u64,
+    pub(super) memory: Vec<u8>,
+    pub(super) guard: Option<Guard>,
+    pub(super) site: Site,
+}
+
+impl Host {
+    fn new(name: Text, drift: Drift) -> Host {
+        Host {
+            name,
+            drift,
+            list: 0,
+            leases: None,
+            life: 0,
+            bound: 0,
+            longest: Duration::ZERO,
+            has_time: true,
+            is_paused: false,
+            held: Vec::new(),
+            alarm: Instant::NEVER,
+            works: BTreeMap::new(),
+            next_id: 0,
+            packets: 0,
+            boot: 0,
+            memory: Vec::new(),
+            guard: None,
+            site: Site::default(),
+        }
+    }
+
+    pub(super) fn new_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id
+    }
 }
 
 pub(super) struct World {
-    now: Instant,
-    agenda: Agenda<Happening>,
-    hosts: Vec<Host>,
-    goals: Vec<Goal>,
+    pub(super) now: Instant,
+    pub(super) agenda: Agenda<Happening>,
+    pub(super) hosts: Vec<Host>,
+    pub(super) goals: Vec<Goal>,
+    pub(super) duty: Duty,
+    /// Time before which no agent or guard is struck, unless the world is rough.
+    pub(super) spared_until: Instant,
     /// Lists of voters: the first one, none, and the one that follows.
-    lists: [Vec<Text>; 3],
-    time: Duration,
+    pub(super) lists: [Vec<Text>; 3],
+    pub(super) time: Duration,
     latency: Duration,
-    faults: Faults,
+    pub(super) faults: Faults,
     end: Instant,
-    rng: Rng,
-    seed: Seed,
-    judge: Judge,
-    mistake: Option<Mistake>,
+    pub(super) rng: Rng,
+    pub(super) seed: Seed,
+    pub(super) judge: Judge,
+    pub(super) mistake: Option<Mistake>,
     is_traced: bool,
-    inputs: u64,
+    pub(super) inputs: u64,
 }
 
 /// Lets a world live, and returns what has become of it.
@@ -109,29 +147,22 @@ impl World {
         let time = Duration::from_millis([1000, 2000, 5000][rng.below(3)]);
         let now = Instant::from_nanos(1 << 40);
         let end = now + time * (20 + rng.below(20) as u32);
-        let faults = Faults::draw((seed, mistake.map_or(&[][..], Mistake::faults)), count, time, (now, end));
+        let mild = [Climate::Connected, Climate::Connected, Climate::Switching, Climate::Restarting];
+        let climate = mild.get(rng.below(10)).copied().unwrap_or(Climate::Rough);
+        let kinds = mistake.map_or((climate, climate.faults()), Mistake::faults);
+        // A mild world is whole before anything happens to it.
+        let begin = if kinds.0 == Climate::Rough { now } else { now + time * 4 };
+        let faults = Faults::draw(seed, kinds, count, time, (begin, end));
         // The second list shares some voters with the first one, as it does when one host is replaced.
         let second = names[..count].iter().rev().take(voters).cloned().collect();
         let drift = if mistake == Some(Mistake::WrongClocks) { 4 * DRIFT } else { DRIFT };
-        let host = |name: &Text, rng: &mut Rng| Host {
-            name: name.clone(),
-            drift: Drift(match faults.struck.contains(&Fault::Drift) {
+        let host = |name: &Text, rng: &mut Rng| {
+            let drift = match faults.struck.contains(&Fault::Drift) {
                 true if rng.below(2) == 0 => [-1, 1][rng.below(2)] * drift as i32,
                 true => rng.below(2 * drift + 1) as i32 - drift as i32,
                 false => 0,
-            }),
-            list: 0,
-            leases: None,
-            life: 0,
-            bound: 0,
-            longest: Duration::ZERO,
-            has_time: true,
-            is_paused: false,
-            held: Vec::new(),
-            alarm: Instant::NEVER,
-            works: BTreeMap::new(),
-            next_id: 0,
-            packets: 0,
+            };
+            Host::new(name.clone(), Drift(drift))
         };
         let hosts = names[..count].iter().map(|name| host(name, &mut rng)).collect();
         let goals = (0..=rng.below(3)).map(|number| Goal {
@@ -143,6 +174,8 @@ impl World {
             agenda: Agenda::default(),
             hosts,
             goals: goals.collect(),
+            duty: Duty::draw(&mut seed.rng("duty"), time),
+            spared_until: now,
             lists: [names[..voters].to_vec(), Vec::new(), second],
             time,
             latency: Duration::from_micros([300, 2000, 15_000, 60_000][rng.below(4)]),
@@ -164,10 +197,14 @@ impl World {
         self.plan_faults();
         self.run(self.end)?;
         self.end_trouble();
-        while self.faults.struck.contains(&Fault::Relist) && self.hosts.iter().any(|host| host.list != 2) {
+        let is_relisted =
+            [Fault::Relist, Fault::Switch].iter().any(|fault| self.faults.struck.contains(fault));
+        while is_relisted && self.hosts.iter().any(|host| host.list != 2) {
             self.run(self.now + self.time)?;
         }
-        let recovery = recovery(self.time, self.hosts.len());
+        let recovery = recovery(self.time, self.hosts.len()) + self.duty.ends_in * 2;
+        // Voters wait for the leases under the old list too.
+        let recovery = if is_relisted { recovery + self.time * 2 } else { recovery };
         self.run(self.now + recovery)?;
         let names: Vec<(Text, u8)> =
             self.goals.iter().map(|goal| (goal.name.clone(), goal.at_most)).collect();
@@ -190,7 +227,12 @@ impl World {
             self.run(self.now + self.time)?;
             self.judge.recovered(self.now, &name)?;
         }
-        Ok(())
+        // A `stop` that has failed is tried again within 30 s.
+        let working = |world: &World| world.hosts.iter().filter(|host| host.site.works()).count();
+        if working(self) != 1 {
+            self.run(self.now + Duration::from_secs(35))?;
+        }
+        self.judge.end_work(working(self), self.faults.climate != Climate::Restarting)
     }
 
     /// Counts what idle leases cost.
@@ -204,51 +246,13 @@ impl World {
         let packets = self.hosts.iter().filter(|host| voters.contains(&host.name)).map(|host| host.packets);
         // A lease of five seconds costs what is promised; a shorter one is renewed more often.
         let equal = Duration::from_secs(5) * 10;
-        self.judge.idle(packets.max().unwrap_or(0), equal, held.len(), waiting.len())
-    }
-
-    fn plan_faults(&mut self) {
-        for spell in self.faults.spells.clone() {
-            let hosts = (0..self.hosts.len()).filter(|host| spell.hosts >> host & 1 == 1);
-            match spell.fault {
-                Fault::Pause => {
-                    for host in hosts {
-                        self.agenda.plan(spell.from, Happening::Pause(host));
-                        self.agenda.plan(spell.until, Happening::Resume(host));
-                    }
-                }
-                Fault::Kill | Fault::Unplug | Fault::LoseDisk => {
-                    // One disk at a time; a majority without disks has forgotten its numbers.
-                    let most = if spell.fault == Fault::LoseDisk { 1 } else { usize::MAX };
-                    for host in hosts.take(most) {
-                        let (has_power, loses_disk) =
-                            (spell.fault == Fault::Kill, spell.fault == Fault::LoseDisk);
-                        self.agenda.plan(spell.from, Happening::Kill { host, has_power, loses_disk });
-                        self.agenda.plan(spell.until, Happening::Start(host));
-                    }
-                }
-                Fault::Relist => {
-                    let list = if self.mistake == Some(Mistake::AnyList) { 2 } else { 1 };
-                    // An operator who does not wait for the old votes to end does not hurry either.
-                    let most = self.time * if list == 1 { 1 } else { 10 };
-                    for host in 0..self.hosts.len() {
-                        let at = spell.from + self.rng.duration_below(most);
-                        self.agenda.plan(at, Happening::Configure { host, list });
-                    }
-                    if list == 1 {
-                        self.agenda.plan(spell.from + self.time, Happening::ChangeList);
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn end_trouble(&mut self) {
-        for host in 0..self.hosts.len() {
-            self.agenda.plan(self.now, Happening::Resume(host));
-            self.agenda.plan(self.now, Happening::Start(host));
-        }
+        // One host holds the duty, and the others wait for it.
+        self.judge.idle(
+            packets.max().unwrap_or(0),
+            equal,
+            held.len() + 1,
+            waiting.len() + self.hosts.len() - 1,
+        )
     }
 
     fn run(&mut self, end: Instant) -> Verdict {
@@ -260,7 +264,7 @@ impl World {
         Ok(())
     }
 
-    fn say(&self, what: impl FnOnce() -> String) {
+    pub(super) fn say(&self, what: impl FnOnce() -> String) {
         if self.is_traced {
             say::line(format_args!("{:10.4} {}", self.now.as_nanos() as f64 / 1e9 - 1099.0, what()));
         }
@@ -305,91 +309,21 @@ impl World {
             }
             Happening::Resume(host) => {
                 self.say(|| format!("host{host} goes on"));
-                self.hosts[host].is_paused = false;
+                self.thaw(host);
                 std::mem::take(&mut self.hosts[host].held).into_iter().try_for_each(|held| self.happen(held))
             }
-            Happening::Configure { host, list } => {
-                self.say(|| format!("host{host} gets list {list}"));
-                self.hosts[host].list = list;
-                if self.hosts[host].leases.is_none() {
-                    return Ok(());
-                }
-                self.kill(host, true, false);
-                self.start(host)
+            Happening::Configure { host, list } => self.configure(host, list),
+            Happening::Strike(fault, hosts) => self.strike(fault, hosts),
+            Happening::StartGuard(host) => {
+                self.start_guard(host);
+                Ok(())
             }
+            Happening::Guard { host, id, news } => self.on_news(host, id, *news),
             Happening::ChangeList => {
                 self.change_list();
                 Ok(())
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Sets the new list once no agent votes by the old one and what was granted has run out.
-    fn change_list(&mut self) {
-        let is_old = |host: &Host| {
-            host.leases.as_ref().is_some_and(|leases| leases.known().is_some()) || host.is_paused
-        };
-        if self.hosts.iter().any(is_old) {
-            return self.agenda.plan(self.now + self.time, Happening::ChangeList);
-        }
-        let safe = self.now + self.time * 13 / 10;
-        for host in 0..self.hosts.len() {
-            let at = safe + self.rng.duration_below(self.time);
-            self.agenda.plan(at, Happening::Configure { host, list: 2 });
-        }
-    }
-
-    fn start(&mut self, host: usize) -> Verdict {
-        if self.hosts[host].leases.is_some() {
-            return Ok(());
-        }
-        let Host { name, list, life, bound, longest, drift, has_time, .. } = &mut self.hosts[host];
-        *life += 1;
-        let voters = self.lists[*list].clone();
-        let terms = Terms::new(name.clone(), voters, self.time).expect("the lists are sound");
-        let mut now = drift.local(self.now);
-        if self.mistake == Some(Mistake::VoteAtOnce) {
-            now = Instant::from_nanos(now.as_nanos() - terms.grant(Duration::ZERO).as_nanos() as u64);
-        }
-        let seed = self.seed.key(&format!("{name} {life}"));
-        let time_of_day = self.now.as_nanos() / 1000 + self.rng.below(50_000) as u64;
-        let clock = if *has_time { time_of_day } else { 0 };
-        let (life, bound, longest) = (*life, *bound, *longest);
-        let past = Past { bound, clock, longest, boot: b"", memory: b"" };
-        self.hosts[host].leases = Some(Leases::new(terms, seed, &past, now));
-        self.say(|| format!("host{host} starts with {bound}"));
-        for goal in 0..self.goals.len() {
-            let at = self.now + self.rng.duration_below(self.time);
-            self.agenda.plan(at, Happening::Want { host, life, goal });
-        }
-        self.give(host, Input::Tick)
-    }
-
-    /// Ends an agent. Its guard stops the work within a second, and in time.
-    fn kill(&mut self, host: usize, has_power: bool, loses_disk: bool) {
-        self.say(|| format!("host{host} ends"));
-        let now = self.now;
-        if loses_disk {
-            (self.hosts[host].bound, self.hosts[host].has_time) = (0, false);
-            self.judge.is_number_lost = true;
-        }
-        self.hosts[host].leases = None;
-        self.hosts[host].life += 1;
-        for receipt in
-            std::mem::take(&mut self.hosts[host].works).into_values().filter_map(|work| work.receipt)
-        {
-            let end = if has_power { now + self.rng.duration_below(Duration::from_secs(1)) } else { now };
-            self.judge.stop(end, host, &receipt.name, receipt.number);
-            if has_power && self.rng.below(2) == 0 {
-                let at = end + self.rng.duration_below(Duration::from_secs(2));
-                self.agenda.plan(at, Happening::Ended { host, receipt });
-            }
-        }
-        // Messages for a process that stood still wait no more.
-        self.hosts[host].is_paused = false;
-        for held in std::mem::take(&mut self.hosts[host].held) {
-            self.agenda.plan(now, held);
         }
     }
 
@@ -403,8 +337,7 @@ impl World {
             waits: self.now >= self.end || self.rng.below(4) > 0,
             ends_in: Duration::ZERO,
         };
-        let id = self.hosts[host].next_id;
-        self.hosts[host].next_id += 1;
+        let id = self.hosts[host].new_id();
         self.hosts[host].works.insert(id, Work { goal, receipt: None });
         self.give(host, Input::Want { id, want })
     }
@@ -439,7 +372,7 @@ impl World {
         self.give(to, Input::Message { from: &name, bytes: &bytes })
     }
 
-    fn give(&mut self, host: usize, input: Input<'_>) -> Verdict {
+    pub(super) fn give(&mut self, host: usize, input: Input<'_>) -> Verdict {
         let now = self.hosts[host].drift.local(self.now);
         let Some(leases) = &mut self.hosts[host].leases else { return Ok(()) };
         let mut actions = Vec::new();
@@ -478,7 +411,7 @@ impl World {
         Ok(())
     }
 
-    fn send(&mut self, from: usize, to: &Text, bytes: &[u8]) {
+    pub(super) fn send(&mut self, from: usize, to: &Text, bytes: &[u8]) {
         self.hosts[from].packets += u64::from(!is_for_voter(bytes));
         let to = self.hosts.iter().position(|host| host.name == *to).expect("it is one of them");
         let may_pause = self.faults.struck.contains(&Fault::Pause) && self.now < self.end;
@@ -498,7 +431,10 @@ impl World {
         self.say(|| format!("host{host} {id} {event:?}"));
         let (life, is_peace) = (self.hosts[host].life, self.now >= self.end);
         let drift = self.hosts[host].drift;
-        let Some(work) = self.hosts[host].works.get_mut(&id) else { return Ok(()) };
+        let Some(work) = self.hosts[host].works.get_mut(&id) else {
+            self.on_guard_event(host, id, event);
+            return Ok(());
+        };
         let again = Happening::GiveBack { host, life, id };
         match event {
             Event::Held { receipt, mut until, .. } => {

@@ -1,0 +1,62 @@
+//! The duty that all hosts of a world offer, and what runs of it on each host.
+//!
+//! The rule *never two at work* looks at the work alone, whatever guards and agents believe. It excuses only what the
+//! manual names as beyond any program.
+
+use villein_agent::guard::Wishes;
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::response::Held;
+
+/// A duty as configured, with the behaviour of its commands.
+#[derive(Debug)]
+pub(super) struct Duty {
+    pub(super) wishes: Wishes,
+    pub(super) ends_in: Duration,
+    /// Time that a host has to end everything when it is cut off.
+    pub(super) ending: Duration,
+    /// Longest time that a good `stop` takes.
+    pub(super) stop: Duration,
+}
+
+/// The duty on a host.
+#[derive(Debug, Default)]
+pub(super) struct Site {
+    /// Whether a process of `run` is there. It outlives its guard.
+    pub(super) has_process: bool,
+    /// Whether something runs that only `stop` ends.
+    pub(super) has_service: bool,
+    /// The guard's file in the run folder.
+    pub(super) note: Option<Held>,
+    /// Whether the guard was killed or `stop` was in trouble, so that the end needs an extended lease.
+    pub(super) needs_voters: bool,
+    /// End of the time in which a thawed host ends its work.
+    pub(super) thawed_until: Instant,
+}
+
+impl Duty {
+    /// Draws a duty for leases of this time.
+    pub(super) fn draw(rng: &mut Rng, time: Duration) -> Duty {
+        let (serves, has_stop) = [(true, true), (false, true), (false, false)][rng.below(3)];
+        let ends_in = time * [0, 0, 1, 3][rng.below(4)];
+        let grace = rng.duration_below(time * 3).as_nanos() as u64;
+        let wishes = Wishes {
+            is_duty: true,
+            waits: true,
+            serves,
+            has_stop,
+            grace,
+            ends_in: ends_in.as_nanos() as u64,
+            ..Wishes::default()
+        };
+        let ending = time * 3 / 10 + ends_in;
+        // After `run`, half of the time is left. The guard's clock may be fast.
+        Duty { wishes, ends_in, ending, stop: ending * 9 / if serves { 10 } else { 20 } }
+    }
+}
+
+impl Site {
+    pub(super) fn works(&self) -> bool {
+        self.has_process || self.has_service
+    }
+}
