@@ -12,15 +12,36 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 
-/// Starts what runs on a host: a server that says nothing and takes connections, a stand-in for a service manager, whose
-/// service works while the file `on` is there, and the agent.
+/// Brings the network of a host up, and starts a server that greets its clients.
 const HOST: &str = r#"
 read -r _
 ip link set lo up && ip address add "$1/24" dev eth0 && ip link set eth0 up || exit 1
 "$2" answer &
-while :; do if [ -e on ]; then touch running; "$2" beat service on; rm -f running; fi; sleep 0.02; done &
-while :; do "$3" agent -config-file=agent.json </dev/null >>log 2>&1; sleep 0.3; done
 "#;
+
+/// Runs a stand-in for a service manager, whose service works while the file `on` is there, and the agent. A killed agent
+/// is started again after a second, as by the unit of the package.
+const VILLEIN: &str = r#"
+while :; do if [ -e on ]; then touch running; "$2" beat service on; rm -f running; fi; sleep 0.02; done &
+while :; do "$3" agent -config-file=configuration </dev/null >>log 2>&1; [ $? = 137 ] && sleep 1; done
+"#;
+
+/// Runs keepalived in the same way, unless the file `drained` is there.
+const KEEPALIVED: &str = r#"
+while :; do
+    while [ -e drained ]; do sleep 0.1; done
+    rm -f run/*
+    "$3" --dont-fork --vrrp --log-console --no-syslog -f "$PWD/configuration" -p "$PWD/run/pid" -r "$PWD/run/vrrp" >>log 2>&1
+    [ $? = 137 ] && sleep 1
+done
+"#;
+
+/// The program that a host runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Villein,
+    Keepalived,
+}
 
 /// Port of the server that each host has.
 pub(crate) const PORT: u16 = 80;
@@ -29,7 +50,8 @@ pub(crate) const PORT: u16 = 80;
 pub(crate) struct Host {
     number: usize,
     folder: PathBuf,
-    villein: PathBuf,
+    kind: Kind,
+    program: PathBuf,
     power: Option<Child>,
 }
 
@@ -50,7 +72,7 @@ pub(crate) fn address(number: usize) -> String {
 
 /// Makes the network of the hosts in that of this program.
 pub(crate) fn bridge(own: &str) -> Result<(), String> {
-    ip(&["link", "add", "br0", "type", "bridge"])?;
+    ip(&["link", "add", "br0", "address", "02:00:00:00:00:fe", "type", "bridge"])?;
     ip(&["address", "add", own, "dev", "br0"])?;
     ip(&["link", "set", "br0", "up"])
 }
@@ -71,15 +93,15 @@ impl Host {
     /// A host without power, whose agent will have this configuration.
     pub(crate) fn new(
         folder: &Path,
-        villein: &Path,
+        (kind, program): (Kind, &Path),
         number: usize,
         configuration: &str,
     ) -> Result<Host, String> {
         let folder = folder.join(number.to_string());
         fs::create_dir_all(folder.join("run"))
-            .and_then(|()| fs::write(folder.join("agent.json"), configuration))
+            .and_then(|()| fs::write(folder.join("configuration"), configuration))
             .map_err(|error| format!("{}: {error}", folder.display()))?;
-        Ok(Host { number, folder, villein: villein.to_owned(), power: None })
+        Ok(Host { number, folder, kind, program: program.to_owned(), power: None })
     }
 
     /// A file on the disk of this host.
@@ -93,11 +115,15 @@ impl Host {
         for name in ["on", "running"] {
             let _ = fs::remove_file(self.file(name));
         }
+        for file in fs::read_dir(self.file("run")).into_iter().flatten().flatten() {
+            let _ = fs::remove_file(file.path());
+        }
+        let script = [HOST, if self.kind == Kind::Villein { VILLEIN } else { KEEPALIVED }].concat();
         let this = std::env::current_exe().map_err(|error| format!("this program has no path: {error}"))?;
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--", "unshare", "--net", "--pid", "--fork"]);
-        command.args(["--mount-proc", "--kill-child", "sh", "-c", HOST, "sh", &address(self.number)]);
-        command.arg(this).arg(&self.villein).current_dir(&self.folder);
+        command.args(["--mount-proc", "--kill-child", "sh", "-c", &script, "sh", &address(self.number)]);
+        command.arg(this).arg(&self.program).current_dir(&self.folder);
         command.env("RUNTIME_DIRECTORY", self.file("run")).stdin(Stdio::piped());
         let output = |name| File::create(self.file(name)).map_err(|error| format!("{name}: {error}"));
         command.stdout(output("output")?).stderr(output("errors")?);
@@ -107,7 +133,12 @@ impl Host {
         self.power = Some(power);
         let port = format!("port{}", self.number);
         wait_for_network(&process)?;
-        ip(&["link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &process])?;
+        // Neighbours remember the hardware address, which a real host keeps over a boot.
+        let hardware = format!("02:00:00:00:00:{:02x}", self.number + 1);
+        ip(&[
+            "link", "add", &port, "type", "veth", "peer", "name", "eth0", "address", &hardware, "netns",
+            &process,
+        ])?;
         ip(&["link", "set", &port, "master", "br0", "up"])?;
         stdin.write_all(b"go\n").map_err(|error| format!("host {process}: {error}"))
     }
@@ -118,6 +149,8 @@ impl Host {
             // The process may have ended already.
             let _ = power.kill();
             let _ = power.wait();
+            // The kernel removes it too, but maybe not before the next boot.
+            let _ = ip(&["link", "delete", &format!("port{}", self.number)]);
         }
     }
 
@@ -130,7 +163,7 @@ impl Host {
     pub(crate) fn villein(&self, words: &[&str]) -> Result<(), String> {
         let process = self.power.as_ref().map_or(0, Child::id).to_string();
         let mut command = Command::new("nsenter");
-        command.args(["--target", &process, "--net"]).arg(&self.villein).args(words);
+        command.args(["--target", &process, "--net"]).arg(&self.program).args(words);
         run(&mut command)
     }
 

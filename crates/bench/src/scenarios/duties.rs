@@ -2,20 +2,19 @@
 //! of a service manager (`start` and `stop`), and a floating address, to which a client connects every 20 ms.
 //!
 //! For how long does nobody do the work, and for how long do two? The work itself writes down when it is done. Agents of
-//! Serf know no duties.
+//! Serf know no duties. If keepalived is installed, three more hosts share another address with it, under the same faults.
 
 use super::Run;
 use crate::beat::{self, Spell, spells};
 use crate::figures::{Figures, Target, Unit};
-use crate::hosts::{self, Host, PORT};
+use crate::hosts::{self, Host, Kind, PORT};
 use crate::network::Network;
 use nix::sys::signal::Signal;
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 use villein_sim::seed::Seed;
@@ -23,8 +22,8 @@ use villein_sim::statistics::median;
 
 /// Number of hosts.
 const HOSTS: usize = 3;
-/// The floating address.
-const FLOATING: &str = "10.77.0.100";
+/// Names of the duties. keepalived has only the first one.
+const DUTIES: [&str; 3] = ["address", "job", "service"];
 /// Pause between two connections of the client, and between two looks where the address is.
 const PACE: Duration = Duration::from_millis(20);
 /// Longest time that the client waits for the greeting.
@@ -35,7 +34,7 @@ const CALM: Duration = Duration::from_secs(12);
 const START: Duration = Duration::from_secs(60);
 
 /// Faults that strike one host, and what they are called.
-const FAULTS: [(&str, Fault); 10] = [
+const FAULTS: [(&str, Fault); 11] = [
     ("the agent is restarted", Fault::Signal(&["agent"], Signal::SIGTERM)),
     ("the agent is killed", Fault::Signal(&["agent"], Signal::SIGKILL)),
     ("the guards are killed", Fault::Signal(&["lock-guard"], Signal::SIGKILL)),
@@ -46,6 +45,7 @@ const FAULTS: [(&str, Fault); 10] = [
     ("the power fails", Fault::Power),
     ("the host is drained", Fault::Drain),
     ("all agents are restarted at once", Fault::All),
+    ("all agents are restarted in a quick loop", Fault::Loop),
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -59,13 +59,33 @@ enum Fault {
     Drain,
     /// The agents of all hosts are restarted.
     All,
+    /// The same, one after the other, three times.
+    Loop,
 }
 
-/// Observations of the floating address: when a client was answered, and which hosts had it at each look.
-#[derive(Debug, Default)]
+/// Hosts that share an address.
+struct Group {
+    kind: Kind,
+    address: &'static str,
+    duties: &'static [&'static str],
+    hosts: RwLock<Vec<Host>>,
+}
+
+/// A fault that has struck.
+struct Struck {
+    name: &'static str,
+    time: Spell,
+    /// Duties that its victims had.
+    duties: Vec<&'static str>,
+}
+
+/// Observations of a group.
 struct Seen {
-    answers: Vec<f64>,
-    holders: Vec<(f64, usize)>,
+    struck: Vec<Struck>,
+    /// Each connection of the client, and whether it was answered.
+    answers: Vec<(Spell, bool)>,
+    /// Each look at the hosts, and whether several had the address.
+    doubles: Vec<(Spell, bool)>,
 }
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
@@ -76,95 +96,183 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let _network = Network::new();
     hosts::bridge("10.77.0.254/24")?;
     let folder = env::temp_dir().join(format!("villein-duties-{}", std::process::id()));
-    let result = campaign(run, &folder, figures);
+    let mut groups = vec![Group::new(&folder, Kind::Villein, &run.program.path)?];
+    let folders = env::var_os("PATH").unwrap_or_default();
+    match env::split_paths(&folders).map(|folder| folder.join("keepalived")).find(|path| path.is_file()) {
+        Some(path) => groups.push(Group::new(&folder, Kind::Keepalived, &path)?),
+        None => figures.note("keepalived is not installed"),
+    }
+    let faults = run.pick(20, 1) * FAULTS.len();
+    thread::scope(|scope| {
+        let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| group.watch(faults)))).collect();
+        runs.into_iter().try_for_each(|(group, run)| {
+            run.join().expect("no thread panics").map(|seen| group.judge(&seen, figures))
+        })
+    })
+    .map_err(|why| format!("{why}; see {}", folder.display()))?;
+    drop(groups);
     let _ = fs::remove_dir_all(&folder);
-    result
-}
-
-fn campaign(run: &Run<'_>, folder: &Path, figures: &mut Figures) -> Result<(), String> {
-    let mut hosts = (0..HOSTS)
-        .map(|number| Host::new(folder, &run.program.path, number, &configuration(number)?))
-        .collect::<Result<Vec<Host>, String>>()?;
-    hosts.iter_mut().try_for_each(Host::start)?;
-    let begin = Instant::now();
-    while holder(&hosts, "job").is_none() || holder(&hosts, "service").is_none() || !is_answered() {
-        if begin.elapsed() > START {
-            return Err(format!("nobody takes the duties; see {}", folder.display()));
-        }
-        thread::sleep(PACE);
-    }
-    let hosts = Mutex::new(hosts);
-    let (seen, is_over) = (Mutex::new(Seen::default()), AtomicBool::new(false));
-    let struck = thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
-                connect(&seen);
-            }
-        });
-        scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
-                look(&hosts, &seen);
-            }
-        });
-        let struck = strike(run, &hosts);
-        is_over.store(true, Ordering::Relaxed);
-        struck
-    })?;
-    let hosts = hosts.into_inner().expect("nobody panicked while holding it");
-    let seen = seen.into_inner().expect("nobody panicked while holding it");
-    judge(&struck, &hosts, &seen, figures);
     Ok(())
 }
 
-/// Lets faults strike, and returns each with its time.
-fn strike(run: &Run<'_>, hosts: &Mutex<Vec<Host>>) -> Result<Vec<(&'static str, Spell)>, String> {
-    let mut rng = Seed::new(format!("duties {}", run.program.name)).rng("faults");
-    let end = Instant::now() + Duration::from_secs(run.pick(3600, 60));
-    let mut struck = Vec::new();
-    for (name, fault) in FAULTS.into_iter().cycle().take_while(|_| Instant::now() < end) {
-        let lasts = Duration::from_millis(500 + rng.below(7500) as u64);
-        let from = beat::now();
-        // Most faults strike the host that has something to do.
-        let busy = holder(&hosts.lock().expect("no thread panics"), ["job", "service"][rng.below(2)]);
-        let victim = busy.filter(|_| rng.below(4) > 0).unwrap_or(rng.below(HOSTS));
-        apply(fault, victim, hosts, true)?;
-        thread::sleep(lasts);
-        apply(fault, victim, hosts, false)?;
-        thread::sleep(CALM);
-        struck.push((name, Spell { from, until: beat::now() }));
+impl Group {
+    fn new(folder: &Path, kind: Kind, program: &Path) -> Result<Group, String> {
+        let (first, address, duties) = match kind {
+            Kind::Villein => (0, "10.77.0.100", &DUTIES[..]),
+            Kind::Keepalived => (HOSTS, "10.77.0.101", &DUTIES[..1]),
+        };
+        let mut hosts = Vec::new();
+        for number in first..first + HOSTS {
+            let text = if kind == Kind::Villein { configuration(number, address)? } else { vrrp(address) };
+            hosts.push(Host::new(folder, (kind, program), number, &text)?);
+        }
+        hosts.iter_mut().try_for_each(Host::start)?;
+        Ok(Group { kind, address, duties, hosts: RwLock::new(hosts) })
     }
-    Ok(struck)
-}
 
-/// Begins a fault, or ends it.
-fn apply(fault: Fault, victim: usize, hosts: &Mutex<Vec<Host>>, begins: bool) -> Result<(), String> {
-    let mut hosts = hosts.lock().expect("no thread panics");
-    let signal = if begins { Signal::SIGSTOP } else { Signal::SIGCONT };
-    match fault {
-        Fault::Signal(words, signal) if begins => hosts[victim].tell(words, signal),
-        Fault::All if begins => hosts.iter().for_each(|host| host.tell(&["agent"], Signal::SIGTERM)),
-        Fault::Signal(..) | Fault::All => {}
-        Fault::Freeze(words) => hosts[victim].tell(words, signal),
-        Fault::Cable => hosts[victim].cable(!begins)?,
-        Fault::Power if begins => hosts[victim].unplug(),
-        Fault::Power => hosts[victim].start()?,
-        Fault::Drain => {
-            // Waits for as long as the duties of the host need, which is not to hold up the observers.
-            drop(hosts.split_at_mut(victim).1[0].villein(if begins {
-                &["drain"]
-            } else {
-                &["drain", "-off"]
-            }));
+    fn hosts(&self) -> RwLockReadGuard<'_, Vec<Host>> {
+        self.hosts.read().expect("no thread panics")
+    }
+
+    /// Host that does this work now.
+    fn holder(&self, duty: &str) -> Option<usize> {
+        self.hosts().iter().position(|host| match duty {
+            "address" => host.has(self.address),
+            _ => spells(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2),
+        })
+    }
+
+    /// Observes the address while this number of faults strikes.
+    fn watch(&self, faults: usize) -> Result<Seen, String> {
+        let begin = Instant::now();
+        while self.duties.iter().any(|duty| self.holder(duty).is_none()) || !is_answered(self.address) {
+            if begin.elapsed() > START {
+                return Err(format!("no host with {:?} takes the duties", self.kind));
+            }
+            thread::sleep(PACE);
+        }
+        let is_over = AtomicBool::new(false);
+        let is_double = || self.hosts().iter().filter(|host| host.has(self.address)).count() > 1;
+        thread::scope(|scope| {
+            let answers = scope.spawn(|| sample(&is_over, || is_answered(self.address)));
+            let doubles = scope.spawn(|| sample(&is_over, is_double));
+            let struck = self.strike(faults);
+            is_over.store(true, Ordering::Relaxed);
+            let [answers, doubles] = [answers, doubles].map(|seen| seen.join().expect("no thread panics"));
+            Ok(Seen { struck: struck?, answers, doubles })
+        })
+    }
+
+    /// Strikes hosts that have a duty. Order and lengths of the faults are random, and the same for each group.
+    fn strike(&self, faults: usize) -> Result<Vec<Struck>, String> {
+        let mut rng = Seed::new("duties").rng("faults");
+        let mut left: Vec<_> = FAULTS.into_iter().cycle().take(faults).collect();
+        let mut struck = Vec::new();
+        while !left.is_empty() {
+            let (name, fault) = left.swap_remove(rng.below(left.len()));
+            let lasts = Duration::from_millis(500 + rng.below(7500) as u64);
+            let victim = self.holder(self.duties[rng.below(DUTIES.len()) % self.duties.len()]).unwrap_or(0);
+            let is_hit =
+                |duty: &&str| matches!(fault, Fault::All | Fault::Loop) || self.holder(duty) == Some(victim);
+            let (duties, from) = (self.duties.iter().copied().filter(is_hit).collect(), beat::now());
+            self.apply(fault, victim, true)?;
+            thread::sleep(lasts);
+            self.apply(fault, victim, false)?;
+            thread::sleep(CALM);
+            struck.push(Struck { name, time: Spell { from, until: beat::now() }, duties });
+        }
+        Ok(struck)
+    }
+
+    /// Begins a fault, or ends it.
+    fn apply(&self, fault: Fault, victim: usize, begins: bool) -> Result<(), String> {
+        let tell = |host: usize, words: &[&str], signal| {
+            // keepalived has no guards: both of its processes stand for any part of Villein.
+            let is_other = self.kind == Kind::Keepalived && !words.is_empty();
+            self.hosts()[host].tell(if is_other { &["--dont-fork"] } else { words }, signal);
+        };
+        let restart = |host| tell(host, &["agent"], Signal::SIGTERM);
+        match fault {
+            Fault::Signal(words, signal) if begins => tell(victim, words, signal),
+            Fault::All if begins => (0..HOSTS).for_each(restart),
+            Fault::Loop if begins => {
+                for turn in 0..3 * HOSTS {
+                    restart(turn % HOSTS);
+                    thread::sleep(Duration::from_millis(500));
+                }
+            }
+            Fault::Signal(..) | Fault::All | Fault::Loop => {}
+            Fault::Freeze(words) => {
+                tell(victim, words, if begins { Signal::SIGSTOP } else { Signal::SIGCONT });
+            }
+            Fault::Cable => self.hosts()[victim].cable(!begins)?,
+            Fault::Power if begins => self.hosts.write().expect("no thread panics")[victim].unplug(),
+            Fault::Power => self.hosts.write().expect("no thread panics")[victim].start()?,
+            Fault::Drain if self.kind == Kind::Villein => {
+                // The drain also holds if the command is tired of waiting for other hosts.
+                let _ = self.hosts()[victim].villein(if begins { &["drain"] } else { &["drain", "-off"] });
+            }
+            Fault::Drain => {
+                let file = self.hosts()[victim].file("drained");
+                let done = if begins {
+                    fs::write(&file, "").map(|()| restart(victim))
+                } else {
+                    fs::remove_file(&file)
+                };
+                done.map_err(|error| format!("{}: {error}", file.display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sums up what each kind of fault did to each duty.
+    fn judge(&self, seen: &Seen, figures: &mut Figures) {
+        let of = if self.kind == Kind::Villein { "" } else { "keepalived, " };
+        for (fault, _) in FAULTS {
+            let struck = || seen.struck.iter().filter(|struck| struck.name == fault);
+            let during = |samples: &[(Spell, bool)], wanted: bool| -> Vec<Spell> {
+                let found = samples.iter().filter(|(_, is_so)| *is_so == wanted).map(|(at, _)| *at);
+                found
+                    .filter(|at| struck().any(|one| (one.time.from..one.time.until).contains(&at.from)))
+                    .collect()
+            };
+            for duty in self.duties {
+                let (work, double) = if *duty == "address" {
+                    let doubles = during(&seen.doubles, true);
+                    (
+                        during(&seen.answers, true),
+                        doubles.iter().fold(0.0, |sum, at| sum + at.until - at.from),
+                    )
+                } else {
+                    let works: Vec<_> = self.hosts().iter().map(|host| spells(&host.file(duty))).collect();
+                    (works.concat(), struck().map(|one| together(&works, one.time)).sum())
+                };
+                let hit = struck().filter(|one| one.duties.contains(duty));
+                let gaps: Vec<f64> = hit.map(|one| longest_gap(work.iter().copied(), one.time)).collect();
+                if let Some(longest) = gaps.iter().copied().reduce(f64::max) {
+                    figures.put(format!("{of}{fault}: nobody has the {duty}"), Unit::Seconds, median(&gaps));
+                    figures.put(
+                        format!("{of}{fault}: nobody has the {duty}, longest"),
+                        Unit::Seconds,
+                        longest,
+                    );
+                }
+                figures.put(format!("{of}{fault}: two hosts have the {duty}"), Unit::Seconds, double);
+                if self.kind == Kind::Villein {
+                    figures.target(Target::Within(0.0));
+                }
+            }
+            let lost = during(&seen.answers, false).len() as f64;
+            figures.put(format!("{of}{fault}: connections lost"), Unit::Count, lost);
         }
     }
-    Ok(())
 }
 
-/// Configuration of a host. All offer the same duties.
-fn configuration(number: usize) -> Result<String, String> {
+/// Configuration of a host with Villein. All offer the same duties.
+fn configuration(number: usize, address: &str) -> Result<String, String> {
     let this = env::current_exe().map_err(|error| format!("this program has no path: {error}"))?;
     let hold = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../dist/hold-address");
-    let hold = format!("exec {} {FLOATING} eth0", hold.display());
+    let hold = format!("exec {} {address} eth0", hold.display());
     let seeds: Vec<String> = (0..HOSTS).map(hosts::address).collect();
     let duties = serde_json::json!([
         {"name": "job", "run": format!("exec {} beat job", this.display())},
@@ -179,15 +287,16 @@ fn configuration(number: usize) -> Result<String, String> {
     Ok(value.to_string())
 }
 
-/// Host that does this work now.
-fn holder(hosts: &[Host], duty: &str) -> Option<usize> {
-    let is_busy =
-        |host: &Host| spells(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2);
-    hosts.iter().position(is_busy)
+/// Configuration of a host with keepalived. A host that returns takes nothing back, as with Villein.
+fn vrrp(address: &str) -> String {
+    format!(
+        "vrrp_instance floating {{\n state BACKUP\n nopreempt\n interface eth0\n virtual_router_id 77\n \
+         virtual_ipaddress {{\n {address}\n }}\n}}\n"
+    )
 }
 
-fn is_answered() -> bool {
-    let to = SocketAddr::new(FLOATING.parse().expect("it is an address"), PORT);
+fn is_answered(address: &str) -> bool {
+    let to = SocketAddr::new(address.parse().expect("it is an address"), PORT);
     let greeted = TcpStream::connect_timeout(&to, GREETING).and_then(|mut stream| {
         stream.set_read_timeout(Some(GREETING))?;
         stream.read_exact(&mut [0])
@@ -195,48 +304,16 @@ fn is_answered() -> bool {
     greeted.is_ok()
 }
 
-fn connect(seen: &Mutex<Seen>) {
-    let next = Instant::now() + PACE;
-    if is_answered() {
-        seen.lock().expect("no thread panics").answers.push(beat::now());
+/// Asks at a steady pace until the campaign is over. Each answer stands for the time until the next question.
+fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Spell, bool)> {
+    let mut samples = Vec::new();
+    while !is_over.load(Ordering::Relaxed) {
+        let (from, next) = (beat::now(), Instant::now() + PACE);
+        let answer = is_so();
+        thread::sleep(next.saturating_duration_since(Instant::now()));
+        samples.push((Spell { from, until: beat::now() }, answer));
     }
-    thread::sleep(next.saturating_duration_since(Instant::now()));
-}
-
-fn look(hosts: &Mutex<Vec<Host>>, seen: &Mutex<Seen>) {
-    let count = hosts.lock().expect("no thread panics").iter().filter(|host| host.has(FLOATING)).count();
-    seen.lock().expect("no thread panics").holders.push((beat::now(), count));
-    thread::sleep(PACE);
-}
-
-/// Sums up what each kind of fault did to each duty.
-fn judge(struck: &[(&'static str, Spell)], hosts: &[Host], seen: &Seen, figures: &mut Figures) {
-    let works = ["job", "service"]
-        .map(|duty| hosts.iter().map(|host| spells(&host.file(duty))).collect::<Vec<Vec<Spell>>>());
-    let mut gaps = BTreeMap::<(&str, &str), Vec<f64>>::new();
-    let mut doubles = BTreeMap::<&str, f64>::new();
-    for (fault, time) in struck {
-        for (duty, work) in ["job", "service"].iter().zip(&works) {
-            gaps.entry((fault, duty)).or_default().push(longest_gap(work.iter().flatten().copied(), *time));
-            *doubles.entry(fault).or_default() += together(work, *time);
-        }
-        let answers = seen.answers.iter().map(|at| Spell { from: *at, until: *at });
-        gaps.entry((fault, "address")).or_default().push(longest_gap(answers, *time));
-        let looks = seen.holders.iter().filter(|(at, _)| (time.from..time.until).contains(at));
-        *doubles.entry(fault).or_default() +=
-            looks.filter(|(_, count)| *count > 1).count() as f64 * PACE.as_secs_f64();
-    }
-    for (fault, _) in FAULTS {
-        for duty in ["job", "service", "address"] {
-            if let Some(gaps) = gaps.get(&(fault, duty)) {
-                figures.put(format!("{fault}: nobody has the {duty}"), Unit::Seconds, median(gaps));
-            }
-        }
-        if let Some(double) = doubles.get(fault) {
-            figures.put(format!("{fault}: two hosts have something"), Unit::Seconds, *double);
-            figures.target(Target::Within(0.0));
-        }
-    }
+    samples
 }
 
 /// Longest time within `time` in which nobody worked.
