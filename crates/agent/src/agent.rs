@@ -235,6 +235,7 @@ impl Agent {
                 }
             }),
             Input::Surroundings(surroundings) => self.settle_in(surroundings, out),
+            Input::Remarks(lines) => with_cx!(self, out, |cx| self.doctor.settings.take(lines, cx)),
             Input::Boottime { ahead } => with_cx!(self, out, |cx| self.duties.on_clock(ahead, cx)),
             Input::EventsRead(file) => with_cx!(self, out, |cx| self.invoker.restore(file, cx)),
             Input::KeepFailed { why } => with_cx!(self, out, |cx| self.invoker.on_keep_failed(why, cx)),

@@ -7,11 +7,14 @@ pub mod decode;
 pub(crate) mod keeping;
 pub mod kept;
 mod merge;
-mod odd;
+pub(crate) mod odd;
+pub mod origin;
 pub(crate) mod recipe;
 pub(crate) mod reload;
+mod remedy;
 pub mod settings;
 pub mod table;
+mod unknown;
 
 pub use self::recipe::{Found, Recipe};
 #[doc(hidden)] // Its name in release 0.1.0.

@@ -349,6 +349,9 @@ pub enum Input<'a> {
     },
     /// Surroundings of the process. This is the only input that comes before [`Started`](Input::Started).
     Surroundings(Surroundings),
+    /// [Remarks](crate::judge) about the settings, a line each. If there are any, they follow
+    /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
+    Remarks(Vec<String>),
 }
 
 /// Number of the last bytes of a child's output that are kept, for the log (agent.md 7).

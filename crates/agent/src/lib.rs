@@ -38,6 +38,7 @@ mod heed;
 mod http;
 pub mod io;
 mod json;
+pub mod judge;
 pub mod limits;
 mod names;
 pub mod recording;

@@ -366,6 +366,16 @@ pub const EXAM_LOST: u8 = 3;
 /// Hosts that a finding names; further ones are only counted.
 pub const FINDING_NAMES: usize = 5;
 
+/// Names that a remedy writes out for a range such as `web[1-9]`. More would not fit on a screen.
+pub const PROPOSED_NAMES: usize = 32;
+
+/// Remarks about the settings that the log and `doctor` show; `validate` shows all.
+pub const REMARKS: usize = 50;
+
+/// Time after the start from which a voter should be a known member, and the pause between two log lines about one
+/// that is not.
+pub const VOTER_UNKNOWN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
+
 /// Time after which a connection that is not made is a sign of a fault. The system has sent the first packet three times by
 /// then.
 pub const WATCH_CONNECTION: Duration = Duration::from_secs(3);

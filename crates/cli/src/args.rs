@@ -435,6 +435,10 @@ pub struct ValidateArgs {
     #[arg(long, require_equals = true, action = ArgAction::Set)]
     #[arg(default_value = "false", value_parser = boolean())]
     pub elsewhere: bool,
+    /// Also fail for mistakes with which an agent starts, such as a command that cannot run
+    #[arg(long, require_equals = true, action = ArgAction::Set)]
+    #[arg(default_value = "false", value_parser = boolean())]
+    pub strict: bool,
     #[arg(hide = true, value_name = "PATH...", value_parser = path())]
     pub(crate) paths: Vec<PathBuf>,
 }

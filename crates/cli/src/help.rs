@@ -121,7 +121,8 @@ Each PATH is a configuration file, or a directory whose *.json files are meant.
 They are read in this order and checked together, as at the start of an agent
 with -config-file=PATH on this machine; but no port is taken, and nothing is
 changed. Each mistake is one line, FILE:LINE: 'KEY': REASON. The exit status is
-1 if the agent would not start, or would do something else than the files say.";
+1 if the agent would not start, or would not read or write a file as meant.
+Other mistakes, such as a command that cannot run, count only with -strict.";
 
 /// Help text of a command, for a program called as `program`; no newline at the end.
 pub(crate) fn of(command: &Command, program: &str) -> String {

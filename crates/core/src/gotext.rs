@@ -100,9 +100,45 @@ pub fn duration_remedy(text: &str) -> String {
         let number = text.strip_suffix('d').filter(|days| days.bytes().all(|byte| byte.is_ascii_digit()));
         match number.and_then(|days| days.parse::<u64>().ok()?.checked_mul(24)) {
             Some(hours) => format!("write days as hours: {hours}h"),
-            None => "write a number with its unit and no space, like 5s, 1m30s or 24h".to_owned(),
+            None => match meant_duration(text).filter(|meant| parse_duration(meant).is_ok()) {
+                Some(meant) => format!("write {meant}"),
+                None => "write a number with its unit and no space, like 5s, 1m30s or 24h".to_owned(),
+            },
         }
     })
+}
+
+/// Go's notation for a duration in another one: `5 min`, `1,5s`, `PT5M`, `00:05:00`.
+fn meant_duration(text: &str) -> Option<String> {
+    let text = text.to_lowercase().replace(' ', "");
+    let text = match text.split(':').collect::<Vec<_>>()[..] {
+        [hours, minutes, seconds] => format!("{hours}h{minutes}m{seconds}s"),
+        _ => text,
+    };
+    let (mut rest, mut meant) = (text.strip_prefix("pt").unwrap_or(&text), String::new());
+    while !rest.is_empty() {
+        let (number, after) = split_while(rest, |byte| byte.is_ascii_digit() || b".,".contains(&byte));
+        let (unit, after) = split_while(after, |byte| byte.is_ascii_alphabetic());
+        let (factor, unit) = match unit {
+            "ms" | "msec" | "millisecond" | "milliseconds" => (1.0, "ms"),
+            "s" | "sec" | "secs" | "second" | "seconds" => (1.0, "s"),
+            "m" | "min" | "mins" | "minute" | "minutes" => (1.0, "m"),
+            "h" | "hr" | "hrs" | "hour" | "hours" => (1.0, "h"),
+            "d" | "day" | "days" => (24.0, "h"),
+            "w" | "week" | "weeks" => (168.0, "h"),
+            _ => return None,
+        };
+        // A comma before three digits may separate thousands.
+        if number.split_once(',').is_some_and(|(_, digits)| digits.len() == 3) {
+            return None;
+        }
+        let number = number.replace(',', ".").parse::<f64>().ok()? * factor;
+        if number > 0.0 {
+            write!(meant, "{number}{unit}").expect("writing to a String cannot fail");
+        }
+        rest = after;
+    }
+    Some(meant)
 }
 
 fn split_while(text: &str, keep: impl Fn(u8) -> bool) -> (&str, &str) {
@@ -277,7 +313,7 @@ mod tests {
     fn remedies_for_durations() {
         for (text, expected) in [
             ("5", "write a number with its unit and no space, like 5s, 1m30s or 24h"),
-            ("5 s", "write a number with its unit and no space, like 5s, 1m30s or 24h"),
+            ("5 s", "write 5s"),
             ("d", "write a number with its unit and no space, like 5s, 1m30s or 24h"),
             ("7d", "write days as hours: 168h"),
             ("５s", "write 5 instead of ５ (U+FF15)"),

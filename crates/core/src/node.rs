@@ -273,6 +273,11 @@ impl Node {
         self.swim.live_nodes()
     }
 
+    /// Whether the peer has not answered this call yet. If the call is hung up now, the peer hears none of its messages.
+    pub fn is_ringing(&self, call: crate::io::StreamId) -> bool {
+        self.swim.is_ringing(call)
+    }
+
     /// The last known coordinate of a node; this node's name gives its own coordinate. Returns `None` for every name
     /// while coordinates are disabled.
     pub fn coordinate(&self, name: &[u8]) -> Option<&Coordinate> {

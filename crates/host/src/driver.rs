@@ -147,6 +147,11 @@ impl Driver {
         self.surroundings = surroundings;
     }
 
+    /// Has the agent hear these remarks about its settings right after its start.
+    pub(crate) fn remark(&mut self, remarks: Vec<String>) {
+        self.machine.answers.extend((!remarks.is_empty()).then_some(Arrival::Remarks(remarks)));
+    }
+
     /// Handles arrivals, up to [`limits::ARRIVALS_PER_TURN`], and a deadline that has passed.
     pub fn turn(&mut self, net: &mut impl Net) -> Turn {
         #[cfg(any(test, feature = "conformance"))]
@@ -286,6 +291,7 @@ impl Driver {
                 self.machine.outlets.stop_recording();
                 self.give(Input::RecordingEnded(&why), net)
             }
+            Arrival::Remarks(lines) => self.give(Input::Remarks(lines), net),
             Arrival::Refused(by) => self.give(Input::Refused { by }, net),
             Arrival::AddressLost { lost, now } => self.give(Input::AddressLost { lost, now }, net),
             Arrival::Signal(signal) => self.give(Input::Signal(signal), net),

@@ -112,6 +112,8 @@ pub enum Arrival {
     StoreFailed(String),
     /// Configuration files, or the message that says why there are none.
     ConfigRead(Result<Vec<ConfigFile>, String>),
+    /// Remarks about the configuration that was read last.
+    Remarks(Vec<String>),
     /// A sink could not be reached.
     SinkFailed {
         /// The sink.

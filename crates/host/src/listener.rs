@@ -101,7 +101,12 @@ impl Listener {
 /// Checks that a Unix socket may be made or replaced at this path. `Err` says why not.
 pub(crate) fn check_place(path: &Path) -> Result<(), String> {
     if !path.is_absolute() {
-        return Err(format!("'{}' is no absolute path, such as unix:/run/villein/my.sock", path.display()));
+        let shown = path.display().to_string();
+        let remedy = match shown.strip_prefix("unix:/") {
+            Some(rest) => format!("write /{}", rest.trim_start_matches('/')),
+            None => "write the whole path, from the first / on".to_owned(),
+        };
+        return Err(format!("'{shown}' is no absolute path: {remedy}"));
     }
     if path.as_os_str().len() > SOCKET_PATH {
         return Err(format!(

@@ -16,6 +16,7 @@ use crate::notify;
 use crate::recorder::{Recorder, Recording};
 use crate::sinks::{Feed, Sinks, Target};
 use crate::snapshot::{Snapshot, Writer};
+use crate::start::remarks;
 use crate::worker::{Ending, Worker, thread_named};
 use std::collections::BTreeMap;
 use std::io;
@@ -93,6 +94,19 @@ impl SharedOp {
 }
 
 impl FileJob {
+    /// Does the job, and puts its result into the inbox. That fails only when the driver is gone.
+    fn answer(self, inbox: &Sender) {
+        let flags = if let FileJob::ReadConfig(_, flags) = &self { Some(flags.clone()) } else { None };
+        let result = self.run();
+        let files = if let Arrival::ConfigRead(Ok(files)) = &result { Some(files.clone()) } else { None };
+        let _ = inbox.put_blocking(result);
+        // Remarks come second, so that a slow disk or database of users does not hold up the reload.
+        let lines = files.zip(flags).map(|(files, flags)| remarks::lines(&files, &flags));
+        if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
+            let _ = inbox.put_blocking(Arrival::Remarks(lines));
+        }
+    }
+
     fn run(self) -> Arrival {
         match self {
             FileJob::Save(id, path, bytes) => {
@@ -312,8 +326,7 @@ fn give(place: &mut Option<Worker<FileJob>>, job: FileJob, inbox: &Sender) -> Op
         let inbox = inbox.clone();
         Worker::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
             while let Some(job) = jobs.next() {
-                // This fails only when the driver is gone. The file is saved anyway.
-                let _ = inbox.put_blocking(FileJob::run(job));
+                FileJob::answer(job, &inbox);
             }
         })
     });

@@ -6,6 +6,8 @@
 
 mod plan;
 mod rehearsal;
+pub(crate) mod remarks;
+mod runnable;
 mod warnings;
 
 use self::plan::{Prepared, check_events, check_settings, check_snapshot, events_file, prepare};
@@ -138,7 +140,25 @@ pub fn start<L>(
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
-    let (sources, odd) = read(sources, console)?;
+    let (sources, odd, remarks) = read(sources, console)?;
+    match start_with(sources, odd, console, choose) {
+        Ok((event_loop, mut boot)) => {
+            boot.driver.remark(remarks);
+            Ok((event_loop, boot))
+        }
+        Err(why) if remarks.is_empty() => Err(why),
+        // One of them may have the place and the remedy.
+        Err(why) => Err(format!("{why}\n\n{}", remarks.join("\n"))),
+    }
+}
+
+/// Goes on with a start whose files are read. `odd` are the warnings about them.
+fn start_with<L>(
+    sources: Sources,
+    odd: Vec<String>,
+    console: &mut Console,
+    choose: impl FnOnce(Runtime) -> Chosen<L>,
+) -> Result<(L, Boot), String> {
     let file = &sources.merged;
     let checked = check_settings(file, |line| console.say(line))?;
     console.say("Starting Serf agent...");
@@ -163,7 +183,7 @@ pub fn start<L>(
     let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
     let warnings = warnings::of_node(file, &node.name, open_rpc)
         .into_iter()
-        .chain(warnings::of_machine(file, &checked.handlers))
+        .chain(warnings::of_machine(file))
         .map(|warning| warning.reason);
     let warnings = odd
         .into_iter()
@@ -204,8 +224,8 @@ pub fn start<L>(
     Ok((event_loop, boot))
 }
 
-/// Reads the configuration files of these sources. Also returns warnings about them, for the log.
-fn read(sources: Sources, console: &mut Console) -> Result<(Sources, Vec<String>), String> {
+/// Reads the configuration files of these sources. Also returns warnings and remarks about them, for the log.
+fn read(sources: Sources, console: &mut Console) -> Result<(Sources, Vec<String>, Vec<String>), String> {
     let ConfigRead { files, passed_over } = files::read_config(&sources.paths)?;
     console.format = check::log_format_of_start(&files, &sources.flags);
     let Merged { file, mut warnings } = check::merge(&files, &sources.flags)?;
@@ -214,7 +234,8 @@ fn read(sources: Sources, console: &mut Console) -> Result<(Sources, Vec<String>
         warnings.extend(exposed.map(|exposed| exposed.in_file(path)));
     }
     warnings.extend(passed_over);
-    Ok((Sources { merged: file, ..sources }, warnings))
+    let remarks = remarks::lines(&files, &sources.flags);
+    Ok((Sources { merged: file, ..sources }, warnings, remarks))
 }
 
 /// Receivers of metrics and of the agent's state.

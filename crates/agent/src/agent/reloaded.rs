@@ -18,7 +18,9 @@ impl Agent {
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
-        let plan = match plan.and_then(|files| self.reloading.plan(files, &self.config, &tags)) {
+        let plan = plan.and_then(|files| self.reloading.plan(files, &self.config, &tags));
+        self.doctor.settings.on_reload(plan.is_ok());
+        let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
                 return with_cx!(self, out, |cx| {

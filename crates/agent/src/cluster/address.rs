@@ -3,6 +3,7 @@
 //! Finds the host and the port; the driver looks up names of hosts and services. The error texts are those that follow
 //! `Failed to resolve TEXT: `. This file also decides which texts cannot be a host, and which addresses are public.
 
+use crate::judge::{self, address::Purpose};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::character;
 use villein_core::gotext::quote;
@@ -73,6 +74,11 @@ pub fn check_host(host: &str) -> Result<(), String> {
     };
     let remedy = match odd {
         '/' if address[..at].parse::<IpAddr>().is_ok() => "leave out the netmask".to_owned(),
+        '/' if at == 0 => "this is a path".to_owned(),
+        '@' => match judge::address::meant(host, Purpose::Advertise) {
+            Some(meant) => format!("write {meant}"),
+            None => "write HOST or HOST:PORT".to_owned(),
+        },
         _ => remedy(odd).unwrap_or_default(),
     };
     let shown =

@@ -5,8 +5,12 @@
 //! is converted, except that fractions are cut off. A file with mistakes is read to its end, so that all of them are
 //! reported at once. Invariant: whatever Serf accepts is accepted.
 
+pub use super::unknown::nearest;
+
 use super::odd::odd;
+use super::remedy;
 use super::table::{File, Record, SETTINGS, Slot};
+use super::unknown::{self, fold};
 use crate::escape;
 use crate::handlers::handler::HandlerSpec;
 use crate::json::{self, Entry, Item, Json};
@@ -20,14 +24,13 @@ const IGNORED: &str = "MsgpackUseNewTimeFormat";
 /// Keys of an event handler that is written as an object.
 const HANDLER_OPTIONS: [&str; 6] = ["filter", "command", "timeout", "queue", "concurrency", "again"];
 
-/// Remedies for values of the wrong type: how to write the right type.
+/// Remedies for values of the wrong type, where [`remedy`] has no better one.
 const TEXT: &str = "put it in double quotes";
+const TEXTS: &str = "write [\"ONE\", \"OTHER\"]";
+const LIST: &str = "write [ before it and ] behind it";
 const NUMBER: &str = "write a number without quotes";
 const MAP: &str = "write {\"NAME\": \"VALUE\"}";
 const DURATION: &str = "write it with its unit and in double quotes, like \"5s\"";
-
-/// Most typing errors between a key and the known key that a message suggests.
-const TYPING_ERRORS: usize = 2;
 
 /// Settings of a file, with remarks about its text.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -130,6 +133,11 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
 }
 
 impl Decoded {
+    /// Whether the file has exactly this key or element.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.lines.contains_key(name)
+    }
+
     /// Line of a key, or of an element such as `tags[a]`. If the element has no line of its own, the line of the whole
     /// value.
     pub fn line(&self, name: &str) -> Option<usize> {
@@ -167,7 +175,9 @@ impl Decoder {
                 Some((_, Json::Map(entries))) => {
                     objects.insert(object, self.sort_out(object, entries, &names));
                 }
-                Some((line, other)) => self.refuse(line, object, expected_map(&other), MAP),
+                Some((line, other)) => {
+                    self.refuse(line, object, expected_map(&other), &remedy::of_object(object, &other))
+                }
             }
         }
         for (setting, slot) in file.slots() {
@@ -225,19 +235,15 @@ impl Decoder {
             let folded = fold(&key);
             let reason = match names.iter().find(|name| fold(name) == folded) {
                 Some(name) if known.contains_key(name) => {
-                    Some(format!("is '{name}' in another spelling, which is there too"))
+                    format!("is '{name}' in another spelling, which is there too")
                 }
                 Some(name) => {
                     known.insert(name, value);
                     continue;
                 }
                 None if parent.is_empty() && folded == fold(IGNORED) => continue,
-                None => of_flag(&folded)
-                    .filter(|_| parent.is_empty())
-                    .or_else(|| nearest(&key, names).map(|near| format!("'{near}'")))
-                    .map(|meant| format!("is unknown; did you mean {meant}?")),
+                None => unknown::told(parent, &key, names),
             };
-            let reason = reason.unwrap_or_else(|| "is unknown".to_owned());
             self.problems.push(Problem {
                 line: Some(value.0),
                 key: full(&key),
@@ -327,7 +333,7 @@ impl Decoder {
                         }
                     }
                 }
-                other => self.refuse(line, &name, expected_map(&other), "write { and } around it"),
+                other => self.refuse(line, &name, expected_map(&other), &remedy::of_object(&name, &other)),
             }
             place.push(record);
         }
@@ -335,27 +341,25 @@ impl Decoder {
 
     /// Reports a value whose type does not fit the setting.
     fn refuse_kind(&mut self, (line, name): (usize, &str), slot: &Slot<'_>, value: &Json) {
-        let (wanted, remedy) = match slot {
-            Slot::Tags(_) => return self.refuse(line, name, expected_map(value), MAP),
+        let own = remedy::of(name, slot, value);
+        let typed = |wanted| expected(wanted, value, &shown(value));
+        let (reason, general) = match slot {
+            Slot::Tags(_) => (expected_map(value), MAP),
             Slot::Texts(_) | Slot::Handlers(_) | Slot::Files(_) | Slot::Checks(_) | Slot::Duties(_) => {
                 let reason = format!("source data must be an array or slice, got {}", kind(value));
                 self.bullets.push(format!("'{name}': {reason}"));
-                let remedy = "write [ before it and ] behind it".to_owned();
-                return self.problems.push(Problem {
-                    line: Some(line),
-                    key: name.to_owned(),
-                    reason,
-                    remedy,
-                });
+                let general = if matches!(slot, Slot::Texts(_)) { TEXTS } else { LIST };
+                let (key, remedy) = (name.to_owned(), own.unwrap_or_else(|| general.to_owned()));
+                return self.problems.push(Problem { line: Some(line), key, reason, remedy });
             }
             // A value that was meant as a key or a token is not shown.
-            Slot::Secret(_) => return self.refuse(line, name, expected("string", value, "hidden"), TEXT),
-            Slot::Duration(_) => ("string", DURATION),
-            Slot::Text(_) | Slot::Path(_) => ("string", TEXT),
-            Slot::Flag(_) | Slot::Switch(_) => ("bool", "write true or false without quotes"),
-            Slot::Number(_) | Slot::Positive(_) => ("int", NUMBER),
+            Slot::Secret(_) => (expected("string", value, "hidden"), "write one text in double quotes"),
+            Slot::Duration(_) => (typed("string"), DURATION),
+            Slot::Text(_) | Slot::Path(_) => (typed("string"), TEXT),
+            Slot::Flag(_) | Slot::Switch(_) => (typed("bool"), "write true or false without quotes"),
+            Slot::Number(_) | Slot::Positive(_) => (typed("int"), NUMBER),
         };
-        self.refuse(line, name, expected(wanted, value, &shown(value)), remedy);
+        self.refuse(line, name, reason, own.as_deref().unwrap_or(general));
     }
 
     /// Converts text to UTF-8, and reports bytes that are not valid.
@@ -373,7 +377,13 @@ impl Decoder {
             Json::Null => Some(Text::default()),
             Json::Text(text) => Some(Text::from(self.readable((line, name), text))),
             other => {
-                self.refuse(line, name, expected("string", &other, &shown(&other)), TEXT);
+                let own = remedy::of_text(name, &other);
+                self.refuse(
+                    line,
+                    name,
+                    expected("string", &other, &shown(&other)),
+                    own.as_deref().unwrap_or(TEXT),
+                );
                 None
             }
         }
@@ -519,50 +529,6 @@ fn shown_number(number: f64) -> String {
     }
     let sign = if exponent < 0 { '-' } else { '+' };
     format!("{digits}e{sign}{:02}", exponent.abs())
-}
-
-/// Folds the case of a key: keys that differ only in case become equal.
-fn fold(key: &str) -> String {
-    key.to_uppercase().to_lowercase()
-}
-
-/// Key of the setting whose flag has this name, for flags that are named differently from their keys.
-fn of_flag(folded: &str) -> Option<String> {
-    let typed = folded.replace('_', "-");
-    let setting = SETTINGS.iter().find(|setting| setting.flag().is_some_and(|(name, _)| name == typed))?;
-    let key = match setting.key.split_once('.') {
-        Some((object, inner)) => format!("'{inner}' in '{object}'"),
-        None => format!("'{}'", setting.key),
-    };
-    Some(if setting.is_opposite { format!("{key}, its opposite") } else { key })
-}
-
-/// The known key that is most similar to a misspelled one, if any is similar enough.
-pub fn nearest(key: &str, names: &[&'static str]) -> Option<&'static str> {
-    let typed: Vec<char> = fold(key).chars().collect();
-    let near = names.iter().map(|name| (distance(&typed, name), *name));
-    near.filter(|&(distance, _)| distance <= TYPING_ERRORS && distance < typed.len())
-        .min()
-        .map(|(_, name)| name)
-}
-
-/// Edit distance: the number of characters to insert, delete or change.
-fn distance(from: &[char], to: &str) -> usize {
-    // A much longer text is never similar, and comparing it would only take time.
-    if from.len() > to.len() + TYPING_ERRORS {
-        return usize::MAX;
-    }
-    let mut row: Vec<usize> = (0..=from.len()).collect();
-    for (index, character) in to.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = index + 1;
-        for at in 1..row.len() {
-            let changed = diagonal + usize::from(from[at - 1] != character);
-            diagonal = row[at];
-            row[at] = changed.min(row[at] + 1).min(row[at - 1] + 1);
-        }
-    }
-    row[from.len()]
 }
 
 #[cfg(test)]
@@ -825,10 +791,10 @@ mod tests {
             [
                 "f:1: 'node_name': put it in double quotes",
                 "f:1: 'protocol': write a number without quotes",
-                "f:2: 'start_join': write [ before it and ] behind it",
+                "f:2: 'start_join': write [\"a\"]",
                 "f:2: 'replay_on_join': write true or false without quotes",
                 "f:3: 'tags': write {\"NAME\": \"VALUE\"}",
-                "f:3: 'retry_interval': write it with its unit and in double quotes, like \"5s\"",
+                "f:3: 'retry_interval': write \"5s\" if these are seconds",
             ]
         );
         assert_eq!(

@@ -5,6 +5,8 @@
 //! earlier value.
 
 use super::table::{File, Slot};
+use std::collections::BTreeSet;
+use villein_core::text::Text;
 
 impl File {
     /// Merges these files, and then these flags.
@@ -29,6 +31,10 @@ impl File {
     }
 
     fn add(&mut self, mut later: File, typed: bool) {
+        // Each file with duties may name the voters that they need.
+        if same_names(&self.lease_voters, &later.lease_voters) {
+            later.lease_voters.clear();
+        }
         for ((_, place), (_, value)) in self.slots().zip(later.slots()) {
             match (place, value) {
                 (Slot::Text(place), Slot::Text(value)) => {
@@ -63,6 +69,11 @@ impl File {
     }
 }
 
+/// Whether two lists have the same names, in any order.
+pub(super) fn same_names(one: &[Text], other: &[Text]) -> bool {
+    one.iter().collect::<BTreeSet<_>>() == other.iter().collect()
+}
+
 fn replace<T>(place: &mut Option<T>, value: Option<T>) {
     if value.is_some() {
         *place = value;
@@ -73,7 +84,7 @@ fn replace<T>(place: &mut Option<T>, value: Option<T>) {
 mod tests {
     use super::*;
     use crate::handlers::handler::HandlerSpec;
-    use villein_core::text::{Secret, Text};
+    use villein_core::text::Secret;
 
     #[expect(clippy::unnecessary_wraps, reason = "settings are optional")]
     fn text(text: &str) -> Option<Text> {

@@ -49,7 +49,7 @@ pub(super) fn odd(file: &File) -> Vec<Problem> {
             _ => continue,
         };
         if KEYS.contains(&key) {
-            found.extend(told(key, "it", &text));
+            found.extend(blank_end(key, "it", &text));
         }
     }
     found
@@ -57,7 +57,7 @@ pub(super) fn odd(file: &File) -> Vec<Problem> {
 
 /// Finds an oddity in one tag, which messages call `key`.
 pub(super) fn odd_tag(key: &str, (name, value): &(Text, Text)) -> Option<Problem> {
-    told(key, "its name", name).or_else(|| told(key, "its value", value))
+    blank_end(key, "its name", name).or_else(|| blank_end(key, "its value", value))
 }
 
 fn odd_handler((index, spec): (usize, &HandlerSpec)) -> Vec<Problem> {
@@ -88,7 +88,7 @@ fn odd_key(key: &[u8]) -> Option<Problem> {
 }
 
 /// Finds an invisible character at the beginning or end of `text`, which messages call `what`.
-fn told(key: &str, what: &str, text: &[u8]) -> Option<Problem> {
+pub(crate) fn blank_end(key: &str, what: &str, text: &[u8]) -> Option<Problem> {
     let text = str::from_utf8(text).ok()?;
     let blank = |character: &char| character::is_blank(*character);
     let first = text.chars().next().filter(blank).map(|character| ("begins", character));

@@ -6,6 +6,7 @@
 
 use super::decode::{Problem, decode};
 use super::odd::odd;
+use super::origin::Origins;
 use super::table::{CheckSpec, DutySpec, File, FileSpec};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
 use crate::config::keeping;
@@ -73,10 +74,14 @@ pub fn merge(files: &[ConfigFile], flags: &File) -> Result<Merged, String> {
     for ConfigFile { path, bytes } in files {
         let read = decode(bytes).map_err(|why| why.in_file(path))?;
         warnings.extend(read.mistakes.iter().chain(&read.warnings).map(|odd| odd.in_file(path)));
-        decoded.push(read.file);
+        decoded.push((path.clone(), read));
     }
     warnings.extend(odd(flags).iter().map(|odd| odd.in_file("command line")));
-    Ok(Merged { file: File::merged(decoded, flags), warnings })
+    let origins = Origins::new(decoded, flags);
+    match origins.copies().into_iter().next() {
+        Some(copy) => Err(origins.told(copy)),
+        None => Ok(Merged { file: origins.merged(), warnings }),
+    }
 }
 
 /// Log format for messages about a start with these sources. It is found as far as possible, even if the sources are

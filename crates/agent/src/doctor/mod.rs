@@ -12,6 +12,7 @@ mod duties;
 mod fault;
 mod findings;
 mod own;
+mod settings;
 mod test;
 mod watch;
 
@@ -37,6 +38,7 @@ use villein_rpc::response::Duties;
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]
 pub(crate) struct Doctor {
+    pub(crate) settings: settings::Settings,
     rng: Rng,
     /// Requests of clients whose tests are not over.
     rounds: BTreeMap<u64, Round>,
@@ -73,6 +75,7 @@ struct Round {
 impl Doctor {
     pub(crate) fn new(seed: [u8; 32]) -> Doctor {
         Doctor {
+            settings: settings::Settings::default(),
             rng: Rng::new(seed),
             rounds: BTreeMap::new(),
             tests: BTreeMap::new(),
@@ -88,6 +91,7 @@ impl Doctor {
         let own = cx.node.name().to_vec();
         let mut findings = own::findings(cx);
         findings.extend(duties.into_iter().flat_map(|duties| duties::of_cluster(duties, cx)));
+        findings.extend(self.settings.findings(cx));
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
         members.retain(|member| match member.status {
@@ -280,6 +284,7 @@ impl Doctor {
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.settings.on_tick(cx);
         let got = |number: &u64| self.got.get(number).map(|(_, got)| got.clone()).unwrap_or_default();
         self.visits.retain(|number, visit| !visit.on_tick(|| got(number), cx));
         let mut rounds = Vec::new();

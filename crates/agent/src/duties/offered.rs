@@ -83,9 +83,6 @@ fn fault(spec: &DutySpec) -> Option<(&'static str, String)> {
         () if spec.at_most.is_some_and(|most| most > i64::from(LEASE_PLACES)) => {
             ("at_most", "must be 64 at most")
         }
-        () if spec.at_most.is_some_and(|most| most < 1) => {
-            ("at_most", "must be 1 at least: with 0, nobody would have the duty")
-        }
         () if spec.ends_in_ns.is_some_and(|time| !(0..=LEASE_ENDS_IN.as_nanos() as i64).contains(&time)) => {
             ("ends_in", "must lie between 0s and 1h")
         }

@@ -77,6 +77,13 @@ impl Pattern {
     }
 }
 
+/// The fixed words of an entry; none if the entry is wrong.
+pub fn words(entry: &str) -> Vec<String> {
+    Pattern::new(entry.as_bytes())
+        .map(|pattern| pattern.words.iter().map(Text::to_string).collect())
+        .unwrap_or_default()
+}
+
 /// A word of an entry.
 #[derive(Debug, Default)]
 struct Word {

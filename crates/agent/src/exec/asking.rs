@@ -61,10 +61,19 @@ impl Asking {
         }
     }
 
-    pub(super) fn stop(&self, client: Ticket, cx: &mut Cx<'_>) {
-        for (call, _) in self.calls.iter().filter(|(_, asked)| **asked == client) {
-            say(*call, &Words::Stop, cx);
+    pub(super) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+        let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
+        if !cx.node.is_ringing(call) {
+            return say(call, &Words::Stop, cx);
         }
+        // The request has not left yet. A stop behind it would reach the host when the command has begun.
+        self.calls.remove(&call);
+        cx.command(Waiter::Nobody, Command::HangUp(call));
+        tell_end(
+            client,
+            ExecEnd::Lost("its agent has not answered in time; the command will not begin".into()),
+            cx,
+        );
     }
 
     pub(super) fn go_on(call: StreamId, cx: &mut Cx<'_>) {

@@ -42,7 +42,7 @@ impl Exec {
     }
 
     /// Ends the command of a client.
-    pub(crate) fn stop(&self, client: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
         self.asking.stop(client, cx);
     }
 

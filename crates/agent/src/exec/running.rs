@@ -29,6 +29,9 @@ pub(super) struct Running {
 struct Run {
     /// `None` when the command has ended.
     child: Option<ChildId>,
+    /// The program until it is started, at the end of the input that asked for it. A host that was frozen finds a
+    /// request and its stop in one input.
+    program: Option<Program>,
     /// Call of the agent that asked; `None` when that is gone.
     call: Option<StreamId>,
     /// The command and who asked for it, for the log.
@@ -45,6 +48,7 @@ impl Running {
             (CallNews::Lost(_), Some(run)) => run.call = None,
             (CallNews::Lost(_), None) => {}
             (CallNews::Heard { body, .. }, Some(run)) => match Words::decode(body) {
+                Some(Words::Stop) if run.program.is_some() => run.withdraw(cx),
                 Some(Words::Stop) => run.limit = Limit::new(Some(cx.clock.now)),
                 Some(Words::GoOn) => run.send(cx),
                 _ => run.hang_up(cx),
@@ -74,7 +78,6 @@ impl Running {
             let body = Words::Refused(&why).encode();
             return cx.command(Waiter::Nobody, Command::Say { call, body });
         }
-        cx.log(Level::Info, "agent", &format!("Running {shown}"));
         let child = cx.new_child();
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
@@ -83,9 +86,16 @@ impl Running {
             prints: false,
             stdin: request.input.into(),
         };
-        cx.out.run(child, program);
         let (started, limit) = (cx.clock.now, Limit::new(None));
-        self.runs.push(Run { child: Some(child), call: Some(call), shown, started, limit, output: None });
+        self.runs.push(Run {
+            child: Some(child),
+            program: Some(program),
+            call: Some(call),
+            shown,
+            started,
+            limit,
+            output: None,
+        });
     }
 
     /// Decides whether a command may run. `Err` tells the other side why not.
@@ -126,9 +136,13 @@ impl Running {
         self.runs.retain(Run::is_needed);
     }
 
-    /// Ends commands that somebody has stopped.
+    /// Starts new commands, and ends those that somebody has stopped.
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         for run in &mut self.runs {
+            if let Some((child, program)) = run.child.zip(run.program.take()) {
+                cx.log(Level::Info, "agent", &format!("Running {}", run.shown));
+                cx.out.run(child, program);
+            }
             if let Some(child) = run.child
                 && run.limit.enforce(child, cx) == Enforced::GivenUp
             {
@@ -148,6 +162,12 @@ impl Running {
 impl Run {
     fn is_needed(&self) -> bool {
         self.child.is_some() || (self.call.is_some() && self.output.is_some())
+    }
+
+    fn withdraw(&mut self, cx: &mut Cx<'_>) {
+        self.program = None;
+        let status = ChildStatus::NotStarted("it was stopped before it began".to_owned());
+        self.end(status, &Printed::default(), &Printed::default(), cx);
     }
 
     fn end(&mut self, status: ChildStatus, output: &Printed<'_>, errors: &Printed<'_>, cx: &mut Cx<'_>) {

@@ -379,6 +379,9 @@ fn options_before(text: &[u8]) -> Option<String> {
 
 /// Remedy for a handler in which the text before the first `=` does not look like the name of an event.
 fn hint_about(word: &str, before: &[u8], rest: &[u8]) -> Option<String> {
+    if let Some(meant) = meant::options(&shown(rest)) {
+        return Some(format!("write {meant}"));
+    }
     let kind = word.split(':').next().unwrap_or_default();
     if !kind.is_empty() && kind.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'-' | b'_')) {
         return None;

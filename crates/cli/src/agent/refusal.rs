@@ -41,7 +41,7 @@ fn is_lasting(args: &AgentArgs) -> bool {
 
 /// Findings of `validate` about the files, with file names and line numbers.
 fn mistakes(args: &AgentArgs) -> String {
-    let files = ValidateArgs { elsewhere: true, paths: args.config_files.clone() };
+    let files = ValidateArgs { elsewhere: true, strict: false, paths: args.config_files.clone() };
     let mut said = Vec::new();
     // Without a file there are no findings, and the message of the start is shown.
     let _ = validate::run(&files, &mut said);

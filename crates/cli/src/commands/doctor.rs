@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::escape;
+use villein_agent::{escape, judge};
 use villein_rpc::response::Finding;
 
 use super::{Failure, Format, Outcome, connect, failed, output_format};
@@ -17,7 +17,8 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let is_well = findings.iter().all(|finding| finding.weight == "note");
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
     if is_well && matches!(format, Format::Text) {
-        out.write_all(b"Nothing is wrong.\n")?;
+        let has_remarks = findings.iter().any(|finding| finding.remedy == judge::REMEDY);
+        writeln!(out, "Nothing {}is wrong.", if has_remarks { "else " } else { "" })?;
     }
     if is_well { Ok(()) } else { Err(Failure::AlreadyReported) }
 }

@@ -2,13 +2,15 @@
 //!
 //! Decides to which file and line a mistake belongs. The code that starts an agent ([`villein_host::start`]) decides
 //! what is a mistake, for all files together. With `-elsewhere` nothing that depends on the machine is checked.
-//! Invariant: the exit status is 0 only if an agent with these files starts, and does what they say.
+//! Invariant: the exit status is 0 only if an agent with these files starts; with `-strict`, only if there is no
+//! [remark](villein_agent::judge) either.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use villein_agent::config::File;
 use villein_agent::config::decode::{DecodeError, Decoded, Problem, decode};
+use villein_agent::config::origin::Origins;
 use villein_agent::config::settings;
 use villein_agent::escape;
 use villein_host::files::{self, Listing};
@@ -26,7 +28,9 @@ struct Source {
     /// Whether the whole file could be parsed.
     is_complete: bool,
     problems: Vec<Problem>,
-    /// Warnings; an agent runs in spite of them.
+    /// Mistakes with which an agent runs; they count with `-strict`.
+    remarks: Vec<Problem>,
+    /// Warnings about settings that may be intended.
     notices: Vec<Problem>,
 }
 
@@ -61,16 +65,17 @@ pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
     }
     check_together(&mut sources, !args.elsewhere);
     for source in &sources {
-        let mut lines: Vec<&Problem> = source.problems.iter().chain(&source.notices).collect();
+        let mut lines: Vec<&Problem> =
+            source.problems.iter().chain(&source.remarks).chain(&source.notices).collect();
         lines.sort_by_key(|problem| problem.line);
         for problem in lines {
             writeln!(out, "{}", problem.in_file(&source.path))?;
         }
-        if source.problems.is_empty() {
+        if !source.fails(args.strict) {
             writeln!(out, "{}: ok", source.path)?;
         }
     }
-    if sources.iter().all(|source| source.problems.is_empty()) {
+    if sources.iter().all(|source| !source.fails(args.strict)) {
         Ok(())
     } else {
         Err(Failure::AlreadyReported)
@@ -98,25 +103,40 @@ fn read(bytes: &[u8]) -> Source {
         Err(DecodeError { problems, understood, .. }) => (*understood, problems),
     };
     problems.extend(decoded.mistakes.iter().cloned());
-    let notices = decoded.warnings.clone();
-    Source { decoded, is_complete, problems, notices, ..Source::default() }
+    let remarks = decoded.warnings.clone();
+    Source { decoded, is_complete, problems, remarks, ..Source::default() }
 }
 
 /// Checks all files together, because an agent uses them together, and then each file alone.
 fn check_together(sources: &mut Vec<Source>, is_here: bool) {
-    let files = sources.iter().map(|source| source.decoded.file.clone());
-    let merged = File::merged(files, &File::default());
-    let Rehearsal { mut refusals, mistakes, warnings, kept } = rehearse(&merged, is_here);
+    let files = sources.iter().map(|source| (source.path.clone(), source.decoded.clone()));
+    let origins = Origins::new(files.collect(), &File::default());
+    let Rehearsal { mut refusals, mistakes, mut remarks, warnings, kept } =
+        rehearse(&origins.merged(), is_here);
+    for copy in origins.copies() {
+        refusals.retain(|problem| problem.key != copy.key);
+        refusals.push(copy);
+    }
     // A setting that seems to be missing may be in a part that could not be parsed.
     if !sources.iter().all(|source| source.is_complete) {
         refusals.retain(|problem| problem.key != "mdns.interface" && !problem.key.is_empty());
     }
-    for problem in refusals.into_iter().chain(mistakes) {
-        place(problem, sources, |source| &mut source.problems);
-    }
-    for notice in warnings {
-        place(notice, sources, |source| &mut source.notices);
-    }
+    refusals.extend(mistakes);
+    join(&mut refusals, &mut remarks);
+    remarks.extend(origins.other_voters());
+    let mut place = |found: Vec<Problem>, list: fn(&mut Source) -> &mut Vec<Problem>| {
+        for (at, problem) in found.into_iter().map(|problem| origins.place(problem)) {
+            let at = at.unwrap_or(sources.len() - 1);
+            let source = &mut sources[at];
+            // A value of the wrong type is reported already, and is not missing as well.
+            if source.is_complete || !source.explains(&problem) {
+                list(source).push(problem);
+            }
+        }
+    };
+    place(refusals, |source| &mut source.problems);
+    place(remarks, |source| &mut source.remarks);
+    place(warnings, |source| &mut source.notices);
     for source in sources.iter_mut() {
         source.add_overridden();
     }
@@ -132,7 +152,9 @@ impl Source {
     fn add_overridden(&mut self) {
         // Merging also removes empty texts and zeros, which mean the same as no value.
         let alone = File::merged([self.decoded.file.clone()], &File::default());
-        for problem in settings::problems(&alone) {
+        // Lists are put together, so no file overrides them.
+        let is_single = |problem: &Problem| !problem.key.contains('[') && problem.key != "lease_voters";
+        for problem in settings::problems(&alone).into_iter().filter(is_single) {
             let is_told = |told: &Problem| told.key == problem.key && told.reason == problem.reason;
             if !self.problems.iter().chain(&self.notices).any(is_told) {
                 let line = self.decoded.line(&problem.key);
@@ -142,47 +164,33 @@ impl Source {
         }
     }
 
-    /// Number of elements that this file has in the list with this name.
-    fn elements(&self, name: &str) -> usize {
-        let file = &self.decoded.file;
-        match name {
-            "event_handlers" => file.event_handlers.len(),
-            "start_join" => file.start_join.len(),
-            "retry_join" => file.retry_join.len(),
-            "files" => file.files.len(),
-            "checks" => file.checks.len(),
-            "duties" => file.duties.len(),
-            _ => 0,
-        }
+    /// Whether a problem of an entry only follows from a key of that entry that could not be read.
+    fn explains(&self, problem: &Problem) -> bool {
+        let entry = |problem: &Problem| problem.key.split_once(']').map(|(entry, _)| entry.to_owned());
+        let is_absence = problem.reason.starts_with("is missing") || problem.reason == "names no file";
+        is_absence && self.problems.iter().any(|told| entry(told) == entry(problem))
+    }
+
+    fn fails(&self, is_strict: bool) -> bool {
+        !self.problems.is_empty() || is_strict && !self.remarks.is_empty()
     }
 }
 
-/// Adds a finding about all files together to the file that caused it: the file with that element of a list, or else
-/// the last file that has the key.
-fn place(problem: Problem, sources: &mut [Source], list: fn(&mut Source) -> &mut Vec<Problem>) {
-    let (at, key) = element(&problem.key, sources).unwrap_or_else(|| {
-        let at = sources.iter().rposition(|source| source.decoded.line(&problem.key).is_some());
-        (at.unwrap_or(sources.len().saturating_sub(1)), problem.key.clone())
-    });
-    if let Some(source) = sources.get_mut(at) {
-        let line = source.decoded.line(&key);
-        list(source).push(Problem { line, key, ..problem });
-    }
-}
-
-/// Finds the file that has an element such as `event_handlers[3]` or `duties[3].name`, and its name in that file.
-fn element(key: &str, sources: &[Source]) -> Option<(usize, String)> {
-    let (name, rest) = key.split_once('[')?;
-    let (index, part) = rest.split_once(']')?;
-    let mut index: usize = index.parse().ok()?;
-    for (at, source) in sources.iter().enumerate() {
-        let count = source.elements(name);
-        if index < count {
-            return Some((at, format!("{name}[{index}]{part}")));
+/// Makes one line of a fault and a remark about the same value: the remark knows what was meant.
+fn join(faults: &mut [Problem], remarks: &mut Vec<Problem>) {
+    for fault in faults {
+        // The checks of the machine name the list `http_addr`, not its element.
+        let is_same = |remark: &Problem| {
+            remark.key == fault.key || fault.key == "http_addr" && remark.key.starts_with("http_addr")
+        };
+        let Some(at) = remarks.iter().position(is_same) else { continue };
+        if fault.reason.contains(": write ") {
+            remarks.remove(at);
+        } else if remarks[at].remedy.starts_with("write ") {
+            let Problem { key, remedy, .. } = remarks.remove(at);
+            (fault.key, fault.remedy) = (key, remedy);
         }
-        index -= count;
     }
-    None
 }
 
 #[cfg(test)]

@@ -103,6 +103,11 @@ impl Swim {
         Some(id)
     }
 
+    /// Whether a call is open and the peer has not answered yet.
+    pub(crate) fn is_ringing(&self, id: StreamId) -> bool {
+        self.calls.open.get(&id).is_some_and(|call| call.theirs.is_none())
+    }
+
     /// Says something in a call. Has no effect if the call is over.
     pub(crate) fn say(&mut self, id: StreamId, body: Box<[u8]>, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.open.get_mut(&id) else { return };

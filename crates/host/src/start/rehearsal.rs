@@ -5,7 +5,7 @@
 //! taken, and no file is made or changed.
 
 use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
-use super::warnings;
+use super::{remarks, warnings};
 use crate::address::HostPort;
 use crate::listener::{UNIX, check_place};
 use crate::recorder::Recording;
@@ -26,6 +26,8 @@ pub struct Rehearsal {
     pub refusals: Vec<Problem>,
     /// Faults with which an agent starts, but something does not work.
     pub mistakes: Vec<Problem>,
+    /// Mistakes for which only `validate -strict` fails.
+    pub remarks: Vec<Problem>,
     /// Oddities that may be intended.
     pub warnings: Vec<Problem>,
     /// Findings about other files that the settings name.
@@ -45,7 +47,8 @@ pub struct FileFindings {
 
 /// Checks the settings of an agent. `is_here` says that the agent is to run on this machine, which is then checked too.
 pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
-    let mut found = Rehearsal { mistakes: mistakes(file), ..Rehearsal::default() };
+    let mut found =
+        Rehearsal { mistakes: mistakes(file), remarks: remarks::of(file, is_here), ..Rehearsal::default() };
     found.take_settings(file);
     found.warnings.extend(check::notices(file).into_iter().map(|(key, reason)| about(key, reason)));
     let host_name = is_here.then(machine::host_name).unwrap_or_default();
@@ -56,7 +59,7 @@ pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
         found.refusals.extend(clashes(file));
         return found;
     }
-    found.warnings.extend(warnings::of_machine(file, &check::handlers(file).unwrap_or_default()));
+    found.warnings.extend(warnings::of_machine(file));
     found.refusals.extend(clashes(file));
     found.refusals.extend(place::hindrances(file).into_iter().map(|(key, reason)| about(key, reason)));
     if let Ok(Some(_)) = check::syslog(file) {

@@ -4,7 +4,7 @@
 //! and colons, in capitals. Decides what to propose, not what a filter matches. Invariant: a proposed text is always a
 //! valid filter.
 
-use super::MEMBER_KINDS;
+use super::{MEMBER_KINDS, Options};
 use villein_core::character::{is_blank, plain};
 use villein_core::member::MemberEventKind;
 
@@ -18,6 +18,17 @@ pub(super) fn filter(text: &str) -> Option<String> {
     // White space may also be part of the name of an event.
     let apart = apart.iter().all(names_its_kind).then(|| list(apart.into_iter())).flatten();
     apart.or_else(|| list(pieces(text, is_comma)))
+}
+
+/// The options that a handler begins with, if they are written as in JSON or YAML: `{timeout: 30s}`.
+pub(super) fn options(handler: &str) -> Option<String> {
+    let (inside, _) = handler.strip_prefix('{')?.split_once('}')?;
+    let option = |text: &str| {
+        let (name, value) = text.split_once([':', '='])?;
+        Some(format!("{}={}", bare(name), bare(value)))
+    };
+    let options = pieces(inside, is_comma).map(option).collect::<Option<Vec<_>>>()?.join(",");
+    Options::parse(options.as_bytes()).ok().map(|_| format!("{{{options}}}"))
 }
 
 fn list<'a>(pieces: impl Iterator<Item = &'a str>) -> Option<String> {

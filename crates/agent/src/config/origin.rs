@@ -1,0 +1,146 @@
+//! Finds the file and the line behind a key of the merged settings, and entries that several files have.
+//!
+//! Invariant: an element of a list is named by its index in its own file.
+
+use super::decode::{Decoded, Problem};
+use super::merge::same_names;
+use super::table::{File, Slot};
+use crate::judge::Flaw;
+use std::collections::BTreeMap;
+use std::path::{Component, PathBuf};
+use villein_core::text::Text;
+
+/// Sources of settings in their order, each with its path.
+#[derive(Debug, Default)]
+pub struct Origins {
+    files: Vec<(String, Decoded)>,
+    flags: File,
+}
+
+impl Origins {
+    /// Takes files, and the flags that come behind them.
+    pub fn new(files: Vec<(String, Decoded)>, flags: &File) -> Origins {
+        Origins { files, flags: flags.clone() }
+    }
+
+    /// All settings together.
+    pub fn merged(&self) -> File {
+        File::merged(self.files.iter().map(|(_, decoded)| decoded.file.clone()), &self.flags)
+    }
+
+    /// Gives a problem of the merged settings the key and the line that it has in its file. Also returns the index of
+    /// that file; `None` if no file has caused it.
+    pub fn place(&self, problem: Problem) -> (Option<usize>, Problem) {
+        let has_key = |(_, decoded): &(String, Decoded)| decoded.line(&problem.key).is_some();
+        let has_element = |(_, decoded): &(String, Decoded)| decoded.has(&problem.key);
+        let (at, key) = self.element(&problem.key).unwrap_or_else(|| {
+            let at =
+                self.files.iter().rposition(has_element).or_else(|| self.files.iter().rposition(has_key));
+            (at.filter(|_| !self.is_flag(&problem.key)), problem.key.clone())
+        });
+        (at, Problem { line: at.and_then(|at| self.files[at].1.line(&key)), key, ..problem })
+    }
+
+    /// A problem of the merged settings as a line for the operator.
+    pub fn told(&self, problem: Problem) -> String {
+        let (at, problem) = self.place(problem);
+        problem.in_file(at.map_or("command line", |at| &self.files[at].0))
+    }
+
+    /// Entries whose path or name stands in an earlier file too. No agent starts with them.
+    pub fn copies(&self) -> Vec<Problem> {
+        let mut found = Vec::new();
+        for (list, key) in [("files", "path"), ("checks", "name"), ("duties", "name")] {
+            let mut first = BTreeMap::new();
+            let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
+                identities(&decoded.file, list)
+                    .into_iter()
+                    .enumerate()
+                    .map(move |(index, name)| (at, index, name))
+            });
+            for (merged, (at, index, name)) in entries.enumerate() {
+                let Some(name) = name else { continue };
+                let (earlier, index) = *first.entry(name.clone()).or_insert((at, index));
+                if earlier != at {
+                    let reason = format!(
+                        "'{name}' stands in {} too",
+                        self.shown(earlier, &format!("{list}[{index}].{key}"))
+                    );
+                    let remedy =
+                        "delete one entry, or give a spare copy of a file a name that does not end in .json";
+                    found.push(Flaw::new(reason, remedy).at(&format!("{list}[{merged}].{key}")));
+                }
+            }
+        }
+        found
+    }
+
+    /// Remark about files with different lists of voters, which are put together.
+    pub fn other_voters(&self) -> Option<Problem> {
+        let lists = self.files.iter().map(|(_, decoded)| &decoded.file.lease_voters).enumerate();
+        let mut lists = lists.filter(|(_, voters)| !voters.is_empty());
+        let (_, last) = lists.next_back()?;
+        let (at, _) = lists.find(|(_, voters)| !same_names(voters, last))?;
+        let reason =
+            format!("differs from the list in {}, and is added to it", self.shown(at, "lease_voters"));
+        Some(Flaw::new(reason, "name all voters in one file").at("lease_voters"))
+    }
+
+    fn shown(&self, at: usize, key: &str) -> String {
+        let (path, decoded) = &self.files[at];
+        decoded.line(key).map_or_else(|| path.clone(), |line| format!("{path}:{line}"))
+    }
+
+    /// Finds the file that has an element such as `duties[3].name`, and its key in that file.
+    fn element(&self, key: &str) -> Option<(Option<usize>, String)> {
+        let (list, rest) = key.split_once('[')?;
+        let (index, part) = rest.split_once(']')?;
+        let mut index: usize = index.parse().ok()?;
+        let mut files = self.files.iter().map(|(_, decoded)| length(&decoded.file, list)).enumerate();
+        let at = loop {
+            match files.next() {
+                Some((at, count)) if index < count? => break Some(at),
+                Some((_, count)) => index -= count?,
+                None => break None,
+            }
+        };
+        Some((at, format!("{list}[{index}]{part}")))
+    }
+
+    fn is_flag(&self, key: &str) -> bool {
+        self.flags.clone().slots().any(|(setting, slot)| match slot {
+            Slot::Text(Some(_)) | Slot::Path(Some(_)) | Slot::Duration(Some(_)) => setting.key == key,
+            Slot::Tags(tags) => tags.iter().any(|(tag, _)| format!("tags[{tag}]") == key),
+            _ => false,
+        })
+    }
+}
+
+/// Number of elements in the list with this key; `None` if it is no list.
+fn length(file: &File, list: &str) -> Option<usize> {
+    Some(match list {
+        "event_handlers" => file.event_handlers.len(),
+        "start_join" => file.start_join.len(),
+        "retry_join" => file.retry_join.len(),
+        "http_addr" => file.http_addr.len(),
+        "lease_voters" => file.lease_voters.len(),
+        "exec.allow" => file.exec_allow.len(),
+        "files" => file.files.len(),
+        "checks" => file.checks.len(),
+        "duties" => file.duties.len(),
+        _ => return None,
+    })
+}
+
+/// The path or name of each entry of a list.
+fn identities(file: &File, list: &str) -> Vec<Option<Text>> {
+    let plain = |path: &PathBuf| {
+        let path: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
+        Text::from(path.as_os_str().as_encoded_bytes())
+    };
+    match list {
+        "files" => file.files.iter().map(|spec| spec.path.as_ref().map(plain)).collect(),
+        "checks" => file.checks.iter().map(|spec| spec.name.clone()).collect(),
+        _ => file.duties.iter().map(|spec| spec.name.clone()).collect(),
+    }
+}

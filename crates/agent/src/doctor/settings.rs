@@ -1,0 +1,65 @@
+//! Mistakes in the settings with which the agent runs: the host's [remarks](crate::judge), and voters that are no members.
+//!
+//! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
+
+use super::findings::{Finding, Weight};
+use crate::cx::Cx;
+use crate::escape;
+use crate::limits::{REMARKS, VOTER_UNKNOWN};
+use villein_core::gotext::quote;
+use villein_core::note::Level;
+use villein_core::time::Instant;
+
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    remarks: Vec<String>,
+    /// Whether the files that were read last are not in force.
+    is_refused: bool,
+    /// Time of the next look at the voters. No tick is asked for it, because probes wake the agent often enough.
+    next_look: Option<Instant>,
+}
+
+impl Settings {
+    /// Logs the remarks about the files that were read last.
+    pub(crate) fn take(&mut self, mut remarks: Vec<String>, cx: &mut Cx<'_>) {
+        if remarks.len() > REMARKS {
+            let more = remarks.drain(REMARKS..).count();
+            remarks.push(format!("'villein validate' shows {more} more remarks about the settings"));
+        }
+        for remark in &remarks {
+            cx.log(Level::Warn, "agent", &escape::line(remark.as_bytes()));
+        }
+        if !self.is_refused {
+            self.remarks = remarks;
+        }
+    }
+
+    pub(crate) fn on_reload(&mut self, is_taken: bool) {
+        self.is_refused = !is_taken;
+        if is_taken {
+            self.remarks.clear();
+        }
+    }
+
+    pub(super) fn findings(&self, cx: &Cx<'_>) -> Vec<Finding> {
+        let own = cx.node.name().into();
+        let remedy = crate::judge::REMEDY;
+        self.remarks.iter().map(|remark| Finding::new(Weight::Note, &own, remark, remedy)).collect()
+    }
+
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if now < *self.next_look.get_or_insert(now + VOTER_UNKNOWN.0) {
+            return;
+        }
+        self.next_look = Some(now + VOTER_UNKNOWN.1);
+        let unknown = cx.config.lease_voters.iter().filter(|voter| cx.node.member(voter).is_none());
+        let names: Vec<String> = unknown.map(|voter| quote(voter)).collect();
+        if !names.is_empty() {
+            let names = names.join(", ");
+            let text =
+                format!("voters that are no members: {names}; compare lease_voters with 'villein members'");
+            cx.log(Level::Warn, "agent", &text);
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Addresses in the notation of other programs: URLs, a port alone, `@` or `#` before the port, paths of sockets.
+//!
+//! Invariant: a proposed address differs from the typed one, and gets no proposal itself.
+
+use super::Flaw;
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// Use of an address, which decides what may be left out of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The agent listens there for gossip.
+    Bind,
+    /// Other members are told it.
+    Advertise,
+    /// Another agent listens there for gossip.
+    Join,
+    /// The agent takes commands there.
+    Rpc,
+    /// The agent answers HTTP there.
+    Http,
+    /// The agent answers DNS there.
+    Dns,
+    /// Metrics are sent there.
+    Metrics,
+}
+
+impl Purpose {
+    /// Usual host, if there is one.
+    fn host(self) -> Option<&'static str> {
+        match self {
+            Purpose::Bind => Some("0.0.0.0"),
+            Purpose::Advertise | Purpose::Join => None,
+            _ => Some("127.0.0.1"),
+        }
+    }
+
+    /// Usual port, if the address must name one.
+    fn port(self) -> Option<u16> {
+        match self {
+            Purpose::Bind | Purpose::Advertise | Purpose::Join => None,
+            Purpose::Rpc => Some(7373),
+            Purpose::Http => Some(7380),
+            Purpose::Dns => Some(7353),
+            Purpose::Metrics => Some(8125),
+        }
+    }
+}
+
+/// Judges an address.
+pub fn flaw(text: &str, purpose: Purpose) -> Option<Flaw> {
+    if let Some(host) = text.trim().strip_suffix(":7373").filter(|_| purpose == Purpose::Join) {
+        return Some(Flaw::new(
+            "7373 is the port for commands, and gossip has 7946",
+            format!("write {host}:7946"),
+        ));
+    }
+    let meant = meant(text, purpose)?;
+    Some(Flaw::new(format!("'{text}' does not have the form of an address"), format!("write {meant}")))
+}
+
+/// The address that a person reads in this text, if the agent does not.
+pub fn meant(text: &str, purpose: Purpose) -> Option<String> {
+    let text = text.trim();
+    // Of an address to join, everything up to the last slash is taken as the name of the node.
+    if text.starts_with("unix:") || purpose == Purpose::Join && text.contains('/') {
+        return None;
+    }
+    if text.starts_with('/') {
+        return matches!(purpose, Purpose::Rpc | Purpose::Http).then(|| format!("unix:{text}"));
+    }
+    let place = text.split_once("://").map_or(text, |(_, place)| place).split('/').next()?;
+    let (host, port) = match place.parse::<u16>() {
+        Ok(port @ 1..) => (purpose.host()?, Some(port)),
+        _ => split(place),
+    };
+    let host = if host == "*" { "0.0.0.0" } else { host.rsplit('@').next()? };
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let is_v6 = bare.parse::<Ipv6Addr>().is_ok();
+    let is_name = host.starts_with(char::is_alphabetic)
+        && host.chars().all(|part| part.is_ascii_alphanumeric() || "-_.".contains(part));
+    let meant = match port.or(purpose.port()) {
+        _ if !(is_v6 || is_name || host.parse::<Ipv4Addr>().is_ok()) => return None,
+        // The end of an IPv6 address may look like a port.
+        _ if purpose.port().is_none() && place.parse::<Ipv6Addr>().is_ok() => place.to_owned(),
+        Some(port) if is_v6 => format!("[{bare}]:{port}"),
+        Some(port) => format!("{host}:{port}"),
+        None => host.to_owned(),
+    };
+    (meant != text).then_some(meant)
+}
+
+/// Splits off a port in the notation of any program.
+fn split(place: &str) -> (&str, Option<u16>) {
+    let by = |separator: &str| {
+        let (host, digits) = place.rsplit_once(separator)?;
+        let fits = match separator {
+            "." => host.parse::<Ipv4Addr>().is_ok(),
+            ":" => place.parse::<Ipv6Addr>().is_err() || digits.len() > 3 && host.parse::<Ipv6Addr>().is_ok(),
+            _ => true,
+        };
+        fits.then_some((host.trim(), Some(digits.trim().parse().ok()?)))
+    };
+    [":", "@", "#", ";", " port ", " ", "."].into_iter().find_map(by).unwrap_or((place, None))
+}

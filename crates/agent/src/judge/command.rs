@@ -1,0 +1,223 @@
+//! Command lines: which programs they begin with, and characters that a shell reads otherwise than a person does.
+//!
+//! This is no whole parser of the shell's language. It stops at a substitution or a here-document, and names only the
+//! programs of the first pipeline, because that may install, mount or test for the later ones. Invariant: nothing is
+//! said about a part whose meaning depends on running the line.
+
+use super::{Flaw, name, tilde};
+use crate::exec::allowed;
+use villein_core::character::{self, is_blank, plain};
+
+/// Words that a shell understands without a program, separated by spaces.
+const BUILT_IN: &str = ". : alias bg break builtin cd command continue declare echo eval exit export false fg getopts \
+    hash jobs kill let local printf pushd pwd read readonly return set shift shopt source test times trap true type \
+    typeset ulimit umask unalias unset wait";
+
+/// Words that begin a compound command.
+const KEYWORDS: [&str; 10] = ["if", "for", "while", "until", "case", "function", "select", "time", "{", "[["];
+
+/// Result of reading a command line for a shell.
+#[derive(Debug, Default)]
+pub struct Line {
+    /// The first mistake in the text.
+    pub flaw: Option<Flaw>,
+    tokens: Vec<Token>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Token {
+    Word(Word),
+    Operator(String),
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Word {
+    /// The word without its quotation marks.
+    text: String,
+    /// Whether the shell may make another text of it.
+    is_expanded: bool,
+}
+
+impl Line {
+    /// Reads a command line.
+    pub fn read(text: &str) -> Line {
+        let mut line = Line::default();
+        if text.starts_with("$ ") || text.starts_with("# ") && !text.contains('\n') {
+            let reason = format!("begins with the prompt of a shell, '{}'", &text[..1]);
+            line.flaw = Some(Flaw::new(reason, "leave it out"));
+            return line;
+        }
+        let mut rest = text;
+        while let Some(after) = line.token(rest.trim_start_matches([' ', '\t'])) {
+            rest = after;
+        }
+        line
+    }
+
+    /// Programs that the line runs in any case, each with its arguments as far as they are known.
+    pub fn programs(&self) -> Vec<Vec<&str>> {
+        let is_operator =
+            |token: &Token, test: fn(&str) -> bool| matches!(token, Token::Operator(text) if test(text));
+        let ends = |token: &Token| is_operator(token, |text| text != "|" && !text.contains(['<', '>']));
+        let (first, rest) =
+            self.tokens.split_at(self.tokens.iter().position(ends).unwrap_or(self.tokens.len()));
+        // The line defines a function, or has an answer to a program that is missing.
+        if rest.first().is_some_and(|next| is_operator(next, |text| text.starts_with('(') || text == "||")) {
+            return Vec::new();
+        }
+        let commands = first.split(|token| is_operator(token, |text| text == "|"));
+        commands.map_while(program).filter(|words| !words.is_empty()).collect()
+    }
+
+    /// Reads one token, and returns the text behind it. `None` ends the reading.
+    fn token<'a>(&mut self, text: &'a str) -> Option<&'a str> {
+        if text.is_empty() || text.starts_with("<<") {
+            return None;
+        }
+        if text.starts_with('#') {
+            return text.find('\n').map(|end| &text[end..]);
+        }
+        if let Some(rest) = text.strip_prefix("\\\n") {
+            return Some(rest);
+        }
+        // The number of a descriptor belongs to its redirection.
+        let bare = text.trim_start_matches(|digit: char| digit.is_ascii_digit());
+        let text = if bare.starts_with(['<', '>']) { bare } else { text };
+        let rest = text.trim_start_matches(is_operator);
+        if rest.len() == text.len() {
+            return self.word(text);
+        }
+        self.tokens.push(Token::Operator(text[..text.len() - rest.len()].to_owned()));
+        Some(rest)
+    }
+
+    fn word<'a>(&mut self, text: &'a str) -> Option<&'a str> {
+        let (mut word, mut mark, mut end) = (Word::default(), None, text.len());
+        let mut characters = text.char_indices();
+        while let Some((at, character)) = characters.next() {
+            match (mark, character) {
+                (Some(open), _) if open == character => mark = None,
+                (Some('\''), _) => word.text.push(character),
+                (_, '`') => return None,
+                (_, '$') if text[at + 1..].starts_with(['(', '{', '\'']) => return None,
+                (_, '\\') => {
+                    word.is_expanded = true;
+                    characters.next();
+                }
+                (None, '"' | '\'') => mark = Some(character),
+                (None, _) if matches!(character, ' ' | '\t') || is_operator(character) => {
+                    end = at;
+                    break;
+                }
+                _ => {
+                    if mark.is_none() && self.flaw.is_none() {
+                        self.flaw = pasted(&text[..at], character, &text[at + character.len_utf8()..]);
+                    }
+                    word.is_expanded |= character == '$' || mark.is_none() && "~*?[{".contains(character);
+                    word.text.push(character);
+                }
+            }
+        }
+        if let Some(mark) = mark {
+            let remedy = format!("close it, or write \\{mark} for the character");
+            self.flaw.get_or_insert(Flaw::new(format!("the quotation mark {mark} is not closed"), remedy));
+            return None;
+        }
+        self.tokens.push(Token::Word(word));
+        Some(&text[end..])
+    }
+}
+
+fn is_operator(character: char) -> bool {
+    "|&;<>()\n".contains(character)
+}
+
+/// Known words of a simple command, from its program on; none if it needs no program. `None` for other commands.
+fn program(tokens: &[Token]) -> Option<Vec<&str>> {
+    let mut words = Vec::new();
+    for token in tokens {
+        let Token::Word(Word { text, is_expanded }) = token else { break };
+        if words.is_empty() {
+            if KEYWORDS.contains(&text.as_str()) || text.starts_with("PATH=") || text.starts_with('-') {
+                return None;
+            }
+            if text == "exec" || text == "!" || text.contains('=') && !text.starts_with(['/', '.']) {
+                continue;
+            }
+        }
+        if *is_expanded || words.is_empty() && BUILT_IN.split(' ').any(|known| known == text) {
+            break;
+        }
+        words.push(text.as_str());
+    }
+    Some(words)
+}
+
+/// Judges a character outside of quotation marks. `before` is the beginning of its word.
+fn pasted(before: &str, character: char, after: &str) -> Option<Flaw> {
+    if character == '\r' {
+        return Some(Flaw::new("holds a carriage return, as line ends of Windows do", "delete the \\r"));
+    }
+    let is_syntax = match plain(character) {
+        Some('-') => {
+            matches!(before, "" | "-")
+                && after.starts_with(|next: char| next.is_ascii_alphabetic() || next == '-')
+        }
+        Some('"' | '\'') => before.is_empty() || before.ends_with('='),
+        _ => is_blank(character),
+    };
+    let remedy = character::remedy(character).filter(|_| is_syntax)?;
+    // Word processors make an em dash of two hyphens.
+    let remedy = if character == '—' { remedy.replacen('-', "--", 1) } else { remedy };
+    Some(Flaw::new("holds a character that only looks like one of the shell", remedy))
+}
+
+/// Judges a command that must run for as long as its work does.
+pub(super) fn in_background(text: &str) -> Option<Flaw> {
+    let is_sent = text.trim_end().ends_with('&')
+        && Line::read(text).tokens.last() == Some(&Token::Operator("&".into()));
+    is_sent.then(|| {
+        Flaw::new("ends at once, because it starts its program in the background", "leave out the &")
+    })
+}
+
+/// Judges a command that is to test the draft of the file `path`.
+pub fn without_draft(text: &str, path: &str) -> Option<Flaw> {
+    if text.contains("{}") {
+        return None;
+    }
+    let has_word = |wanted: &str| text.split([' ', '=', '"', '\'']).any(|word| word == wanted);
+    let (typed, reason) = if has_word("%s") {
+        ("%s", "%s is Ansible's word for the new file")
+    } else if let Some(typed) = ["{{.src}}", "{{ .src }}"].into_iter().find(|typed| text.contains(typed)) {
+        (typed, "{{.src}} is confd's word for the new file")
+    } else if !path.is_empty() && has_word(path) {
+        (path, "tests the old file, not the new one")
+    } else {
+        return None;
+    };
+    let (before, after) = text.rsplit_once(typed)?;
+    Some(Flaw::new(reason, format!("write {before}{{}}{after}")))
+}
+
+/// Judges an entry of `exec.allow`.
+pub fn without_shell(entry: &str) -> Option<Flaw> {
+    let words = allowed::words(entry);
+    if words.first()?.contains(',') || entry.contains(", ") && !entry.contains(['"', '\'']) {
+        let entries: Vec<&str> = entry.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
+        return Some(Flaw::new(
+            "is one command with a comma in it",
+            format!("write {}", name::listed(&entries)),
+        ));
+    }
+    tilde(&words[0])
+}
+
+/// A word as one types it for a shell.
+pub fn quoted(word: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "-_./=:,+@%".contains(character);
+    if word == "{}" || !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r#"'"'"'"#))
+}
