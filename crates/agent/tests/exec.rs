@@ -218,3 +218,23 @@ fn a_refusal_to_show_keys_has_a_report() {
         assert_eq!(report.keys.unwrap_or_default().len(), usize::from(is_shown));
     }
 }
+
+#[test]
+fn a_command_that_is_stopped_while_its_host_is_frozen_never_begins() {
+    // The host freezes before it takes the call, while its answer is under way, or before it reads the request.
+    for (pieces, is_stopped) in [(0, true), (1, true), (2, true), (0, false), (2, false)] {
+        let mut cluster = pair(true, &["reboot"]);
+        cluster.stalls_after = Some(pieces);
+        ask(&mut cluster, "b", &["reboot"], b"");
+        if is_stopped {
+            cluster.request(0, CLIENT, 8, &Request::Stop(Stop { stop: SEQ }));
+        }
+        cluster.stalls_after = None;
+        for ((at, id), bytes) in std::mem::take(&mut cluster.stalled) {
+            cluster.give(at, Input::Conn { conn: Conn::Gossip(id), event: ConnEvent::Data(&bytes) });
+        }
+        cluster.pass(Duration::from_secs(1));
+        assert_eq!(cluster.nodes[1].programs.is_empty(), is_stopped, "{pieces}");
+        assert_eq!(heard(&mut cluster).1.len(), usize::from(is_stopped), "the client hears one end");
+    }
+}

@@ -13,6 +13,7 @@ pub use self::lock::LockArgs;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
+use villein_agent::judge::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 
@@ -499,6 +500,13 @@ pub fn split_tag(word: &[u8]) -> Result<(&[u8], &[u8]), Vec<u8>> {
         None | Some(0) => {
             let mut characters = word.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
             let remedy = characters.find(|&odd| plain(odd) == Some('=')).and_then(remedy);
+            let remedy = remedy.or_else(|| {
+                let (key, value) = str::from_utf8(word)
+                    .ok()?
+                    .split_once([':', ' '])
+                    .filter(|(key, _)| !key.is_empty() && !key.contains('='))?;
+                Some(format!("write {}", quoted(&format!("{key}={}", value.trim_start()))))
+            });
             let remedy = remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
             Err([b"Error: Invalid tag: '", word, b"'", remedy.as_bytes()].concat())
         }

@@ -13,10 +13,10 @@ use villein_agent::config::decode::nearest;
 
 use crate::args::{self, Invocation};
 use crate::commands::{self, Failure, remark};
-use crate::goflags::{self, Fault, Rewritten};
+use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::terminal::Terminal;
-use crate::{agent, govalue, help};
+use crate::{agent, choosing, govalue, help, stray};
 
 /// Exit status when no command is named.
 const NO_COMMAND: u8 = 127;
@@ -55,7 +55,12 @@ pub fn run(line: &[OsString]) -> u8 {
     }
     let shell = Shell { name: name.to_string_lossy().into_owned() };
     let ended = match plan(words) {
-        Plan::Version => shell.execute("version", &[]),
+        Plan::Version => {
+            if words.len() > 2 && (words[0] == "event" || words[0] == "query") {
+                remark("Nothing was sent: -v and --version print the version wherever they stand.");
+            }
+            shell.execute("version", &[])
+        }
         Plan::List(status) => shell.list(&mut io::stderr()).map(|()| status),
         Plan::Unknown(word) => {
             remark(&unknown(word));
@@ -81,9 +86,13 @@ fn plan(words: &[OsString]) -> Plan<'_> {
     let is_among = |word: &OsString, among: &[&str]| among.iter().any(|&one| word == one);
     let scanned = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let is_first = |name: &str| words.first().is_some_and(|word| word == name);
-    // The command that runs under a lease may begin without `--`, and has flags of its own.
-    let before = if is_first("lock") { &words[..scanned.min(2)] } else { &words[..scanned] };
-    // The command that other hosts run may have such a flag too.
+    // The command that `lock` or `exec` runs may begin without `--`, and has flags of its own.
+    let end = match () {
+        () if is_first("lock") => 2,
+        () if is_first("exec") => 1 + goflags::count_flags(&args::definition("exec"), &words[1..]),
+        () => scanned,
+    };
+    let before = &words[..scanned.min(end)];
     let own = if is_first("exec") || is_first("lock") { before } else { words };
     if own.iter().any(|word| is_among(word, &["-v", "--version"])) {
         return Plan::Version;
@@ -98,7 +107,11 @@ fn plan(words: &[OsString]) -> Plan<'_> {
     let Some(command) = args::NAMES.iter().find(|name| before[at] == **name) else {
         // `help` asks for the list, so it is not reported as an unknown command.
         return match &before[at] {
-            word if word == "help" => Plan::List(NO_COMMAND),
+            word if word == "help" => {
+                let asked =
+                    args::NAMES.iter().find(|name| before.get(at + 1).is_some_and(|next| next == *name));
+                asked.map_or(Plan::List(NO_COMMAND), |name| Plan::Help(name))
+            }
             word => Plan::Unknown(Some(word).filter(|_| !has_flags)),
         };
     };
@@ -183,6 +196,11 @@ impl Shell {
                 if let Fault::Diagnostic(line) = fault {
                     io::stderr().write_all(&[&line[..], b"\n"].concat())?;
                     status = status_of_misuse(command, &line);
+                    // The help would push the cause off the screen.
+                    if Terminal::of_output().is_some() {
+                        remark(&format!("'{} {command} -help' lists the flags.", self.name));
+                        return Ok(status);
+                    }
                 }
                 // All lines that the agent itself prints begin with this mark.
                 let mark = if command == "agent" { "==> " } else { "" };
@@ -248,33 +266,21 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
     let words = if has_arguments { words } else { &[] };
     let mut rewritten = goflags::rewrite(&definition, words);
     let remarks = std::mem::take(&mut rewritten.remarks);
-    let late = late(command, &rewritten);
     let invocation = definition
         .no_binary_name(true)
-        .try_get_matches_from(rewritten.words)
+        .try_get_matches_from(&rewritten.words)
         .and_then(|matches| Invocation::read(command, &matches))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
             None => unreachable!("the flags were rewritten for clap, which refuses: {error}"),
         })?;
-    let remarks = late.into_iter().chain(remarks).collect();
-    rewritten.fault.map_or(Ok((invocation, remarks)), Err)
-}
-
-/// Message about flags after an argument. Other words may be keys, so they are not repeated.
-fn late(command: &str, Rewritten { words, late, .. }: &Rewritten) -> Option<String> {
-    let ignored = words.iter().skip_while(|word| *word != "--").skip(1).count();
-    let flags = late.join(", ");
-    Some(match (command, late.len(), ignored) {
-        ("agent", 0, 0) => return None,
-        ("agent", 0, 1) => "A word is ignored, because it belongs to no flag.".to_owned(),
-        ("agent", 0, _) => format!("{ignored} words are ignored, because they belong to no flag."),
-        ("agent", 1, _) => format!("{flags} is ignored: flags stand before the first word."),
-        ("agent", ..) => format!("{flags} are ignored: flags stand before the first word."),
-        (_, 0, _) => return None,
-        (_, 1, _) => format!("{flags} is taken as a word: flags stand before the first word."),
-        _ => format!("{flags} are taken as words: flags stand before the first word."),
-    })
+    if let Some(fault) = rewritten.fault {
+        return Err(fault);
+    }
+    let of_words =
+        stray::judge(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
+    let of_choice = choosing::judge(command, &rewritten).map_err(Fault::Refused)?;
+    Ok((invocation, [of_words, remarks, of_choice].concat()))
 }
 
 /// Exit status after this message about the flags.
@@ -312,6 +318,10 @@ mod tests {
             ("exec -v -- ls", Plan::Version),
             ("exec -- ls -v -h", Plan::Run("exec", &[])),
             ("lock x ls -v -h", Plan::Run("lock", &[])),
+            ("exec -tag role=web -all df -h", Plan::Run("exec", &[])),
+            ("exec rsync -v a b", Plan::Run("exec", &[])),
+            ("exec -timeout 5s -h", Plan::Help("exec")),
+            ("help exec", Plan::Help("exec")),
             ("lock -h", Plan::Help("lock")),
             ("members -rpc-addr -v", Plan::Version),
             ("members -v=1", Plan::Run("members", &[])),
@@ -365,6 +375,9 @@ mod tests {
                     match parse(name, &[word.clone(), word, OsString::from("-"), OsString::new()]) {
                         Ok(_) => {}
                         Err(Fault::Diagnostic(line)) => assert!(line.starts_with(b"invalid "), "{line:?}"),
+                        // The words or the choice of members are judged after clap has taken them.
+                        Err(Fault::Refused(why))
+                            if why.contains(" takes no ") || why.contains("empty value") => {}
                         Err(fault) => panic!("{name} -{flag}: {fault:?}"),
                     }
                 }

@@ -87,7 +87,29 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
     rewritten
 }
 
+/// Number of words before the first argument: flags and their values.
+pub(crate) fn count_flags(definition: &Command, words: &[OsString]) -> usize {
+    let mut count = 0;
+    while let Some((name, value)) = words.get(count).and_then(|word| parts(word.as_bytes())) {
+        let takes_next =
+            value.is_none() && known(definition, name).is_some_and(|flag| !flag.is_require_equals_set());
+        count += 1 + usize::from(takes_next);
+    }
+    count.min(words.len())
+}
+
 impl Rewritten {
+    /// All values that were given to a flag, in their order.
+    pub(crate) fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        let flags = self.words.iter().map_while(|word| parts(word.as_bytes()));
+        flags.filter(|(name, _)| *name == flag.as_bytes()).filter_map(|(_, value)| Some(value?.as_bytes()))
+    }
+
+    /// The words behind the flags.
+    pub(crate) fn arguments(&self) -> &[OsString] {
+        self.words.iter().position(|word| word == "--").map_or(&[], |at| &self.words[at + 1..])
+    }
+
     /// Checks the words after the flags, from the first argument on.
     fn end_flags(&mut self, definition: &Command, flags: &[OsString], words: &[OsString]) -> Option<Fault> {
         let plain = words.iter().position(|word| word == "--").unwrap_or(words.len());
@@ -145,7 +167,10 @@ fn read_flag<'a>(
     let Some(flag) = known(definition, name) else {
         return Err(match name {
             b"h" | b"help" => Fault::HelpWanted,
-            _ => Fault::Diagnostic(mistyped::undefined(definition, name)),
+            _ => match mistyped::misspelled(definition, name) {
+                Some(why) => Fault::Refused(why),
+                None => Fault::Diagnostic(mistyped::undefined(definition, name)),
+            },
         });
     };
     // A flag whose value must follow "=" is a boolean, and never takes the next word.

@@ -93,6 +93,7 @@ pub(crate) const EXEC_NOTES: &str = "\
 Each host runs only what the list \"exec\" in its configuration allows. No shell
 stands between: for pipes and variables the list must name one, as in
 'sh -c *'. Equal results are printed together. Ctrl-C ends the commands.
+Every word behind the first one of COMMAND belongs to it, also without --.
 
 The exit status is 0 if the command succeeded everywhere, 2 if a host did not
 answer, and otherwise 1.";

@@ -2,7 +2,8 @@
 //!
 //! [`run`] takes a command line and returns an exit status. `args` defines every flag once, for clap. `goflags` and
 //! `govalue` have clap read them in Go's syntax, which scripts for the reference program use. `help` describes them,
-//! and `dispatch` chooses the command. `commands` has one file for each command except `agent`. The wire format is that
+//! and `dispatch` chooses the command. `mistyped`, `stray` and `choosing` find words that were meant otherwise.
+//! `commands` has one file for each command except `agent`. The wire format is that
 //! of `villein-rpc`.
 //!
 //! Invariant of all commands: their output and exit status are those of the reference program (cli.md), except where
@@ -14,6 +15,7 @@
 
 mod agent;
 pub mod args;
+mod choosing;
 mod commands;
 mod dispatch;
 pub mod flags;
@@ -23,6 +25,7 @@ mod help;
 mod interrupt;
 mod mistyped;
 mod output;
+mod stray;
 mod terminal;
 
 pub use dispatch::run;

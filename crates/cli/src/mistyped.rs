@@ -9,6 +9,8 @@
 use std::any::TypeId;
 
 use clap::{Arg, Command};
+use villein_agent::config::Setting;
+use villein_agent::config::decode::nearest;
 use villein_core::character::{self, is_blank, named, plain};
 use villein_core::crypto::decode_base64;
 use villein_core::text::Secret;
@@ -19,6 +21,19 @@ use crate::goflags::{known, parts, takes_words};
 /// Number of characters after the name of a secret flag from which on they may be a key or a token: no other flag's
 /// name is that much longer.
 const GLUED: usize = 8;
+
+/// Our flags, each with the names that other tools have for it.
+const OTHER_NAMES: [(&str, &[&str]); 9] = [
+    ("node", &["host", "hosts", "hostname", "member", "name"]),
+    ("name", &["host", "hosts", "node", "limit"]),
+    ("at-once", &["batch", "batch-size", "serial", "parallel", "forks", "fanout", "concurrency"]),
+    ("stop-after", &["max-fail", "max-errors", "fail-fast"]),
+    ("format=json", &["json"]),
+    ("format", &["o", "output"]),
+    ("tag=role=ROLE", &["role"]),
+    ("config-file", &["c", "conf", "config"]),
+    ("rpc-auth", &["token"]),
+];
 
 /// Word that would be a flag if it began with a plain hyphen.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,6 +84,19 @@ impl TypographicFlag {
         }
         format!("{text} If it is no flag, put -- before it.")
     }
+}
+
+/// Message about a flag that the command has under another name.
+pub(crate) fn misspelled(definition: &Command, name: &[u8]) -> Option<String> {
+    let name = str::from_utf8(name).ok().filter(|name| name.chars().all(is_of_name))?;
+    let flags: Vec<&str> =
+        definition.get_arguments().filter_map(Arg::get_long_and_visible_aliases).flatten().collect();
+    let others = OTHER_NAMES.iter().filter(|(_, others)| others.contains(&name)).map(|(ours, _)| *ours);
+    let of_key = Setting::of(&name.replace('-', "_")).and_then(Setting::flag).map(|(flag, _)| flag);
+    let mut candidates = others.chain(of_key.filter(|flag| !flag.starts_with("disable")));
+    let meant = candidates.find(|ours| flags.contains(&ours.split('=').next().unwrap_or(ours)));
+    let meant = meant.or_else(|| nearest(&name.replace('_', "-"), &flags))?;
+    Some(format!("flag provided but not defined: -{name}; did you mean -{meant}?"))
 }
 
 /// Message about a flag that the command does not have. Everything that may be a value is left out.
@@ -200,7 +228,7 @@ fn is_dash(character: char) -> bool {
 }
 
 /// Name of a dash, with its number, because dashes look almost the same.
-fn called(character: char) -> String {
+pub(crate) fn called(character: char) -> String {
     let name = match character {
         '\u{2010}' | '\u{2011}' => "typographic hyphen",
         '\u{2012}' => "figure dash",

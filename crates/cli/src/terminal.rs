@@ -32,6 +32,11 @@ impl Terminal {
         io::stdout().is_terminal().then_some(Terminal { has_colours: !is_plain })
     }
 
+    /// Whether standard output or standard error is a terminal, so that a person reads a refusal.
+    pub(crate) fn is_watched() -> bool {
+        io::stdout().is_terminal() || io::stderr().is_terminal()
+    }
+
     #[cfg(test)]
     pub(crate) const COLOURED: Terminal = Terminal { has_colours: true };
 

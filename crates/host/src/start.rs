@@ -141,7 +141,7 @@ pub fn start<L>(
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
     let (sources, odd, remarks) = read(sources, console)?;
-    match start_with(sources, odd, console, choose) {
+    match start_with(sources, [odd, remarks.clone()].concat(), console, choose) {
         Ok((event_loop, mut boot)) => {
             boot.driver.remark(remarks);
             Ok((event_loop, boot))

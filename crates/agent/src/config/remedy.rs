@@ -71,7 +71,7 @@ pub(super) fn of_object(key: &str, value: &Json) -> String {
         }
         _ => None,
     };
-    format!("write {}", meant.as_deref().unwrap_or("{\"NAME\": \"VALUE\"}"))
+    format!("write {}", meant.as_deref().unwrap_or("an object, with its keys between { and }"))
 }
 
 fn of_duration(value: &Json) -> Option<String> {

@@ -5,7 +5,7 @@
 use super::findings::{Finding, Weight};
 use crate::cx::Cx;
 use crate::escape;
-use crate::limits::{REMARKS, VOTER_UNKNOWN};
+use crate::limits::VOTER_UNKNOWN;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -13,29 +13,25 @@ use villein_core::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     remarks: Vec<String>,
-    /// Whether the files that were read last are not in force.
-    is_refused: bool,
+    /// Whether the last reload has put its files into force; `None` before the first one.
+    is_taken: Option<bool>,
     /// Time of the next look at the voters. No tick is asked for it, because probes wake the agent often enough.
     next_look: Option<Instant>,
 }
 
 impl Settings {
-    /// Logs the remarks about the files that were read last.
-    pub(crate) fn take(&mut self, mut remarks: Vec<String>, cx: &mut Cx<'_>) {
-        if remarks.len() > REMARKS {
-            let more = remarks.drain(REMARKS..).count();
-            remarks.push(format!("'villein validate' shows {more} more remarks about the settings"));
-        }
-        for remark in &remarks {
+    /// Takes the remarks about the files that were read last. Those of the start are among its lines in the log.
+    pub(crate) fn take(&mut self, remarks: Vec<String>, cx: &mut Cx<'_>) {
+        for remark in remarks.iter().filter(|_| self.is_taken.is_some()) {
             cx.log(Level::Warn, "agent", &escape::line(remark.as_bytes()));
         }
-        if !self.is_refused {
+        if self.is_taken != Some(false) {
             self.remarks = remarks;
         }
     }
 
     pub(crate) fn on_reload(&mut self, is_taken: bool) {
-        self.is_refused = !is_taken;
+        self.is_taken = Some(is_taken);
         if is_taken {
             self.remarks.clear();
         }

@@ -203,7 +203,8 @@ pub fn without_draft(text: &str, path: &str) -> Option<Flaw> {
 /// Judges an entry of `exec.allow`.
 pub fn without_shell(entry: &str) -> Option<Flaw> {
     let words = allowed::words(entry);
-    if words.first()?.contains(',') || entry.contains(", ") && !entry.contains(['"', '\'']) {
+    let ends_entry = |word: &String| word.ends_with(',') && word.len() > 1 && !word.starts_with('-');
+    if words.first()?.contains(',') || words.iter().any(ends_entry) && !entry.contains(['"', '\'']) {
         let entries: Vec<&str> = entry.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
         return Some(Flaw::new(
             "is one command with a comma in it",

@@ -14,8 +14,8 @@ pub fn glob(text: &str) -> Option<String> {
     if !text.chars().all(is_of_glob) || text.contains(".*") || text.contains("]*") {
         return None;
     }
-    // In `lb0*1` the star may well repeat the zero.
-    let is_wildcard = |(at, _): (usize, &str)| !text[..at].ends_with('0') || at + 1 == text.len();
+    // A star at the beginning does what it looks like, as with Serf. In `lb0*1` it may well repeat the zero.
+    let is_wildcard = |(at, _): (usize, &str)| at > 0 && (!text[..at].ends_with('0') || at + 1 == text.len());
     let is_glob = text.match_indices('*').any(is_wildcard) || text.contains("??");
     is_glob.then(|| of_glob(text))
 }

@@ -49,6 +49,9 @@ pub(crate) struct Cluster {
     pub(crate) prints: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Command lines that fail.
     pub(crate) failing: BTreeSet<String>,
+    /// Pieces of streams that still arrive. Later ones gather in `stalled`, as in the socket of a frozen agent.
+    pub(crate) stalls_after: Option<usize>,
+    pub(crate) stalled: BTreeMap<(usize, StreamId), Vec<u8>>,
 }
 
 /// One agent with the results of its actions.
@@ -124,6 +127,8 @@ impl Cluster {
             names: BTreeMap::new(),
             prints: BTreeMap::new(),
             failing: BTreeSet::new(),
+            stalls_after: None,
+            stalled: BTreeMap::new(),
         };
         for config in configs {
             cluster.start(config, Restored::default());
@@ -228,7 +233,11 @@ impl Cluster {
                 Delivery::Stream(id, Happening::Connected) => {
                     self.give_one(to, stream(id, ConnEvent::Connected));
                 }
+                Delivery::Stream(id, Happening::Data(bytes)) if self.stalls_after == Some(0) => {
+                    self.stalled.entry((to, id)).or_default().extend(bytes);
+                }
                 Delivery::Stream(id, Happening::Data(bytes)) => {
+                    self.stalls_after = self.stalls_after.map(|left| left - 1);
                     self.give_one(to, stream(id, ConnEvent::Data(&bytes)));
                 }
                 Delivery::Stream(id, Happening::End) => self.give_one(to, stream(id, ConnEvent::End)),

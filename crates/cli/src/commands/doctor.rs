@@ -6,14 +6,17 @@ use serde::Serialize;
 use villein_agent::{escape, judge};
 use villein_rpc::response::Finding;
 
-use super::{Failure, Format, Outcome, connect, failed, output_format};
+use super::{Failure, Format, Outcome, connect, failed, meant, output_format};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    let findings =
-        connect(&args.rpc)?.doctor(args.words.clone()).map_err(failed("Error asking the agent"))?;
+    let mut client = connect(&args.rpc)?;
+    let findings = client.doctor(args.words.clone()).map_err(failed("Error asking the agent"))?;
+    if !args.words.is_empty() {
+        meant::propose(&mut client, &args.words);
+    }
     let is_well = findings.iter().all(|finding| finding.weight == "note");
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
     if is_well && matches!(format, Format::Text) {

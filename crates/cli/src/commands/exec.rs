@@ -16,9 +16,11 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use signal_hook::consts::SIGINT;
+use villein_agent::judge::command::quoted;
+use villein_agent::judge::name;
 use villein_rpc::Text;
 use villein_rpc::request::{Exec, MemberFilter};
-use villein_rpc::response::Listing;
+use villein_rpc::response::{Listing, Member};
 
 use self::lead::Lead;
 use self::results::Printer;
@@ -27,6 +29,7 @@ use self::spare::Spare;
 use self::who::Who;
 use super::{Failure, Outcome, connect, failed, format_named, members, remark};
 use crate::args::ExecArgs;
+use crate::stray;
 use crate::terminal::Terminal;
 
 /// Most hosts at once. Each takes a connection of the agent.
@@ -77,12 +80,16 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
         who,
         looked: Some(std::time::Instant::now()),
         hindrance: None,
+        has_run: false,
     };
     let lost = lead.go(&mut client, &interrupted, out);
     if lead.printer.is_idle() && lead.running.is_empty() && lost.is_err() {
         return lost;
     }
     let status = lead.finish(lost.is_ok(), out)?;
+    if let Some(text) = no_program(&args.words[0], &members).filter(|_| !lead.has_run) {
+        remark(&text);
+    }
     match lost {
         Err(Failure::Message(text)) => {
             remark(&String::from_utf8_lossy(&text));
@@ -92,6 +99,19 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
         Ok(()) if status == 0 => Ok(()),
         Ok(()) => Err(Failure::Status(status)),
     }
+}
+
+/// Remark about a first word that was not meant as a program.
+fn no_program(word: &Text, members: &[Member]) -> Option<String> {
+    let names = name::names(&word.to_string());
+    if names.is_empty()
+        || !names.iter().all(|name| members.iter().any(|member| *member.name == *name.as_bytes()))
+    {
+        return stray::one_word(word);
+    }
+    let flags: Vec<String> = names.iter().map(|name| format!("-node={}", quoted(name))).collect();
+    let what = if names.len() > 1 { "are members" } else { "is a member" };
+    Some(format!("{} {what}: write {}.", names.join(", "), flags.join(" ")))
 }
 
 /// Reads what all commands get on their standard input.

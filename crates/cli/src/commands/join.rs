@@ -2,9 +2,11 @@
 
 use std::io::Write;
 
+use villein_agent::escape;
+use villein_agent::judge::address::{self, Purpose};
 use villein_rpc::request::Join;
 
-use super::{Failure, Outcome, connect, failed};
+use super::{Failure, Outcome, connect, failed, remark};
 use crate::args::JoinArgs;
 
 pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
@@ -12,7 +14,13 @@ pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
         return Err(Failure::Misuse(Some("At least one address to join must be specified.")));
     }
     let request = Join { existing: args.words.clone(), replay: args.replay };
-    let contacted = connect(&args.rpc)?.join(request).map_err(failed("Error joining the cluster"))?;
+    let joined = connect(&args.rpc)?.join(request);
+    if joined.is_err() {
+        for flaw in args.words.iter().filter_map(|word| address::flaw(&escape::line(word), Purpose::Join)) {
+            remark(&format!("{}: {}.", flaw.reason, flaw.remedy));
+        }
+    }
+    let contacted = joined.map_err(failed("Error joining the cluster"))?;
     writeln!(out, "Successfully joined cluster by contacting {contacted} nodes.")?;
     Ok(())
 }

@@ -7,17 +7,18 @@
 use std::borrow::Cow;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
-use std::net::Ipv6Addr;
 
 use villein_agent::config::RPC_ADDR;
 use villein_agent::escape;
+use villein_agent::judge::address::{self, Purpose};
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;
 use villein_rpc::request::Query;
-use villein_rpc::response::{Member, QueryAnswer, TextMap, refusal};
+use villein_rpc::response::{QueryAnswer, TextMap, refusal};
 use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text};
 
+use self::meant::unknown_member;
 use crate::args::{RpcArgs, split_tag};
 use crate::terminal::Terminal;
 
@@ -33,6 +34,7 @@ pub(crate) mod keygen;
 pub(crate) mod keys;
 pub(crate) mod leave;
 pub(crate) mod lock;
+mod meant;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod query;
@@ -159,14 +161,11 @@ fn address_advice(addr: &str) -> Option<String> {
     if let Some(odd) = addr.trim().chars().find(|odd| character::is_blank(*odd)) {
         return Some(format!("The address of the agent holds this character: {}.", character::named(odd)));
     }
-    let is_v6 = |host: &str| host.parse::<Ipv6Addr>().is_ok();
-    // A port must have at least four digits here, because a shorter number may be the end of an address.
-    let (host, port) = match addr.rsplit_once(':')? {
-        (host, port) if is_v6(host) && port.len() > 3 && port.parse::<u16>().is_ok() => (host, port),
-        _ if is_v6(addr) => (addr, RPC_ADDR.rsplit(':').next()?),
-        _ => return None,
-    };
-    Some(format!("An IPv6 address stands in brackets: write [{host}]:{port}."))
+    let meant = address::meant(addr, Purpose::Rpc)?;
+    if meant.starts_with('[') && !addr.contains('[') {
+        return Some(format!("An IPv6 address stands in brackets: write {meant}."));
+    }
+    Some(format!("For the address of the agent, write {}.", escape::line(meant.as_bytes())))
 }
 
 /// Remark about white space or invisible characters at the ends of a token. A file with Windows line endings leaves
@@ -183,17 +182,6 @@ fn token_advice(token: &[u8]) -> Option<String> {
 pub(crate) fn remark(text: &str) {
     // A whole line at once, because others may write to the same file.
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
-}
-
-/// Remark about a name that no member has.
-fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> {
-    if members.iter().any(|member| *member.name == *name) {
-        return None;
-    }
-    let folded = |name: &[u8]| character::trimmed(&String::from_utf8_lossy(name)).to_lowercase();
-    let meant = members.iter().find(|member| folded(&member.name) == folded(name));
-    let meant = meant.map(|member| format!(" Did you mean {}?", quote(&member.name))).unwrap_or_default();
-    Some(format!("This agent knows no member named {}.{meant}", quote(name)))
 }
 
 /// Adds what the command was doing to the error text of the agent or the connection.
@@ -284,6 +272,7 @@ fn say(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use villein_rpc::response::Member;
 
     #[test]
     fn addresses_of_agents_are_mended() {
@@ -293,7 +282,7 @@ mod tests {
             ("2001:db8::5:1", Some("An IPv6 address stands in brackets: write [2001:db8::5:1]:7373.")),
             ("127.0.0.1：7373", Some("In the address of the agent, write : instead of ： (U+FF1A).")),
             ("127.0.0.1\r:7373\r", Some("The address of the agent holds this character: carriage return.")),
-            ("127.0.0.1", None),
+            ("127.0.0.1", Some("For the address of the agent, write 127.0.0.1:7373.")),
             ("127.0.0.1:7373:1", None),
             ("", None),
         ] {

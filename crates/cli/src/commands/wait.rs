@@ -15,13 +15,18 @@ use crate::args::WaitArgs;
 /// Pause between two looks.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Beginning of the error for an expression that the agent cannot read.
+const NO_EXPRESSION: &[u8] = b"Error retrieving members: Failed to compile";
+
 pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     if !args.words.is_empty() {
         return Err(Failure::Misuse(Some("wait takes no words: -name, -tag and -status choose members")));
     }
     let filter =
         MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
-    let wanted = usize::try_from(args.count).unwrap_or(0);
+    let wanted = usize::try_from(args.count).map_err(|_| {
+        Failure::Remark("-count cannot be negative: write the number of members to wait for.".into())
+    })?;
     let limit = u64::try_from(args.timeout_ns).ok().filter(|&nanos| nanos > 0).map(Duration::from_nanos);
     let begin = Instant::now();
     let mut client: Option<Client> = None;
@@ -33,7 +38,9 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
             writeln!(out, "{count}")?;
             return Ok(());
         }
-        if limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
+        // No time makes a wrong expression right.
+        let is_in_vain = matches!(&counted, Err(Failure::Message(why)) if why.starts_with(NO_EXPRESSION));
+        if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;
             return Err(Failure::Remark(

@@ -207,10 +207,13 @@ fn without_our_sections(text: &str) -> String {
 /// Our text below an error, behind an empty line: where the mistake stands, as `c.json:3:` or `-flag:`, and what to
 /// do. `config::decode` tests these lines.
 fn without_advice(text: &str) -> String {
-    let is_advice = |line: &str| line.split(' ').next().is_some_and(|word| word.ends_with(':'));
+    let is_advice = |line: &str| {
+        line.trim_start_matches("command ").split(' ').next().is_some_and(|word| word.ends_with(':'))
+    };
     let mut kept: Vec<&str> = Vec::new();
     let mut is_below = false;
-    for line in text.lines() {
+    // The recorded handlers name programs that a machine may have or not.
+    for line in text.lines().filter(|line| !line.ends_with(" is in no directory of PATH")) {
         let begins = kept.last().is_some_and(|last| last.is_empty());
         is_below = is_advice(line) && (is_below || begins);
         if is_below && begins {

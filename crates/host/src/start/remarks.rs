@@ -14,6 +14,7 @@ use villein_agent::exec::allowed;
 use villein_agent::io::ConfigFile;
 use villein_agent::judge::command::Line;
 use villein_agent::judge::{self, Flaw, Kind, Value};
+use villein_agent::limits::REMARKS;
 use villein_core::text::Text;
 
 /// Remarks about merged settings. `is_here` says that their agent runs on this machine.
@@ -33,8 +34,12 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     // A file that cannot be read has a message of its own.
     let Some(decoded) = decoded.collect() else { return Vec::new() };
     let origins = Origins::new(decoded, flags);
-    let remarks = of(&origins.merged(), true).into_iter().chain(origins.other_voters());
-    remarks.map(|remark| origins.told(remark)).collect()
+    let mut remarks = of(&origins.merged(), true).into_iter().chain(origins.other_voters());
+    let mut lines: Vec<String> = remarks.by_ref().take(REMARKS).map(|remark| origins.told(remark)).collect();
+    lines.extend(
+        remarks.next().map(|_| "'villein validate' shows more remarks about the settings".to_owned()),
+    );
+    lines
 }
 
 fn of_machine(file: &File) -> Vec<Problem> {

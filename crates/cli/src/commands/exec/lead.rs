@@ -38,6 +38,8 @@ pub(super) struct Lead {
     pub(super) looked: Option<Instant>,
     /// Why the next host waits, if the user was told.
     pub(super) hindrance: Option<String>,
+    /// Whether any host has run the command.
+    pub(super) has_run: bool,
 }
 
 pub(super) struct Run {
@@ -66,7 +68,7 @@ impl Lead {
                 self.rollout.stop("it was interrupted");
                 self.stop(client, |_| true, false)?;
             }
-            self.begin(client)?;
+            self.begin(client, interrupted)?;
             let is_over = self.running.is_empty() && self.rollout.is_over();
             if is_over || end.is_some_and(|end| end <= Instant::now()) {
                 return Ok(());
@@ -83,7 +85,7 @@ impl Lead {
     }
 
     /// Starts the command on all hosts that may begin now.
-    fn begin(&mut self, client: &mut Client) -> Outcome {
+    fn begin(&mut self, client: &mut Client, interrupted: &AtomicBool) -> Outcome {
         while self.rollout.may_begin(Instant::now()) {
             let pause = if self.spare.is_on() { LOOK } else { MEMBERS };
             if self.looked.is_none_or(|looked| looked.elapsed() > pause) {
@@ -92,7 +94,8 @@ impl Lead {
                 self.spare.look(&members);
                 self.who.look_again(members, &mut self.rollout);
             }
-            if self.has_to_wait() {
+            // The agent may have taken long to answer.
+            if interrupted.load(Ordering::Relaxed) || self.has_to_wait() {
                 return Ok(());
             }
             let Some(node) = self.rollout.next(Instant::now()) else { return Ok(()) };
@@ -142,6 +145,7 @@ impl Lead {
                 if let Some(run) = self.running.remove(&seq) {
                     // What this host does now is not known yet.
                     self.looked = None;
+                    self.has_run |= matches!(end, ExecEnd::Exited(_) | ExecEnd::Signaled(_));
                     let limit = self.time_limit.filter(|_| run.is_late);
                     let has_failed = limit.is_some() || end != ExecEnd::Exited(0);
                     self.rollout.ended(has_failed, Instant::now());

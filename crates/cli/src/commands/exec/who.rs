@@ -1,6 +1,8 @@
 //! Which hosts are asked, and which of those that match are not.
 
 use villein_agent::follow::host::OUT;
+use villein_agent::judge::command::quoted;
+use villein_agent::judge::expression::glob;
 use villein_agent::work::is_drain;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
@@ -35,8 +37,12 @@ enum Fate {
 impl Who {
     /// Finds the members that are meant. A mistake ends the command, because others would run it.
     pub(super) fn new(args: &ExecArgs, members: Vec<Member>) -> Result<Who, Failure> {
-        if let Some(text) = args.nodes.iter().find_map(|name| unknown_member(&members, name)) {
-            return Err(Failure::Message(text.into()));
+        for name in &args.nodes {
+            if let Some(text) = unknown_member(&members, name) {
+                let pattern = glob(&name.to_string())
+                    .map(|meant| format!(" For a pattern, write -name={}.", quoted(&meant)));
+                return Err(Failure::Message([text, pattern.unwrap_or_default()].concat().into()));
+            }
         }
         let tags = tag_map(&args.tags)?;
         if tags.len() < args.tags.len() {

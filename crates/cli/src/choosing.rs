@@ -1,0 +1,71 @@
+//! Judges the flags that choose members, for all commands alike: `-name`, `-status`, `-tag` and `-node`.
+//!
+//! A variable that is not set leaves an empty value, which would mean all members, or all without a tag. Invariant: an
+//! empty value never chooses hosts for `exec`, `wait` or `render`; `members` and `query` keep the meaning of Serf's.
+
+use villein_agent::escape;
+use villein_agent::judge::command::quoted;
+use villein_agent::judge::expression::{self, NOTHING};
+
+use crate::goflags::Rewritten;
+use crate::mistyped::is_key;
+
+/// Remarks about the choice of members. `Err` refuses it.
+pub(crate) fn judge(command: &str, line: &Rewritten) -> Result<Vec<String>, String> {
+    let acts = matches!(command, "exec" | "wait" | "render");
+    if !acts && !matches!(command, "members" | "query") {
+        return Ok(Vec::new());
+    }
+    let mut remarks = Vec::new();
+    for flag in ["name", "status", "tag", "node"] {
+        for value in line.values(flag).filter(|value| !is_key(value)).map(escape::line) {
+            // The command itself refuses a tag without a key.
+            let (key, expr) = match value.find('=') {
+                _ if flag != "tag" => ("", &*value),
+                Some(at @ 1..) => value.split_at(at + 1),
+                _ => continue,
+            };
+            if expr.is_empty() && acts {
+                return Err(empty(flag, key));
+            }
+            if expr.is_empty() && (command, flag) == ("query", "tag") {
+                remarks.push(format!(
+                    "-tag={key} has an empty expression, so all nodes match it. For those without the tag, write -tag='{key}^$'."
+                ));
+            }
+            let meant = match flag {
+                "tag" => expression::glob(expr),
+                "name" => expression::meant(expr),
+                // `members` has its own advice about statuses.
+                "status" if acts => expression::meant(expr),
+                _ => None,
+            };
+            remarks.extend(meant.map(|meant| {
+                format!(
+                    "{expr} is read as a regular expression: write -{flag}={}.",
+                    quoted(&format!("{key}{meant}"))
+                )
+            }));
+        }
+    }
+    let mut names: Vec<_> = line.values("name").map(String::from_utf8_lossy).collect();
+    names.dedup();
+    if names.len() > 1 {
+        let either = format!("To find either, write -name={}.", quoted(&names.join("|")));
+        if command == "exec" {
+            return Err(format!("-name stands there twice. {either}"));
+        }
+        remarks.push(format!("Only the last -name counts. {either}"));
+    }
+    Ok(remarks)
+}
+
+/// Refusal of an empty value. `key` is that of a tag, with its `=`.
+fn empty(flag: &str, key: &str) -> String {
+    let remedy = match flag {
+        "tag" => format!("For the hosts without this tag, write -tag='{key}{NOTHING}'"),
+        "status" => "For every status, write -status='.*'".to_owned(),
+        _ => format!("For all hosts, leave -{flag} out"),
+    };
+    format!("-{flag}={key} has an empty value; is a variable not set? {remedy}.")
+}

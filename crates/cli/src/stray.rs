@@ -1,0 +1,183 @@
+//! Judges words that a command would drop, or would read otherwise than they were meant.
+//!
+//! A word is refused where the command would do harm without it, or could do nothing. Otherwise the command runs as
+//! scripts expect, with a remark. Invariant: no message repeats an encryption key.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use villein_agent::escape;
+use villein_agent::judge::command::quoted;
+use villein_core::character::plain;
+
+use crate::args;
+use crate::goflags::{Rewritten, known, parts};
+use crate::mistyped::{self, TypographicFlag, is_key};
+
+/// Remarks about the words of a command. `Err` refuses them. `typed` is everything behind the name of the command, and
+/// `is_watched` says that its output goes to a terminal.
+pub(crate) fn judge(
+    command: &str,
+    typed: &[OsString],
+    line: &Rewritten,
+    is_watched: bool,
+) -> Result<Vec<String>, String> {
+    let words = line.arguments();
+    let Some(first) = words.first() else { return Ok(Vec::new()) };
+    let own = match command {
+        "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
+        "leave" => {
+            let name = if first.is_empty() { "NAME".to_owned() } else { shown(first) };
+            return Err(format!(
+                "leave takes no name: it is for the host of the agent. For another host, write force-leave {name}."
+            ));
+        }
+        "agent" => configuration(words, line)?,
+        "lock" => lease(typed, words)?,
+        "tags" => tags(words, line)?,
+        "keys" => {
+            let steps = ["list", "rotate", "install", "use", "remove"];
+            let has_step = steps.iter().any(|step| line.values(step).next().is_some());
+            match steps.iter().position(|step| first == step).filter(|_| !has_step) {
+                Some(at) => {
+                    return Err(format!(
+                        "keys takes no words: write -{}{}.",
+                        steps[at],
+                        if at < 2 { "" } else { "=KEY" }
+                    ));
+                }
+                None => None,
+            }
+        }
+        "event" | "query" => name(command, first),
+        _ => None,
+    };
+    Ok(late(command, &line.late, words.len()).into_iter().chain(own).collect())
+}
+
+/// Message about flags after an argument. Other words may be keys, so they are not repeated.
+fn late(command: &str, late: &[String], ignored: usize) -> Option<String> {
+    let flags = late.join(", ");
+    Some(match (command, late.len(), ignored) {
+        ("agent", 0, 0) => return None,
+        ("agent", 0, 1) => "A word is ignored, because it belongs to no flag.".to_owned(),
+        ("agent", 0, _) => format!("{ignored} words are ignored, because they belong to no flag."),
+        ("agent", 1, _) => format!("{flags} is ignored: flags stand before the first word."),
+        ("agent", ..) => format!("{flags} are ignored: flags stand before the first word."),
+        (_, 0, _) => return None,
+        (_, 1, _) => format!("{flags} is taken as a word: flags stand before the first word."),
+        _ => format!("{flags} are taken as words: flags stand before the first word."),
+    })
+}
+
+/// Judges flags of `exec` that stand behind its command, and so belong to that.
+fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, String> {
+    let (definition, mut remarks) = (args::definition("exec"), Vec::new());
+    for word in words.iter().take_while(|word| *word != "--") {
+        let Some((name, value)) =
+            parts(word.as_bytes()).filter(|(name, _)| known(&definition, name).is_some())
+        else {
+            continue;
+        };
+        let remedy = format!("write {} before the command, or -- before the command.", shown(word));
+        // Without such a flag more hosts run the command than were meant. `find -name x` has no `=`.
+        let limits = matches!(name, b"node" | b"tag" | b"at-once" | b"stop-after")
+            || name == b"name" && value.is_some();
+        if limits && is_watched {
+            return Err(format!("Nothing was run: {remedy}"));
+        }
+        remarks.push(format!("A flag of exec is passed on to the command: {remedy}"));
+    }
+    Ok(remarks)
+}
+
+/// Judges the path of a configuration among the words of `agent`.
+fn configuration(words: &[OsString], line: &Rewritten) -> Result<Option<String>, String> {
+    let is_path = |word: &&OsString| {
+        let bytes = word.as_bytes();
+        bytes.ends_with(b".json") || bytes.contains(&b'/') && Path::new(word).exists()
+    };
+    let mut before_flags = words.iter().take_while(|word| !is_flag(word));
+    let Some(path) = before_flags.find(is_path) else { return Ok(None) };
+    let flag = if Path::new(path).is_dir() { "config-dir" } else { "config-file" };
+    let text = format!("{0} is not read: write -{flag}={0}", shown(path));
+    // An agent without any configuration would run without the key of its cluster.
+    let has_other = line.values("config-file").chain(line.values("config-dir")).next().is_some();
+    if Path::new(path).exists() && !has_other { Err(text) } else { Ok(Some(text)) }
+}
+
+/// Judges the name and the command of `lock`.
+fn lease(typed: &[OsString], words: &[OsString]) -> Result<Option<String>, String> {
+    let behind = typed.iter().position(|word| word == "--").map(|at| &typed[at + 1..]);
+    if behind.is_some_and(|behind| behind.len() == words.len()) {
+        return Err("The name of the lease is missing before --; is a variable not set?".to_owned());
+    }
+    let dash =
+        words.get(1).and_then(|word| word.to_str()?.chars().next()).filter(|dash| plain(*dash) == Some('-'));
+    match (behind, dash) {
+        (None, Some(dash)) => Err(format!("Write -- instead of the {}.", mistyped::called(dash))),
+        (Some([word]), _) if !Path::new(word).exists() => Ok(one_word(word.as_bytes())),
+        _ => Ok(None),
+    }
+}
+
+/// Remark about a whole command line in the place of a program.
+pub(crate) fn one_word(word: &[u8]) -> Option<String> {
+    let line = Some(escape::line(word)).filter(|line| line.contains(' '))?;
+    let remedy = if line.contains(['|', '&', ';', '<', '>', '$', '`', '*']) {
+        format!("write sh -c {}", quoted(&line))
+    } else {
+        "leave out the quotes".to_owned()
+    };
+    Some(format!("The whole command is one word, and no shell reads it: {remedy}."))
+}
+
+fn tags(words: &[OsString], line: &Rewritten) -> Result<Option<String>, String> {
+    let has = |flag| line.values(flag).next().is_some();
+    let words: Vec<&OsString> = words.iter().take_while(|word| !is_flag(word)).collect();
+    let deletes = has("delete") || words.first().is_some_and(|word| *word == "delete");
+    let flag = |word: &&OsString| match word.as_bytes() {
+        [first, rest @ ..] if *first != b'=' && rest.contains(&b'=') => Some(format!("-set {}", shown(word))),
+        bytes => (deletes && bytes != b"delete").then(|| format!("-delete {}", shown(word))),
+    };
+    let meant: Vec<String> = words.iter().filter_map(flag).collect();
+    let remedy = if meant.is_empty() {
+        "-set KEY=VALUE, in quotes if it has spaces".to_owned()
+    } else {
+        meant.join(" ")
+    };
+    if has("set") || has("delete") {
+        return Ok(Some(format!("Words without a flag are ignored: write {remedy}.")));
+    }
+    Err(format!("tags takes no words: write {remedy}."))
+}
+
+/// Remark about the name of an event or a query that no handler with a name will get.
+fn name(command: &str, name: &OsString) -> Option<String> {
+    if name.is_empty() {
+        return Some(format!("The {command} has no name; is a variable not set?"));
+    }
+    let kind = if command == "event" { "user:" } else { "query:" };
+    let bare = escape::line(name.as_bytes().strip_prefix(kind.as_bytes()).filter(|bare| !bare.is_empty())?);
+    Some(format!(
+        "Handlers for {kind}{bare} do not get this {command}: write {} without {kind} before it.",
+        quoted(&bare)
+    ))
+}
+
+/// A word as one would type it again.
+fn shown(word: &OsString) -> String {
+    let word = word.as_bytes();
+    // A key has 24, 32 or 44 characters, and may be glued to a mistyped flag.
+    let has_key = [24, 32, 44]
+        .iter()
+        .any(|length| word.windows(*length).any(|part| part.ends_with(b"=") && is_key(part)));
+    let is_secret = has_key || word.split(|byte| b"=: ".contains(byte)).any(is_key);
+    if is_secret { "(a key)".to_owned() } else { quoted(&escape::line(word)) }
+}
+
+/// Whether a word is meant as a flag, so that a secret may follow.
+fn is_flag(word: &OsString) -> bool {
+    word.as_bytes().starts_with(b"-") || TypographicFlag::read(word.as_bytes()).is_some()
+}

@@ -1,0 +1,126 @@
+//! Command lines against a cluster: what each prints, and on which hosts it runs something.
+
+use crate::{Agent, Folder, cases, comes, run, signal};
+use nix::pty::openpty;
+use nix::sys::signal::Signal;
+use std::fs::{self, File};
+use std::io::Read;
+use std::process::{Command, Stdio};
+
+/// No host counts as failed while a test has it frozen.
+const SETTINGS: &str =
+    r#"{"encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==", "failure_after": "10m", "exec": {"allow": ["./mark *"]}}"#;
+
+struct Cluster {
+    agents: Vec<Agent>,
+    folder: Folder,
+}
+
+impl Cluster {
+    fn new(net: u8) -> Cluster {
+        let folder = Folder::new(&format!("commands-{net}"));
+        folder.write("exec.json", SETTINGS, 0o600);
+        folder.write("mark", "#!/bin/sh\necho $SERF_SELF_NAME \"$@\" >> marks\n", 0o755);
+        let start = |(number, name): (u8, &str)| {
+            let ip = format!("127.45.{net}.{number}");
+            let role = if name == "db1" { "" } else { "-tag=role=web" };
+            let line = format!(
+                "-node={name} -bind={ip} -rpc-addr={ip}:7373 -join=127.45.{net}.1 -config-file=exec.json {role}"
+            );
+            Agent::new(&folder, name, &line.split_whitespace().collect::<Vec<_>>())
+        };
+        let cluster = Cluster { agents: (1..).zip(["web1", "web2", "db1"]).map(start).collect(), folder };
+        assert_eq!(run(&mut cluster.shell("villein wait -count=3")), (Some(0), "3\n".to_owned()));
+        cluster
+    }
+
+    fn shell(&self, line: &str) -> Command {
+        let mut command = self.folder.command("/bin/sh");
+        command.args(["-c", line]).env("SERF_RPC_ADDR", self.agents[0].rpc());
+        command
+    }
+
+    fn on_terminal(&self, line: &str) -> (Option<i32>, String) {
+        let pty = openpty(None, None).expect("there are terminals");
+        let side = || pty.slave.try_clone().expect("it is open");
+        // Children of other tests may inherit the terminal, so a mark ends the output.
+        let mut shell = self.shell(&format!("{line}; status=$?; printf '\\0'; exit $status"));
+        let mut child = shell.stdout(side()).stderr(side()).spawn().expect("the shell starts");
+        let (mut screen, mut printed, mut byte) = (File::from(pty.master), Vec::new(), [0]);
+        while screen.read_exact(&mut byte).is_ok() && byte != [0] {
+            printed.extend(byte);
+        }
+        (child.wait().expect("it is our child").code(), String::from_utf8_lossy(&printed).into_owned())
+    }
+
+    /// Takes what the hosts have noted.
+    fn marks(&self) -> String {
+        let marks = self.folder.read("marks");
+        self.folder.write("marks", "", 0o644);
+        let mut lines: Vec<&str> = marks.lines().collect();
+        lines.sort_unstable();
+        lines.join(", ")
+    }
+
+    /// Does something while the agent of db1 is frozen, and checks that db1 runs nothing of it afterwards.
+    fn without_db1(&self, deed: impl FnOnce()) {
+        let db1 = &self.agents[2];
+        signal(&db1.child, Signal::SIGSTOP);
+        let state = format!("/proc/{}/stat", db1.child.id());
+        assert!(comes(|| fs::read_to_string(&state).is_ok_and(|state| state.contains(") T "))));
+        deed();
+        signal(&db1.child, Signal::SIGCONT);
+        assert!(comes(|| run(&mut self.shell("villein exec -node=db1 ./mark later")).0 == Some(0)));
+        assert!(comes(|| db1.said().contains("Running ./mark later")));
+        assert!(!db1.said().contains("./mark now"), "{}", db1.said());
+    }
+}
+
+#[test]
+fn command_lines_do_what_was_meant_or_say_how() {
+    let cluster = Cluster::new(3);
+    let wrong = cases(include_str!("../inputs/commands.txt")).into_iter().filter_map(|case| {
+        let (status, text) = match case.input.strip_prefix("tty ") {
+            Some(line) => cluster.on_terminal(line),
+            None => run(&mut cluster.shell(case.input)),
+        };
+        let (ran, wanted) = (cluster.marks(), case.words.iter().find_map(|words| words.strip_prefix("ran ")));
+        let holds = |words: &&str| match words.strip_prefix("not ") {
+            Some(words) => !text.contains(words),
+            None => words.starts_with("ran ") || text.contains(words),
+        };
+        let is_right = status == case.verdict.parse().ok()
+            && ran == wanted.unwrap_or("")
+            && case.words.iter().all(holds);
+        (!is_right).then(|| format!("{}\n{:?}\n{status:?}, ran {ran:?}\n{text}\n", case.input, case.words))
+    });
+    let wrong: String = wrong.collect();
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+fn after_ctrl_c_no_host_begins() {
+    let cluster = Cluster::new(4);
+    cluster.without_db1(|| {
+        let mut exec = cluster.shell("exec villein exec -- ./mark now");
+        let exec = exec.stdout(Stdio::piped()).spawn().expect("the shell starts");
+        // db1 is asked before the others.
+        assert!(comes(|| cluster.folder.read("marks").lines().count() == 2));
+        signal(&exec, Signal::SIGINT);
+        let output = exec.wait_with_output().expect("it is our child");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("no answer: db1"), "{output:?}");
+    });
+}
+
+#[test]
+fn a_host_does_not_begin_after_its_time_and_the_others_go_on() {
+    let cluster = Cluster::new(5);
+    cluster.without_db1(|| {
+        for (flag, stops) in [("", false), ("-stop-after=1", true)] {
+            let (status, text) =
+                run(&mut cluster.shell(&format!("villein exec -at-once=1 -timeout=1s {flag} ./mark now")));
+            assert!(status == Some(2) && text.contains("no answer: db1") && text.contains("web2"), "{text}");
+            assert_eq!(text.contains("not asked: web1 web2"), stops, "{text}");
+        }
+    });
+}
