@@ -176,7 +176,7 @@ impl Decoder {
                     objects.insert(object, self.sort_out(object, entries, &names));
                 }
                 Some((line, other)) => {
-                    self.refuse(line, object, expected_map(&other), &remedy::of_object(object, &other))
+                    self.refuse(line, object, expected_map(&other), &remedy::of_object(object, &other));
                 }
             }
         }
