@@ -92,7 +92,8 @@ fn what_cannot_start_says_why_on_standard_output() {
         ),
         (
             "-rpc-addr=127.0.0.1",
-            "Error starting RPC listener: listen tcp: address 127.0.0.1: missing port in address",
+            "Error starting RPC listener: listen tcp: address 127.0.0.1: missing port in address\n\n\
+             command line: 'rpc_addr': '127.0.0.1' does not have the form of an address: write 127.0.0.1:7373",
         ),
     ];
     for (flag, message) in after {

@@ -636,7 +636,8 @@ mod tests {
         }
         for text in ["{ timeout=5s}user=x", "{timeout:5s}user=x"] {
             let message = error(text);
-            assert!(message.ends_with(&format!("; options are written like {FORM})")), "{message}");
+            assert!(message.ends_with("(write {timeout=5s})"), "{message}");
         }
+        assert!(error("{time 5s}user=x").ends_with(&format!("; options are written like {FORM})")));
     }
 }
