@@ -377,14 +377,16 @@ mod tests {
     #[test]
     fn a_disk_that_fails_is_told() {
         let file = OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
-        let (_recorder, mut inbox) = start(Recording { file, path: "/dev/full".into(), limit: 1 });
+        let (mut recorder, mut inbox) = start(Recording { file, path: "/dev/full".into(), limit: 1 });
         let give_up = Instant::now() + Duration::from_mins(1);
         let arrival = loop {
             match inbox.take() {
                 Some(arrival) => break arrival,
                 None => assert!(Instant::now() < give_up, "nothing is told"),
             }
-            thread::yield_now();
+            // A panic in another test writes the waiting bytes of every recorder, and drops the error.
+            recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
+            thread::sleep(Duration::from_millis(10));
         };
         let why = "write /dev/full: no space left on device".to_owned();
         assert_eq!(arrival, Arrival::RecordingEnded(why));
