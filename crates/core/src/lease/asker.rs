@@ -148,6 +148,16 @@ impl Asker {
         }
     }
 
+    /// Sends the asks for more time again that have no majority yet.
+    pub(super) fn repeat(&mut self, cx: &mut Cx<'_>) {
+        for wish in self.wishes.values_mut() {
+            if matches!(&wish.state, State::Holding(hold) if !hold.is_abandoned && !hold.round.has_majority(cx.terms))
+            {
+                wish.send(self.life, cx);
+            }
+        }
+    }
+
     /// Gives a lease back, or does not want it any more.
     pub(super) fn give_back(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let Some(wish) = self.wishes.remove(&id) else { return };

@@ -114,10 +114,12 @@ impl Lists {
         }
     }
 
-    /// Forgets a voter that has left the cluster.
-    pub(super) fn on_left(&mut self, now: Instant, node: &[u8]) {
-        self.settle(now);
-        self.told.remove(node);
+    /// Forgets the other list of a voter that has left the cluster, or uses the own list now.
+    pub(super) fn forget(&mut self, now: Instant, node: &[u8]) {
+        if self.told.contains_key(node) {
+            self.settle(now);
+            self.told.remove(node);
+        }
     }
 
     /// Does what is due. Returns what this host tells now: all members if it votes, and otherwise the voters.

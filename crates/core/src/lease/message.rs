@@ -60,7 +60,7 @@ pub struct Letter<W> {
 }
 
 /// Question or statement about a lease.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Ask {
     /// Name of the lease.
     pub name: Text,
@@ -87,7 +87,7 @@ struct More {
 }
 
 /// Question to a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
     /// Promise to ignore lower ballots. Whoever asks this waits in turn from then on.
     Prepare {

@@ -266,7 +266,7 @@ impl Leases {
                     out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });
                 }
             }
-            Input::Left(node) => self.lists.on_left(self.now, node),
+            Input::Left(node) => self.lists.forget(self.now, node),
             Input::Message { from, bytes } => self.on_message(from, bytes, &mut said, &mut answers, out),
             Input::Want { id, want } => self.asker.want(id, want, &mut cx),
             Input::Resume { id, want, grip } => self.asker.resume(id, want, grip, &mut cx),
@@ -279,7 +279,7 @@ impl Leases {
             },
             Input::Saved(bound) => {
                 if let Some(voter) = &mut self.voter {
-                    voter.bound.on_saved(self.now, bound);
+                    voter.on_saved(self.now, bound, &mut answers);
                 }
             }
             Input::SavedTime(time) => {
@@ -377,6 +377,7 @@ impl Leases {
             (Some(Message::Asks(Letter { list, life, words })), voter) => {
                 if list == self.terms.list {
                     self.lists.on_shared(self.now);
+                    self.lists.forget(self.now, from);
                 }
                 let party = Party { node: from.into(), life };
                 match voter {
@@ -408,6 +409,11 @@ impl Leases {
             (Some(Message::Tells(roll)), voter) => {
                 let (list, asks) = (roll.list, roll.asks);
                 self.lists.on_told(self.now, from, roll, self.terms.list);
+                if asks && self.terms.place(from).is_some_and(|voter| self.silent[voter].is_some()) {
+                    // The voter has probably just started, and missed the last asks.
+                    let rival = self.lists.rival();
+                    self.asker.repeat(&mut Cx { now: self.now, terms: &self.terms, said, rival });
+                }
                 if asks && (voter.is_some() && list != self.terms.list || self.lists.has_earlier(self.now)) {
                     let roll = self.lists.own(self.now, &self.terms, self.longest(), false);
                     out.push(Action::Send { to: from.into(), bytes: Message::Tells(roll).encode() });

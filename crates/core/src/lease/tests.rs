@@ -775,6 +775,27 @@ fn a_restart_does_not_make_a_voter_forget_the_other_list() {
 }
 
 #[test]
+fn a_resumed_lease_is_extended_as_soon_as_its_voter_is_back() {
+    let mut cluster = Cluster::new(2, 1);
+    cluster.want("b", 1, want("vip"));
+    cluster.run(ms(10));
+    let Some((.., Event::Held { receipt, place, ballot, until, .. })) = cluster.events.pop() else {
+        panic!("b holds it")
+    };
+    cluster.deaf.push(text("a"));
+    cluster.restart("b");
+    // The voter has to write a new bound for this ballot.
+    let ballot = ballot + 10 * limits::BALLOTS_SAVED;
+    let grip = Grip { life: receipt.life, number: receipt.number, place, ballot, until };
+    cluster.give(&text("b"), Input::Resume { id: 1, want: want("vip"), grip });
+    cluster.run(ms(300));
+    cluster.deaf.clear();
+    cluster.restart("a");
+    cluster.run(ms(10));
+    assert!(matches!(cluster.events.last(), Some((.., Event::Held { until: later, .. })) if *later > until));
+}
+
+#[test]
 fn new_voters_wait_for_the_grants_of_the_old_ones() {
     let mut cluster = Cluster::new(3, 1);
     cluster.want("c", 1, Want { ends_in: TIME * 10, ..want("vip") });

@@ -104,6 +104,8 @@ pub(super) struct Voter {
     silence: Duration,
     /// Bound of ballots; those from there on are not accepted.
     pub(super) bound: Kept<u64>,
+    /// Proposals that wait until a higher bound is on the disk.
+    deferred: Vec<(Party, Ask)>,
     /// Longest time of a grant. After a crash, the next life abstains for that.
     pub(super) longest: Kept<Duration>,
     /// Whether it has yet to hear an ask after a crash.
@@ -226,6 +228,7 @@ impl Voter {
             silence: terms.time * 3,
             bound: Kept::new(past.bound),
             longest: Kept::new(past.longest),
+            deferred: Vec::new(),
             is_new,
             is_barred: false,
             due: Instant::ORIGIN,
@@ -314,8 +317,29 @@ impl Voter {
         }
     }
 
+    /// Takes note of the bound on the disk, and answers the proposals that it covers, as if they came twice. An agent that
+    /// was restarted begins above the bound, and its leases have little time left.
+    pub(super) fn on_saved(&mut self, now: Instant, bound: u64, out: &mut Vec<(Party, Answer)>) {
+        self.bound.on_saved(now, bound);
+        for (from, ask) in std::mem::take(&mut self.deferred) {
+            if ask.ballot < self.bound.disk() {
+                self.hear(now, &from, ask, out);
+            }
+        }
+    }
+
     /// Answers an ask.
     pub(super) fn hear(&mut self, now: Instant, from: &Party, ask: Ask, out: &mut Vec<(Party, Answer)>) {
+        // Only the last word counts: a proposal must not undo the release that followed it.
+        self.deferred.retain(|(party, earlier)| (party, &earlier.name) != (from, &ask.name));
+        let is_early = matches!(ask.what, Request::Propose { .. }) && ask.ballot >= self.bound.disk();
+        if is_early && self.deferred.len() < limits::LEASES_WANTED {
+            self.deferred.push((from.clone(), ask.clone()));
+        }
+        self.answer(now, from, ask, out);
+    }
+
+    fn answer(&mut self, now: Instant, from: &Party, ask: Ask, out: &mut Vec<(Party, Answer)>) {
         let Ask { name, ballot, what, ends_in, tries } = ask;
         if !self.votes.leases.contains_key(&name) && self.votes.leases.len() >= limits::LEASES {
             let (next, what) = (self.votes.floor, Reply::Full);

@@ -142,6 +142,8 @@ impl World {
     fn new(seed: &Seed, mistake: Option<Mistake>, is_traced: bool) -> World {
         let mut rng = seed.rng("options");
         let voters = [3, 3, 3, 5, 5, 7, 1, 3][rng.below(8)];
+        // Grants of an old list matter where the new one shares no voter with it.
+        let voters = if mistake == Some(Mistake::ForgetGrants) { 1 } else { voters };
         let count = voters + rng.below(4);
         let names: Vec<Text> = (0..=count).map(|number| format!("host{number}").into()).collect();
         let time = Duration::from_millis([1000, 2000, 5000][rng.below(3)]);
@@ -169,6 +171,8 @@ impl World {
             name: format!("lease{number}").into(),
             at_most: [1, 1, 1, 2, 3][rng.below(5)],
         });
+        // A restart and two round trips must fit into the time that a lease leaves for them.
+        let slowest = if kinds.0 == Climate::Rough { time } else { time / 40 };
         World {
             now,
             agenda: Agenda::default(),
@@ -178,7 +182,7 @@ impl World {
             spared_until: now,
             lists: [names[..voters].to_vec(), Vec::new(), second],
             time,
-            latency: Duration::from_micros([300, 2000, 15_000, 60_000][rng.below(4)]),
+            latency: Duration::from_micros([300, 2000, 15_000, 60_000][rng.below(4)]).min(slowest),
             faults,
             end,
             rng: seed.rng("world"),
@@ -220,8 +224,9 @@ impl World {
             let id = works.iter().find_map(|(id, work)| holds(work).then_some(*id));
             let id = id.expect("whoever claims a lease works under it");
             let life = self.hosts[holder].life;
+            let is_clear = self.agree_on_the_next(&name);
             self.happen(Happening::GiveBack { host: holder, life, id })?;
-            if self.hosts.len() > at_most as usize && self.latency < HAND_OVER / 10 {
+            if is_clear && self.hosts.len() > at_most as usize && self.latency < HAND_OVER / 10 {
                 self.judge.hand_over(self.now, &name);
             }
             self.run(self.now + self.time)?;
@@ -233,6 +238,14 @@ impl World {
             self.run(self.now + Duration::from_secs(35))?;
         }
         self.judge.end_work(working(self), self.faults.climate != Climate::Restarting)
+    }
+
+    /// Whether all voters have the same host first in the queue. Of hosts that have waited equally long they may not, and
+    /// then a hand-over takes one turn more.
+    fn agree_on_the_next(&self, name: &Text) -> bool {
+        let known = self.hosts.iter().filter_map(|host| host.leases.as_ref()?.known()).flatten();
+        let first = known.filter(|known| known.name == name).map(|known| known.waiting.first().copied());
+        first.collect::<BTreeSet<_>>().len() == 1
     }
 
     /// Counts what idle leases cost.
