@@ -2,7 +2,7 @@
 
 use super::findings::{Finding, Weight};
 use crate::cx::Cx;
-use crate::duties::{SOON, STARTED, forgetful};
+use crate::duties::{ENDED, SOON, STARTED, forgetful};
 use villein_core::text::Text;
 use villein_rpc::response::{Duties, Duty, Stuck};
 
@@ -10,7 +10,7 @@ use villein_rpc::response::{Duties, Duty, Stuck};
 pub(super) fn of_cluster(duties: &Duties, cx: &Cx<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for Duty { name, holders, why, stuck, .. } in &duties.leases {
-        if holders.is_empty() && *why != SOON {
+        if holders.is_empty() && *why != SOON && !why.starts_with(ENDED.as_bytes()) {
             let what = format!("nobody has the duty {name}: {why}");
             let remedy = "correct that; the hosts try again by themselves";
             found.push(Finding::new(Weight::Bad, &cx.node.name().into(), &what, remedy));

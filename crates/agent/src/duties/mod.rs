@@ -29,7 +29,7 @@ pub(crate) use self::listing::{Asked, Occasion};
 use self::offered::Offered;
 use self::offers::Offers;
 use self::spreading::Spreading;
-pub(crate) use self::summary::{SOON, STARTED};
+pub(crate) use self::summary::{ENDED, SOON, STARTED};
 use self::ways::Ways;
 use crate::cx::Cx;
 use crate::errand::{Errand, LeaseErrand, Ticket, Waiter};

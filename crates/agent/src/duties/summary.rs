@@ -14,6 +14,9 @@ use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 /// Reason why nobody has a duty with which nothing is wrong.
 pub(crate) const SOON: &str = "the next host is about to take it";
 
+/// Beginning of the reason for a lease that has just ended.
+pub(crate) const ENDED: &str = "only a minority of the voters still knows";
+
 /// Beginning of the reason of a voter that will vote within moments.
 pub(crate) const STARTED: &str = "voters have just started";
 
@@ -102,7 +105,7 @@ fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> 
     let why = match grants.keys().next() {
         _ if !holders.is_empty() => String::new(),
         _ if votes < majority => format!("too few voters vote: {votes}, and it takes {majority}"),
-        Some((node, _)) => format!("only a minority of the voters still knows {node} as its holder"),
+        Some((node, _)) => format!("{ENDED} {node} as its holder"),
         None => SOON.to_owned(),
     };
     Duty { name, holders, waiting, why: why.into(), stuck: Vec::new() }

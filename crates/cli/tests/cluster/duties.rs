@@ -32,7 +32,7 @@ impl Hosts {
     /// Starts voters, and waits until all of them vote.
     fn new(runtime: Runtime, net: u8, names: &[&str], more: &str) -> Hosts {
         let folder = Folder::new("duties");
-        let text = format!("{{\"lease_voters\": {names:?}, \"lease_time\": \"2s\"{more}}}");
+        let text = format!("{{\"lease_voters\": {names:?}{more}}}");
         std::fs::write(folder.path("agent.json"), text).expect("the folder can be written");
         let mut hosts = Hosts { folder, runtime, net, agents: Vec::new() };
         for name in names {
