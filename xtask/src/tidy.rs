@@ -111,6 +111,11 @@ fn check(name: &str, text: &str, complaints: &mut Vec<String>) {
     if name.starts_with("crates/core/src") || name.starts_with("crates/agent/src") {
         find(IMPURE, name, code, complaints);
     }
+    if name.starts_with("crates/template/src") {
+        // The engine shares the lists of a template, which change only while it is filled in.
+        let words: Vec<&str> = IMPURE.iter().copied().filter(|word| *word != "Mutex").collect();
+        find(&words, name, code, complaints);
+    }
 }
 
 /// Complains of each of the words that stands in a line, unless the whole line is a comment that may name it.

@@ -108,6 +108,23 @@ fn files_of_one_service_are_written_together_and_read_once() {
 }
 
 #[test]
+fn thirty_hosts_that_die_together_are_two_reloads() {
+    let mut cluster = three(&[balancer()]);
+    for number in 4..=60 {
+        let at = cluster.start(native(&format!("web{number}"), number), Restored::default());
+        cluster.join(at, 0);
+    }
+    cluster.pass(SECOND * 20);
+    let servers = |cluster: &Cluster| cluster.nodes[2].files["/lb.cfg"].split(' ').count();
+    assert_eq!(servers(&cluster), 60);
+    cluster.nodes[2].ran.clear();
+    cluster.nodes[30..].iter_mut().for_each(|node| node.exit = Some(137));
+    cluster.pass(SECOND * 60);
+    let reloads = cluster.nodes[2].ran.iter().filter(|line| *line == "reload").count();
+    assert_eq!((servers(&cluster), reloads), (30, 2), "{}", cluster.nodes[2].printed);
+}
+
+#[test]
 fn what_is_deleted_comes_back_and_what_is_edited_stays() {
     let mut cluster = three(&[hosts(), balancer()]);
     let own = "127.0.0.1 localhost\n";

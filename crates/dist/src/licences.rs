@@ -59,7 +59,8 @@ fn libraries(target: &str) -> Result<Vec<Part>, String> {
         // A package without a source belongs to this workspace.
         if !package["source"].is_null() && linked.contains(&name) {
             let texts = beside(Path::new(&field("manifest_path")))?;
-            parts.push(Part { name, licence: field("license"), texts });
+            let licence = package["license"].as_str().unwrap_or("see its text below").to_owned();
+            parts.push(Part { name, licence, texts });
         }
     }
     if parts.is_empty() {

@@ -79,10 +79,8 @@ impl Followed {
     pub(super) fn take_template(&mut self, read: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
         self.has_too_few = false;
         let Source::Template(path) = &self.rule.source else { return Ok(()) };
-        let name = path.display().to_string();
-        let text = read?.ok_or_else(|| format!("open {name}: no such file or directory"))?;
-        let text = String::from_utf8(text).map_err(|_| format!("{name}: is not UTF-8"))?;
-        (self.template, self.is_stale) = (Some(Template { name, text }), false);
+        let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
+        (self.template, self.is_stale) = (Some(Template::read(path, &bytes)?), false);
         Ok(())
     }
 
@@ -106,8 +104,10 @@ impl Followed {
         }
         (self.members, self.made_of) = (contents.members, cx.node.changes());
         self.tell_remarks(&contents, cx);
-        self.has_too_few = contents.members < self.rule.at_least;
-        if self.has_too_few {
+        if contents.members < self.rule.at_least {
+            // A template that fails at too many members is at fault, and somebody may mend it.
+            let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
+            self.has_too_few = !(were_enough && matches!(form, Form::Template(_)));
             let (members, least) = (counted(contents.members), self.rule.at_least);
             return Err(format!("it would have {members}, and 'at_least' wants {least}"));
         }

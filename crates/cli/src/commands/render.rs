@@ -61,12 +61,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         }
         Ok(contents.bytes)
     };
-    let Some(path) = &args.out else {
+    let Some(path) = target(args) else {
+        if args.check.is_some() || args.reload.is_some() {
+            remark("-check and -reload are not run for standard output: write -out=FILE");
+        }
         out.write_all(&make(None).map_err(refused)?)?;
         return Ok(());
     };
     // Who names a file here wants it to be replaced, whoever has written it.
-    let plan = Plan { path: path.clone(), mode: MODE, check: args.check.clone(), is_strange: false };
+    let plan = Plan { path: path.to_owned(), mode: MODE, check: args.check.clone(), is_strange: false };
     match see_through(Round::new([plan], args.reload.clone()), make).map_err(refused)? {
         Change::Written => writeln!(out, "{} written", path.display())?,
         Change::None => writeln!(out, "{} is right already", path.display())?,
@@ -80,18 +83,22 @@ fn refused(why: String) -> Failure {
 
 fn form(args: &RenderArgs) -> Result<Form, Failure> {
     match (&args.templates[..], args.format.is_empty()) {
-        ([path], true) => template(path).map(Form::Template).map_err(refused),
+        ([path], true) => template(path, args).map(Form::Template).map_err(refused),
         ([], false) => rule::form(&args.format.to_string(), args.port, args.domain.as_ref())
             .map_err(|(key, why)| refused(format!("-{key}: {why}"))),
         _ => Err(Failure::Misuse(Some("One template or a -format must be specified"))),
     }
 }
 
-fn template(path: &Path) -> Result<Template, String> {
-    let text = files::read_existing(path)?;
-    let name = path.display().to_string();
-    let text = String::from_utf8(text).map_err(|_| format!("{name}: is not UTF-8"))?;
-    Ok(Template { name, text })
+fn template(path: &Path, args: &RenderArgs) -> Result<Template, String> {
+    target(args).map_or(Ok(()), |target| files::check_distinct(path, target))?;
+    Template::read(path, &files::read_existing(path)?)
+}
+
+/// The file to write; `None` for standard output.
+fn target(args: &RenderArgs) -> Option<&Path> {
+    let names = ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"].map(Path::new);
+    args.out.as_deref().filter(|path| !names.contains(path))
 }
 
 /// Does all that a round wants.

@@ -20,6 +20,7 @@ mod rpc;
 mod seeds;
 mod snapshot;
 mod streams;
+mod templates;
 mod twins;
 
 pub use self::config::{config, handlers};
@@ -35,6 +36,7 @@ pub use rpc::rpc;
 pub use seeds::{Seed, seeds};
 pub use snapshot::snapshot;
 pub use streams::streams;
+pub use templates::templates;
 
 use villein_core::time::Instant;
 use villein_core::wire::serf::{Codec, Parts, Settings};
@@ -43,7 +45,7 @@ use villein_core::wire::serf::{Codec, Parts, Settings};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     ("config", config),
     ("datagrams", datagrams),
     ("events", events),
@@ -57,6 +59,7 @@ pub const TARGETS: [Target; 13] = [
     ("rpc", rpc),
     ("snapshot", snapshot),
     ("streams", streams),
+    ("templates", templates),
 ];
 
 /// Separates the pieces of an input. The fuzzer finds a separator by cutting and joining inputs, but it would not find

@@ -64,6 +64,7 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
         }
     }
     seeds.push(("events", fs::read(crates.join("agent/tests/golden/events"))?));
+    seeds.push(("templates", fs::read(crates.join("dist/examples/haproxy.cfg.j2"))?));
     seeds.extend(of_questions());
     seeds.extend(of_clients_and_files());
     seeds.extend(HANDLERS.map(|line| ("handlers", line.into())));

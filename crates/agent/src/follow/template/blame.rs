@@ -1,0 +1,105 @@
+//! Finds the members at which a template fails, so that one odd tag does not stop a file for all.
+//!
+//! A member is left out only if the template works without it and fails with it. Invariant: the search is bounded, and a
+//! template that works for no member is itself at fault.
+
+use super::{VARIABLES, values};
+use crate::limits::{TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
+use villein_template::{Cause, Fault, Filled, Template, Value};
+
+/// Output of a template, and the places of the members that it lacks, each with its fault.
+pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
+
+/// Fills a template in with all members that it can take.
+pub(super) fn fill(template: &mut Template, members: &[Value], me: &Value) -> Result<Outcome, Fault> {
+    match template.fill(&values(members.to_vec(), me), TEMPLATE_STEPS) {
+        Ok(filled) => Ok((filled, Vec::new())),
+        Err(fault) if members.len() < 2 || !may_be_of_a_member(&fault) => Err(fault),
+        // A misspelt variable in a branch is not the fault of the members that take it.
+        Err(fault)
+            if template.undefined(&VARIABLES).is_some_and(|unknown| fault.part.contains(&unknown.part)) =>
+        {
+            Err(fault)
+        }
+        Err(fault) => {
+            let trials = TEMPLATE_TRIALS.0.min(TEMPLATE_TRIALS.1 / members.len());
+            let mut search = Search { template, members, me, trials };
+            search.add_to_the_sound().or_else(|| search.take_one_away(&fault)).ok_or(fault)
+        }
+    }
+}
+
+fn may_be_of_a_member(fault: &Fault) -> bool {
+    !matches!(fault.cause, Cause::Text | Cause::Steps)
+}
+
+struct Search<'a> {
+    template: &'a mut Template,
+    members: &'a [Value],
+    me: &'a Value,
+    /// Attempts with several members that are left.
+    trials: usize,
+}
+
+impl Search<'_> {
+    /// Fills the template in with the members at these places. `None` if the search must end.
+    fn fill(&mut self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
+        let members = places.iter().map(|&place| self.members[place].clone()).collect();
+        Some(self.template.fill(&values(members, self.me), steps))
+            .filter(|result| result.as_ref().err().is_none_or(may_be_of_a_member))
+    }
+
+    fn trial(&mut self, places: &[usize]) -> Option<Result<Filled, Fault>> {
+        self.trials = self.trials.checked_sub(1)?;
+        self.fill(places, TEMPLATE_STEPS)
+    }
+
+    /// Begins with the members for which the template works alone, and adds the others in ever smaller groups: they may
+    /// only have lacked another member, such as the database.
+    fn add_to_the_sound(&mut self) -> Option<Outcome> {
+        let steps = (TEMPLATE_STEPS / self.members.len() as u64).max(TEMPLATE_STEPS_ALONE);
+        let (mut kept, mut suspects) = (Vec::new(), Vec::new());
+        for place in 0..self.members.len() {
+            match self.fill(&[place], steps)? {
+                Ok(_) => kept.push(place),
+                Err(fault) => suspects.push((place, fault)),
+            }
+        }
+        let mut filled = self.trial(&kept)?.ok().filter(|_| !kept.is_empty())?;
+        let (mut groups, mut out) = (vec![&suspects[..]], Vec::<(usize, Fault)>::new());
+        while let Some(group) = groups.pop() {
+            if self.trials == 0 {
+                // Many members may have the same fault, which is proven by now.
+                let is_proven = |(_, own): &(usize, Fault)| {
+                    out.iter().any(|(_, other)| (own.line, &own.part) == (other.line, &other.part))
+                };
+                out.extend_from_slice(group.iter().all(is_proven).then_some(group)?);
+                continue;
+            }
+            let mut places: Vec<usize> =
+                kept.iter().copied().chain(group.iter().map(|(place, _)| *place)).collect();
+            places.sort_unstable();
+            match (self.trial(&places)?, group) {
+                (Ok(more), _) => (filled, kept) = (more, places),
+                (Err(fault), [(place, _)]) => out.push((*place, fault)),
+                (Err(_), _) => groups.extend(group.chunks(group.len().div_ceil(2)).rev()),
+            }
+        }
+        Some((filled, out))
+    }
+
+    /// For a template that needs several members. If it works without one or without another, neither is to blame.
+    fn take_one_away(&mut self, fault: &Fault) -> Option<Outcome> {
+        let all = Some(self.members.len()).filter(|all| *all <= self.trials)?;
+        let mut found = None;
+        for place in 0..all {
+            let others: Vec<usize> = (0..all).filter(|other| *other != place).collect();
+            if let Ok(filled) = self.trial(&others)?
+                && found.replace((filled, vec![(place, fault.clone())])).is_some()
+            {
+                return None;
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,74 @@
+//! Filters for addresses and ports.
+
+use super::{Collection, Outcome};
+use crate::arguments::{invalid, is_list, items, text, unfit};
+use crate::operators::check_defined;
+use minijinja::{State, Value};
+use std::net::IpAddr;
+
+pub(super) fn add(to: &mut Collection<'_>) {
+    to.filter("port", port);
+    to.filter("ipwrap", ipwrap);
+    to.filter("ipaddr", |value: &Value, query: Option<&str>| chosen(value, query, |_| true));
+    to.filter("ipv4", |value: &Value, query: Option<&str>| chosen(value, query, IpAddr::is_ipv4));
+    to.filter("ipv6", |value: &Value, query: Option<&str>| chosen(value, query, IpAddr::is_ipv6));
+}
+
+fn port(value: &Value) -> Outcome<u16> {
+    text(value)?
+        .trim()
+        .parse()
+        .ok()
+        .filter(|port| *port > 0)
+        .ok_or_else(|| unfit(value, "port from 1 to 65535"))
+}
+
+fn ipwrap(state: &State, value: &Value) -> Outcome {
+    let wrap = |value: &Value| {
+        check_defined(state, [value])?;
+        let text = value.to_string();
+        Ok(Value::from(if text.contains(':') && !text.starts_with('[') { format!("[{text}]") } else { text }))
+    };
+    if is_list(value) { items(value)?.iter().map(wrap).collect() } else { wrap(value) }
+}
+
+/// The addresses of a list that fit; for one value, the address or false. A query is `address` or a network.
+fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -> Outcome {
+    let wanted = query.filter(|query| !["", "address"].contains(query)).map(|query| {
+        network(query).ok_or_else(|| {
+            invalid("has an unknown query: write 'address', or a network such as '10.0.0.0/8'")
+        })
+    });
+    let wanted = wanted.transpose()?;
+    let choose = |value: &Value| {
+        let text = text(value)?;
+        let fits = |(address, bits): &(IpAddr, u32)| {
+            has_family(address)
+                && wanted
+                    .is_none_or(|(net, least)| *bits >= least && shared_bits(*address, net) >= Some(least))
+        };
+        Ok(network(&text)
+            .filter(fits)
+            .map(|(address, _)| if query == Some("address") { address.to_string() } else { text }))
+    };
+    if is_list(value) {
+        return items(value)?.iter().map(choose).filter_map(Outcome::transpose).collect();
+    }
+    Ok(choose(value)?.map_or(false.into(), Value::from))
+}
+
+/// An address with the length of its prefix.
+fn network(text: &str) -> Option<(IpAddr, u32)> {
+    let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
+    let address = address.parse().ok()?;
+    let all = shared_bits(address, address)?;
+    Some((address, bits.map_or(Ok(all), str::parse).ok().filter(|bits| *bits <= all)?))
+}
+
+fn shared_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => Some((one.to_bits() ^ other.to_bits()).leading_zeros()),
+        (IpAddr::V6(one), IpAddr::V6(other)) => Some((one.to_bits() ^ other.to_bits()).leading_zeros()),
+        _ => None,
+    }
+}

@@ -1,0 +1,126 @@
+//! Recognizes text that comes from other template languages or from a word processor, and says what to write instead.
+
+/// A loop in Jinja2.
+const LOOP: &str = "{% for host in members %}{{ host.addr }}{% endfor %}";
+
+/// First words of actions in Go's templates.
+const GO: [&str; 14] = [
+    "range",
+    "if",
+    "with",
+    "define",
+    "template",
+    "include",
+    "printf",
+    "key",
+    "keyOrDefault",
+    "env",
+    "service",
+    "getv",
+    "getenv",
+    "toYaml",
+];
+
+/// Explains a fault of syntax at this offset, which the engine describes as `why`.
+pub(crate) fn explain(source: &str, offset: usize, why: &str) -> Option<String> {
+    let (before, rest) = source.split_at_checked(offset)?;
+    if let Some(word) = why.strip_prefix("unknown statement ") {
+        return statement(word, before).map(|meant| format!("'{word}' is no statement here: write {meant}"));
+    }
+    if why.contains("end of input") {
+        if let Some(open) = open_block(source)
+            .filter(|_| source.rfind("{%") < source.rfind("%}") && source.rfind("{{") <= source.rfind("}}"))
+        {
+            return Some(format!("'{open}' has no end: write {{% end{open} %}}"));
+        }
+    } else if why.contains("end of comment") && source.contains("${#") {
+        return Some("the shell's ${# begins a comment: put {% raw %} and {% endraw %} around it".to_owned());
+    }
+    let open = before.rfind("{{").filter(|&at| !before[at..].contains("}}") && !before[at..].contains("{%"));
+    if let Some(language) = open.and_then(|at| language(&source[at + 2..], source)) {
+        return Some(format!(
+            "this looks like {language}; write Jinja2, such as {LOOP}, or keep it as text between {{% raw %}} and {{% endraw %}}"
+        ));
+    }
+    character(rest).or_else(|| {
+        (before.ends_with('|') && rest.starts_with('|')).then(|| "'||' is no operator: write or".to_owned())
+    })
+}
+
+/// The language of a tag, from the text behind its `{{`.
+fn language(tag: &str, source: &str) -> Option<&'static str> {
+    let inner = tag.trim_start_matches('-').trim_start();
+    let first = inner.split_whitespace().next()?;
+    if inner.starts_with(['.', '$']) || inner.starts_with("/*") || GO.contains(&first) {
+        let is_chart = [".Values", ".Release", ".Chart"].iter().any(|name| source.contains(name));
+        Some(if is_chart {
+            "a Go template of Helm"
+        } else {
+            "a Go template, as consul-template and confd have them"
+        })
+    } else {
+        tag.starts_with(['#', '/', '^', '>', '!', '&', '{']).then_some("Mustache or Handlebars")
+    }
+}
+
+fn character(rest: &str) -> Option<String> {
+    let found = rest.chars().next()?;
+    let (name, meant) = match found {
+        '‘' | '’' | '‚' | '´' | '`' => ("a typographic quote", "'"),
+        '“' | '”' | '„' | '«' | '»' => ("a typographic quote", "\""),
+        '–' | '—' | '−' => ("a dash", "-"),
+        '&' => ("no operator", "and"),
+        '!' if !rest.starts_with("!=") => ("no operator", "not"),
+        '?' => ("no operator", "A if CONDITION else B"),
+        _ if found.is_ascii() => return None,
+        '\u{a0}' | '\u{202f}' => ("a no-break space", "a plain space"),
+        '\u{200b}'..='\u{200f}' | '\u{feff}' => ("invisible", "a plain space"),
+        _ if found.is_whitespace() => ("an unusual space", "a plain space"),
+        _ => ("not allowed outside of quotes", "ASCII"),
+    };
+    Some(format!("'{found}' (U+{:04X}) is {name}: write {meant} instead", u32::from(found)))
+}
+
+fn statement(word: &str, before: &str) -> Option<String> {
+    Some(match word {
+        "elseif" | "elsif" => "elif".to_owned(),
+        "foreach" | "each" | "range" => "for host in members".to_owned(),
+        "unless" => "if not".to_owned(),
+        "assign" | "let" | "var" => "set".to_owned(),
+        "break" | "continue" => "for host in members if CONDITION".to_owned(),
+        _ if word.starts_with("end") || ["fi", "done"].contains(&word) => {
+            format!("end{}", open_block(before)?)
+        }
+        _ => return None,
+    })
+}
+
+/// The innermost block that is open at the end of this text.
+fn open_block(text: &str) -> Option<&str> {
+    let mut open = Vec::new();
+    for tag in text.split("{%").skip(1) {
+        let word = tag.split(|character: char| !character.is_alphabetic()).find(|word| !word.is_empty());
+        match word.unwrap_or_default() {
+            word @ ("for" | "if" | "macro" | "filter" | "with" | "call" | "block") => open.push(word),
+            word => drop(open.pop_if(|last| word.strip_prefix("end") == Some(last))),
+        }
+    }
+    open.pop()
+}
+
+/// Names the language of a template that has no tag of Jinja2, and so is copied as it is.
+pub(crate) fn copied_as_text(source: &str) -> Option<String> {
+    if ["{{", "{%", "{#"].iter().any(|tag| source.contains(tag)) {
+        return None;
+    }
+    let languages = [
+        ("<%", "ERB or EPP, as Chef and Puppet have them"),
+        ("%{ ", "a template of Terraform"),
+        ("${", "a variable for envsubst or Terraform"),
+    ];
+    let (mark, language) = languages.into_iter().find(|(mark, _)| source.contains(mark))?;
+    Some(format!(
+        "'{}' looks like {language}, and is copied as it is; write Jinja2, such as {LOOP}",
+        mark.trim()
+    ))
+}

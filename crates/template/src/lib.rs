@@ -1,0 +1,127 @@
+//! Jinja2 templates as Ansible fills them in: its settings, its common filters, and Python's lists and operators.
+//!
+//! The engine is `minijinja`. This crate knows nothing of members or files. A template may change its own lists while it
+//! runs, but nothing of that outlives the run, and it reads no file, clock or environment. Invariant: equal text and equal
+//! values make equal output, in a bounded number of steps.
+//!
+//! ```
+//! use villein_template::{Template, context};
+//!
+//! let mut template = Template::compile("{{ ports | select('>', 80) | to_json }}").unwrap();
+//! let filled = template.fill(&context! { ports => ["70", "443"] }, 1000).unwrap();
+//! assert_eq!(filled.text, r#"["443"]"#);
+//! ```
+
+mod arguments;
+mod containers;
+mod fault;
+mod filters;
+mod foreign;
+mod header;
+mod limits;
+mod operators;
+mod rewrite;
+mod run;
+
+pub use self::fault::{Cause, Fault};
+pub use self::filters::words::shell_word;
+pub use minijinja::{Value, context, value};
+
+use self::header::Header;
+use self::rewrite::Rewritten;
+use self::run::Run;
+use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use std::collections::BTreeSet;
+
+/// Name of the only template in an environment.
+const NAME: &str = "template";
+
+/// A template without faults of syntax.
+#[derive(Debug)]
+pub struct Template {
+    environment: Environment<'static>,
+    /// The text with line feeds, and with a comment in place of its `#jinja2:` line.
+    source: String,
+    rewritten: Rewritten,
+    newline: String,
+    /// Whether only a newline is printed after the last tag.
+    ends_with_tag: bool,
+    remarks: Vec<String>,
+}
+
+/// Output of a template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Filled {
+    /// The text.
+    pub text: String,
+    /// Values that were probably misread.
+    pub remarks: Vec<String>,
+}
+
+impl Template {
+    /// Reads a template with any line ends.
+    pub fn compile(text: &str) -> Result<Template, Fault> {
+        let (header, source) = Header::read(&text.replace("\r\n", "\n").replace('\r', "\n"));
+        let rewritten =
+            Rewritten::of(&source, &header).map_err(|error| Fault::of(&error, &source, error.range()))?;
+        let mut environment = Environment::new();
+        environment.set_undefined_behavior(UndefinedBehavior::Strict);
+        environment.set_auto_escape_callback(|_| AutoEscape::None);
+        environment.set_debug(false);
+        header.apply(&mut environment);
+        operators::add(&mut environment);
+        containers::add(&mut environment);
+        filters::add(&mut environment);
+        let added = environment.add_template_owned(NAME, rewritten.text.clone());
+        added.map_err(|error| Fault::of(&error, &source, None))?;
+        let ends_with_tag = header.ends_with_tag(&source);
+        let Header { newline, mut remarks, .. } = header;
+        remarks.extend(foreign::copied_as_text(&source));
+        Ok(Template { environment, source, rewritten, newline, ends_with_tag, remarks })
+    }
+
+    /// Fills the template in with the entries of the map `values`, in at most `steps` steps of the engine.
+    pub fn fill(&mut self, values: &Value, steps: u64) -> Result<Filled, Fault> {
+        self.environment.set_fuel(Some(steps));
+        let template = self.environment.get_template(NAME).expect("it was added");
+        let done = template.render_captured(values).map_err(|error| {
+            Fault::of(&error, &self.source, error.range().map(|range| self.rewritten.origin(range)))
+        })?;
+        // A value at the very end that brings its own newline, as YAML does, makes no empty line.
+        let text = done.output().strip_suffix('\n').filter(|text| text.ends_with('\n') && self.ends_with_tag);
+        Ok(Filled {
+            text: text.unwrap_or(done.output()).replace('\n', &self.newline),
+            remarks: Run::of(done.state()).remarks(),
+        })
+    }
+
+    /// Parts of the text that do not do what they seem to.
+    pub fn remarks(&self) -> &[String] {
+        &self.remarks
+    }
+
+    /// The first variable that the template needs besides those that are `given`, in any branch.
+    pub fn undefined(&self, given: &[&str]) -> Option<Fault> {
+        let template = self.environment.get_template(NAME).expect("it was added");
+        let known: BTreeSet<&str> =
+            self.environment.globals().map(|(name, _)| name).chain(given.iter().copied()).collect();
+        let needed = template.undeclared_variables(false);
+        let mut variables = self.rewritten.variables.iter();
+        let (name, line) =
+            variables.find(|(name, _)| needed.contains(name) && !known.contains(name.as_str()))?;
+        Some(Fault::about(Cause::Undefined, *line, name, "is not defined"))
+    }
+
+    /// Filters and tests that do not exist, in any branch.
+    pub fn unknown(&self) -> Vec<Fault> {
+        let state = self.environment.empty_state();
+        let filters =
+            self.rewritten.filters.iter().filter(|(name, _)| !minijinja::tests::is_filter(&state, name));
+        let tests = self.rewritten.tests.iter().filter(|(name, _)| !minijinja::tests::is_test(&state, name));
+        let all = filters.map(|used| ("filter", used)).chain(tests.map(|used| ("test", used)));
+        all.map(|(kind, (name, line))| {
+            Fault::about(Cause::Text, *line, "", &format!("{kind} {name} is unknown"))
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,167 @@
+//! Templates give the text that Ansible gives. Each `ansible/NAME.txt` is the output of ansible-core 2.19.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs};
+use villein_template::{Template, Value};
+
+const WHOLE: [&str; 5] = ["dnsmasq", "haproxy", "prometheus", "services", "zookeeper"];
+
+const SMALL: &[(&str, &str)] = &[
+    ("{{ ['no', 'OFF', '0', 'False', '', 'n', 0] | map('bool') | unique | join }}", "False"),
+    ("{{ ['yes', 'On', '1', 'TRUE', 1] | map('bool') | unique | join }}", "True"),
+    (
+        "{{ ['x', '', ' 7 ', '3.9', '-2', '1_000', '1e2', '08', '5s', none, true] | map('int') | join(' ') }}",
+        "0 0 7 3 -2 1000 100 8 0 0 1",
+    ),
+    (
+        "{{ 'x' | int(5) }} {{ 'x' | int(default=6) }} {{ '0x1F' | int(base=16) }} {{ '17' | int(0, 8) }}",
+        "5 6 31 15",
+    ),
+    ("{{ '1,5' | float }} {{ 'x' | float(2.5) }} {{ '2' | float }} {{ '.5' | float }}", "0.0 2.5 2.0 0.5"),
+    ("{{ 2.51 | round(1, 'floor') }} {{ 2.1 | round(method='ceil') }} {{ 2.26 | round(1) }}", "2.5 3.0 2.3"),
+    ("{{ 1 < 2 <= 2 != 3 }} {{ not(1)>2 }} {{ (1<2)==(2<3) }} {{ '70' > '100' }}", "True True True True"),
+    (
+        "{{ 1 not in [2] }} {{ 'a' in 'ab' }} {{ 'a' in {'a': 1} }} {{ 1 is not in([1]) == false }}",
+        "True True True True",
+    ),
+    (
+        "{{ '%s:%03d' % ('a', 7) }} {{ '%s' % 'b' }} {{ '%(x)s' % {'x': 1} }} {{ 2 * 7 % 4 % 3 }} {{ 5.5 % 2 }}",
+        "a:007 b 1 2 1.5",
+    ),
+    ("{% raw %}{{ a > b % [] }}{% endraw %} {# a > b #}{{ 'a > b' }}", "{{ a > b % [] }} a > b"),
+    (
+        "{% set l = [1] %}{% set k = l %}{{ k.extend([2, 3]) }}{{ l.insert(0, 9) }}{{ l.remove(2) }}{{ l.pop() }} {{ l }}",
+        "3 [9, 1]",
+    ),
+    ("{% for i in [1, 2] %}{% set l = [] %}{% if l.append(i) %}x{% endif %}{{ l }}{% endfor %}.", "[1][2]."),
+    ("{% set l = 'a b'.split() %}{% set _ = l.append('c') %}{{ (l + ['d'])[1:] | join }}{{ l[-1] }}", "bcdc"),
+    ("{% set a, b = [], [2] %}{{ a.append(1) }}{{ a }}{{ b }}", "[1][2]"),
+    ("{% set n = namespace(l=[]) %}{{ n.l.append(1) }}{{ n.l }}", "[1]"),
+    (
+        "{% set d = {'z': 1} %}{{ d.update({'a': 2}, b=3) }}{{ d.pop('b') }} {{ d | to_json }} {{ d == {'a': 2, 'z': 1} }}",
+        r#"3 {"z": 1, "a": 2} True"#,
+    ),
+    ("{{ dict(['b', 'a'] | zip([1, 2])) | to_json(separators=(',', ':')) }}", r#"{"b":1,"a":2}"#),
+    ("{{ ['é😀<', none, 1.0, {1: true}] | to_json }}", r#"["\u00e9\ud83d\ude00<", null, 1.0, {"1": true}]"#),
+    (r#"{{ ('{"a": [1, 2]}' | from_json).a | sum(start=1) }}"#, "4"),
+    (
+        "{{ ['no', '', '1.5', '1.2.3', '12:30', '2026-01-02', 'a: b', '*', none, 1] | to_yaml }}.",
+        "['no', '', '1.5', 1.2.3, '12:30', '2026-01-02', 'a: b', '*', null, 1]\n.",
+    ),
+    ("{{ {'a': [{'b': []}]} | to_nice_yaml }}{{ 'x' | to_yaml }}.", "a:\n-   b: []\nx\n."),
+    (
+        r"{{ 'a.b' | regex_replace('\\.', '$1') }} {{ 'a' | regex_replace('$', ':9') }} {{ 'AA' | regex_replace('a', ignorecase=true, count=1) }}",
+        "a$1b a:9 A",
+    ),
+    (
+        r"{{ 'w12' | regex_search('(\\D)(?P<n>\\d+)', '\\g<n>', '\\1') | join }}<{{ 'a' | regex_search('b') }}>{{ 'a' | regex_search('b') is none }}",
+        "12w<>True",
+    ),
+    (
+        r"{{ 'a1 b2' | regex_findall('(\\w)(\\d)') | flatten | join }} {{ 'a.b c' | regex_escape }}",
+        r"a1b2 a\.b\ c",
+    ),
+    (
+        "{{ 'ab' is match('b') }} {{ 'ab' is search('b') }} {{ [1] is contains(1) }} {{ [1] is subset([1, 2]) }} {{ [0, 1] is all }}",
+        "False True True True False",
+    ),
+    ("{{ '1.10' is version('1.9', 'gt') }} {{ '1.0' is version('1', '==') }}", "True False"),
+    (
+        "{{ [1, 2] | union([2, 3]) }}{{ [1, 2] | intersect([2]) }}{{ [1, 2] | symmetric_difference([2, 3]) }}",
+        "[1, 2, 3][2][1, 3]",
+    ),
+    ("{{ [1, none, [2, [3]]] | flatten(levels=1) }} {{ [[1], [2]] | sum(start=[]) }}", "[1, 2, [3]] [1, 2]"),
+    (
+        "{{ [{'a': 1}, {'a': 2, 'b': 3}] | combine | to_json }} {{ [1] | map('extract', 'xy') | join }}",
+        r#"{"a": 2, "b": 3} y"#,
+    ),
+    (
+        "{{ ([{'a': 1}, {'a': 3}] | max(attribute='a')).a }} {{ [{'a': 1}, {'a': 3}] | sum(attribute='a') }}",
+        "3 4",
+    ),
+    (
+        "{{ none | ternary(1, 2, 3) }}{{ '' | ternary(1, 2) }}{{ 4 | mandatory }} {{ 'w6k=' | b64decode }}",
+        "324 é",
+    ),
+    (
+        "{{ '/a' | dirname }} {{ 'a/b/' | dirname }} {{ 'aaa' | replace('a', 'b', 2) }} <{{ 'ab' | center(5) }}>",
+        "/ a/b bba <  ab >",
+    ),
+    (
+        "{{ 'one two three four' | truncate(9) }} {{ 'a b_c, d' | wordcount }} {{ 'aa bb cc' | wordwrap(5) }}",
+        "one... 3 aa bb\ncc",
+    ),
+    (
+        "{{ 'a b/c' | urlencode }} {{ '<b>x</b>' | striptags }} {{ 1500 | filesizeformat }} {{ '<' | forceescape }}",
+        "a%20b/c x 1.5 kB &lt;",
+    ),
+    (
+        "{% set j = joiner() %}{% set c = cycler('x', 'y') %}{% for i in 'abc' %}{{ j() }}{{ c.next() }}{% endfor %}.",
+        "x, y, x.",
+    ),
+    ("{{ 'x' | comment('cblock') }}{{ 'x' | comment(decoration='; ') }}", "/*\n *\n * x\n *\n */;\n; x\n;"),
+    ("{{ \"it's\" | quote | length > 4 }} {{ 'a b' | quote }} {{ '' | quote }}", "True 'a b' ''"),
+];
+
+fn file(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/ansible").join(name)
+}
+
+fn read(name: &str) -> String {
+    fs::read_to_string(file(name)).expect(name)
+}
+
+fn whole() -> impl Iterator<Item = (String, String)> {
+    WHOLE.into_iter().map(|name| (read(&format!("{name}.j2")), read(&format!("{name}.txt"))))
+}
+
+#[test]
+fn templates_give_the_expected_text() {
+    let mut values: serde_json::Value = serde_json::from_str(&read("values.json")).expect("it is JSON");
+    values["ansible_managed"] = "Ansible managed".into();
+    let values = Value::from_serialize(values);
+    let cases = SMALL.iter().map(|&(text, expected)| (text.to_owned(), expected.to_owned())).chain(whole());
+    let wrong = cases.filter_map(|(text, expected)| {
+        let filled = Template::compile(&text).and_then(|mut template| template.fill(&values, 100_000));
+        let filled = filled.map_or_else(|fault| fault.to_string(), |filled| filled.text);
+        (filled != expected).then(|| format!("{text}\ngives\n{filled}\nand not\n{expected}\n\n"))
+    });
+    let wrong: String = wrong.collect();
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+fn ansible_gives_the_expected_text_too() {
+    let Some(ansible) = env::var_os("VILLEIN_ANSIBLE") else {
+        return eprintln!(
+            "SKIPPED: VILLEIN_ANSIBLE does not name the program 'ansible' of ansible-core 2.19"
+        );
+    };
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ansible");
+    fs::create_dir_all(&folder).expect("the folder is for tests");
+    let small = SMALL.iter().map(|(text, expected)| (format!("{text}\n"), format!("{expected}\n"))).collect();
+    for (text, expected) in whole().chain([small]) {
+        fs::write(folder.join("in.j2"), text).expect("the folder can be written");
+        let mut command = Command::new(&ansible);
+        command.args([
+            "localhost",
+            "-c",
+            "local",
+            "-m",
+            "template",
+            "-a",
+            "src=in.j2 dest=./out",
+            "-e",
+            &read("values.json"),
+        ]);
+        let ended = command
+            .current_dir(&folder)
+            .env("LC_ALL", "C.UTF-8")
+            .stdin(Stdio::null())
+            .output()
+            .expect("it runs");
+        assert!(ended.status.success(), "{ended:?}");
+        assert_eq!(fs::read_to_string(folder.join("out")).expect("it was written"), expected);
+    }
+}

@@ -1,0 +1,183 @@
+//! Templates as people type and paste them, where the result or the message is this crate's own.
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use villein_template::{Template, context};
+
+/// The output with the remarks, or the fault.
+fn told(text: &str) -> String {
+    let values =
+        context! { m => context! { name => "web1", tags => context! { weight => "70", port => "http" } } };
+    let filled = Template::compile(text).and_then(|mut template| {
+        let filled = template.fill(&values, 100_000)?;
+        Ok([&[filled.text][..], &filled.remarks, template.remarks()].concat().join(" ! "))
+    });
+    filled.unwrap_or_else(|fault| fault.to_string())
+}
+
+/// An expected text that ends with `*` is the beginning of the result.
+fn check(cases: &[(&str, &str)]) {
+    let fits = |told: &str, expected: &str| {
+        expected.strip_suffix('*').map_or(told == expected, |start| told.starts_with(start))
+    };
+    let wrong = cases
+        .iter()
+        .map(|(text, expected)| (text, told(text), expected))
+        .filter(|(_, told, expected)| !fits(told, expected));
+    let wrong: Vec<_> = wrong.collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn a_text_that_is_a_number_compares_as_one() {
+    check(&[
+        ("{{ m.tags.weight > 80 }} {{ 80>m.tags.weight }} {{ '100' >= 99.5 }}", "False True True"),
+        ("{% for x in [m] if x.tags.other | default(\"70\") > 80 %}x{% endfor %}", ""),
+        ("{{ 60 < m.tags.weight < 80 }} {{ '-1' < 0 }} {{ ' 007 ' <= 7 }}", "True True True"),
+        ("{{ m.tags.weight == 70 }} {{ m.tags.weight != 70.0 }} {{ '07' == '7' }}", "True False False"),
+        ("{{ m.tags.port == 80 }} {{ m.tags.weight in [70] }} {{ 70 not\nin ['70'] }}", "False True False"),
+        ("{{ [m] | selectattr('tags.weight', 'gt', 80) | list }} {{ m.tags.weight is lt 80 }}", "[] True"),
+        (
+            "{{ [m] | selectattr('tags.x', 'eq', 1) | list }}{{ [m] | selectattr('tags.x', 'match', '') | list }}",
+            "[][]",
+        ),
+        ("{% macro big(x, y=1>2) %}{{ x > 80 }}{% endmacro %}{{ big('9') }}", "False"),
+        ("{% if 0 %}{% elif m.tags.weight>80-%} a {%- else %}b{% endif %}", "b"),
+        (
+            "é{{ 1 < 2 }}\n{{ m.tags.port > 80 }}",
+            "2: 'm.tags.port > 80' compares the text 'http' with a number; with | int*",
+        ),
+        ("{{ '' < 1 }}", "1: ''' < 1' compares the text ''*"),
+        ("{{ 1 < 'nan' }}", "1: '1 < 'nan'' compares the text*"),
+        ("{{ m.tags.x == 1 }}", "1: 'm.tags.x == 1' uses a value that is not defined"),
+        ("{{ 1 < 2 }}{{ 5 % 2 }}{{ m.tags.x | int }}", "1: 'm.tags.x' is not defined"),
+    ]);
+}
+
+#[test]
+fn filters_of_villein_and_odd_values() {
+    check(&[
+        ("{{ 'maybe' | bool }}", "True ! 'maybe' | bool counts as true*"),
+        ("{% macro b() %}{{ 'nein' | bool }}{% endmacro %}{{ b() }}", "True ! 'nein' | bool*"),
+        ("{{ '-a b;é' | word }} {{ \"it's\" | quote }} {{ '080' | port }}", r"_-a_b__ 'it'\''s' 80"),
+        (
+            "{{ m.tags.get('port', 80) | port }}",
+            "1: 'm.tags.get('port', 80)' is 'http', which is no port from 1 to 65535",
+        ),
+        ("{{ m.x | default(65536) | port }}", "1: 'm.x | default(65536)' is '65536', which is no port*"),
+        ("{{ ['::1', '10.0.0.1', 'x'] | ipaddr | ansible.utils.ipwrap | join(' ') }}", "[::1] 10.0.0.1"),
+        (
+            "{{ ['10.1.0.1', '11.0.0.1', '::1'] | ipaddr('10.0.0.0/8') | join }} {{ '::1' | ipv4 }}",
+            "10.1.0.1 False",
+        ),
+        ("{{ {'b': 1, 'a': none} | tojson }} {{ ['a'] }} {{ none }}", r#"{"a":null,"b":1} ["a"] None"#),
+        ("{% set l = [] %}{{ l.append([l]) }}", "1: 'l.append([l])' puts a value into itself"),
+        (
+            "{{ m.tags.update(a=1) }}",
+            "1: 'm.tags.update(a=1)' changes a value that the template has not made*",
+        ),
+        ("{{ [m.x] | to_json }}", "1: '[m.x]' is not defined"),
+        (
+            r"{{ m.name | regex_replace('(w)', '\1') }}",
+            r"1: 'm.name | regex_replace('(w)', '\1')' has \1, which is a control character in a template: write \\1",
+        ),
+        (
+            "{{ m.name | regex_search('(?=w)') }}",
+            "1: 'm.name | regex_search('(?=w)')' cannot be matched with '(?=w)': look-around*",
+        ),
+        (
+            "{{ m | to_json(ident=2) }}",
+            "1: 'm | to_json(ident=2)' has wrong arguments; these exist: indent,*",
+        ),
+        ("#jinja2: newline_sequence: '\\r\\n'\n\na\n", "\r\na\r\n"),
+        ("#jinja2: trim_blocks: \"false\"\n\n{{ x }}", "3: 'x' is not defined"),
+        ("#jinja2: lstrip=True\na", "a ! 'lstrip=True' behind #jinja2: has no effect*"),
+    ]);
+}
+
+#[test]
+fn other_languages_and_pasted_characters_are_named() {
+    let go = "1: this looks like a Go template, as consul-template and confd have them; write Jinja2, such as {% for host in members %}*";
+    check(&[
+        ("{{ range service \"web\" }}{{ .Node }}{{ end }}", go),
+        ("{{range nodes}}{{end}}", go),
+        ("{{range getvs \"/web/*\"}}{{.}}{{end}}", go),
+        ("{{ key \"a/b\" }}", go),
+        ("{{- with secret \"x\" -}}", go),
+        ("{{ $labels.instance }}", go),
+        ("{{/* note */}}", go),
+        ("{{ range $i, $e := nodes }}", go),
+        ("{{- range .Values.members }}{{ .name }}{{- end }}", "1: this looks like a Go template of Helm*"),
+        ("a\n{{ .Release.Name | quote }}", "2: this looks like a Go template of Helm*"),
+        ("{{#members}}{{name}}{{/members}}", "1: this looks like Mustache*"),
+        ("{{> part}}", "1: this looks like Mustache*"),
+        ("<%= @ip %>", "<%= @ip %> ! '<%' looks like ERB*"),
+        ("${NAME}", "${NAME} ! '${' looks like a variable for envsubst*"),
+        ("${HOME} {{ 1 }}", "${HOME} 1"),
+        ("${#list[@]}", "1: the shell's ${# begins a comment*"),
+        ("{{ m | attr(‘name’) }}", "1: '‘' (U+2018) is a typographic quote: write ' instead"),
+        ("{{ „a“ }}", "1: '„' (U+201E) is a typographic quote: write \" instead"),
+        ("{{\u{a0}m.name }}", "1: '\u{a0}' (U+00A0) is a no-break space*"),
+        ("{{ m\u{200b}.name }}", "1: '\u{200b}' (U+200B) is invisible*"),
+        ("{%– if 1 %}", "1: '–' (U+2013) is a dash: write - instead"),
+        ("{% if 1 && 2 %}", "1: '&' (U+0026) is no operator: write and instead"),
+        ("{% if 1 || 2 %}", "1: '||' is no operator: write or"),
+        ("{% for x in m %}{% if x %}{% endif %}{% end %}", "1: 'end' is no statement here: write endfor"),
+        ("{% for x in m %}{% if x %}{% endfor %}", "1: 'endfor' is no statement here: write endif"),
+        ("{% if 1 %}{% elseif 2 %}", "1: 'elseif' is no statement here: write elif"),
+        ("{% for x in m %}{{ x }}", "1: 'for' has no end: write {% endfor %}"),
+        ("{{ [1] | map('nosuch') }}", "1: filter nosuch is unknown"),
+        ("{{ [m] | selectattr('name', 'like', 'w') }}", "1: test like is unknown"),
+        ("{% include 'a.j2' %}", "1: a template reads no other file*"),
+    ]);
+}
+
+fn expression() -> impl Strategy<Value = String> {
+    "[1-9]".prop_recursive(4, 24, 3, |inner| {
+        let forms = vec![
+            "A<B",
+            "A >= B",
+            "A==B",
+            "A != B",
+            "A % 3",
+            "A*B",
+            "A+B",
+            "(A)",
+            "A and B",
+            "(not A)",
+            "A or(B)",
+            "(A if B else 2)",
+            "(A in[B])",
+            "(A not in (B, 1))",
+            "[A][0]",
+            "{'in':A }.in",
+            "(A)|int",
+            "(A is not in([B]))",
+            "[A,B]|length",
+        ];
+        (prop::sample::select(forms), inner.clone(), inner)
+            .prop_map(|(form, a, b)| form.replace('A', &a).replace('B', &b))
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn rewriting_changes_no_expression_of_numbers(expression in expression()) {
+        // The engine computes constants in advance and by other rules, so the numbers are variables.
+        let expression = expression.replace(['4', '5', '6', '7'], "x").replace(['1', '2', '8', '9'], "y");
+        let text = format!("{{% set x, y = 5, 2 %}}{{% set z={expression}%}}{{{{ z }}}}{{{{ {expression} if 1 else z.pop() }}}}");
+        prop_assert_eq!(told(&text), minijinja::Environment::new().render_str(&text, ()).expect("it is sound"));
+    }
+
+    #[test]
+    fn spaces_and_case_of_settings_and_line_ends_mean_nothing(
+        header in "#jinja2: ?(lstrip_blocks|LSTRIP_BLOCKS) ?: ?(True|true|\"True\") ?,?",
+        end in "\n|\r\n|\r",
+        space in "[ \t]{0,2}",
+    ) {
+        let text = format!("{header}\n  {{%~if m.tags.weight~<~80~%}}\n{{{{~m.name~|~upper~}}}}\n  {{%~endif~%}}\n");
+        prop_assert_eq!(told(&text.replace('~', &space).replace('\n', &end)), "WEB1\n");
+    }
+}
