@@ -108,6 +108,26 @@ fn files_of_one_service_are_written_together_and_read_once() {
 }
 
 #[test]
+fn a_file_that_fails_changes_nothing_for_the_others_of_its_service() {
+    let broken =
+        FileSpec { path: Some("/other.cfg".into()), template: Some("/other.j2".into()), ..balancer() };
+    let mut cluster = three(&[balancer(), broken]);
+    for (path, text) in [("/lb.cfg", "mine"), ("/other.cfg", "old"), ("/other.j2", "")] {
+        cluster.nodes[2].files.insert(path.to_owned(), text.to_owned());
+    }
+    cluster.pass(SECOND * 600);
+    let texts =
+        |cluster: &Cluster| ["/lb.cfg", "/other.cfg"].map(|path| cluster.nodes[2].files[path].clone());
+    assert_eq!(texts(&cluster), ["mine", "old"]);
+    cluster.nodes[2].files.remove("/lb.cfg");
+    cluster.pass(SECOND * 60);
+    assert_eq!(texts(&cluster), ["alpha beta gamma\n", "old"]);
+    cluster.nodes[2].files.insert("/other.j2".to_owned(), "mended".to_owned());
+    cluster.pass(SECOND * 300);
+    assert_eq!(texts(&cluster)[1], "mended");
+}
+
+#[test]
 fn thirty_hosts_that_die_together_are_two_reloads() {
     let mut cluster = three(&[balancer()]);
     for number in 4..=60 {

@@ -115,6 +115,11 @@ impl Followed {
         Ok(contents.bytes)
     }
 
+    /// Whether the last round has left the file as it should be.
+    pub(super) fn is_well(&self) -> bool {
+        self.right_for.is_some() && self.fault.is_none() && self.held_for.is_none()
+    }
+
     /// Whether only a part of the file is villein's.
     pub(super) fn keeps_the_rest(&self) -> bool {
         matches!(self.rule.source, Source::Format(Form::Hosts { .. }))

@@ -54,8 +54,25 @@ impl Reader {
 struct Running {
     round: Round,
     awaited: Awaited,
-    /// Whether it only looks for files that are gone.
-    is_look: bool,
+    purpose: Purpose,
+}
+
+/// Reason for a round, which decides the files that are made anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// All files, because members or settings have changed.
+    Follow,
+    /// Files that have failed or are gone.
+    Retry,
+    /// Files that are gone.
+    Look,
+}
+
+impl Purpose {
+    /// Whether this file stays as it is, also if somebody has edited it.
+    fn spares(self, file: &Followed, now: Option<&[u8]>) -> bool {
+        (self == Purpose::Look || self == Purpose::Retry && file.is_well()) && !file.needs_care(now)
+    }
 }
 
 #[derive(Debug)]
@@ -109,14 +126,16 @@ impl Group {
             return;
         }
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
-        let is_look = self.schedule.due().is_none() && self.look <= now;
+        let is_look = self.next_look().is_some_and(|look| look <= now);
         match doubt {
             Some((level, why)) if is_due => {
                 self.is_held = true;
                 self.files.iter_mut().for_each(|file| file.hold(level, why, cx));
             }
             Some(_) if is_look => self.look = now + FILE_LOOK,
-            None if is_due || is_look => self.begin(is_look, record, cx),
+            None if is_due && self.schedule.has_news() => self.begin(Purpose::Follow, record, cx),
+            None if is_due => self.begin(Purpose::Retry, record, cx),
+            None if is_look => self.begin(Purpose::Look, record, cx),
             _ => {}
         }
     }
@@ -126,15 +145,22 @@ impl Group {
         match &self.running {
             Some(Running { awaited: Awaited::Command(command), .. }) => command.deadline(),
             // The end of a doubt comes with an input.
-            None if may_begin && !self.is_held => self.schedule.due().or(Some(self.look)),
+            None if may_begin && !self.is_held => {
+                self.schedule.due().into_iter().chain(self.next_look()).min()
+            }
             _ => None,
         }
     }
 
-    fn begin(&mut self, is_look: bool, record: &mut Record, cx: &mut Cx<'_>) {
+    /// The pause after one file's failure may last minutes, and must not keep another file from coming back.
+    fn next_look(&self) -> Option<Instant> {
+        (!self.schedule.has_news()).then_some(self.look)
+    }
+
+    fn begin(&mut self, purpose: Purpose, record: &mut Record, cx: &mut Cx<'_>) {
         self.is_held = false;
         self.look = cx.clock.now + FILE_LOOK;
-        if !is_look {
+        if purpose != Purpose::Look {
             self.schedule.begin(cx.clock.now);
         }
         let plan = |file: &Followed| {
@@ -146,7 +172,7 @@ impl Group {
             Reader::Anybody(_) => None,
         };
         let round = Round::new(self.files.iter().map(plan), reload);
-        let running = Running { round, awaited: Awaited::File(FileId(0)), is_look };
+        let running = Running { round, awaited: Awaited::File(FileId(0)), purpose };
         self.pursue(running, record, cx);
     }
 
@@ -194,7 +220,7 @@ impl Group {
     fn go_on(&mut self, answer: Answer, record: &mut Record, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
         match running.round.answer(answer) {
-            Some(ends) => self.end(ends, running.is_look, record, cx),
+            Some(ends) => self.end(ends, running.purpose == Purpose::Look, record, cx),
             None => self.pursue(running, record, cx),
         }
     }
@@ -206,9 +232,7 @@ impl Group {
                 let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
                 let made = match file {
                     None => Err(FORGOTTEN.to_owned()),
-                    Some(file) if running.is_look && !file.needs_care(now) => {
-                        Ok(now.unwrap_or_default().to_vec())
-                    }
+                    Some(file) if running.purpose.spares(file, now) => Ok(now.unwrap_or_default().to_vec()),
                     Some(file) => match file.unread_template() {
                         Some(template) => {
                             let id = cx.new_file();
@@ -242,7 +266,9 @@ impl Group {
         let pause = if ends.iter().any(has_failed) {
             self.schedule.retry(cx.clock.now)
         } else {
-            self.schedule.succeed();
+            if !is_look {
+                self.schedule.succeed();
+            }
             Duration::ZERO
         };
         for end in ends {

@@ -31,6 +31,8 @@ pub(super) struct Schedule {
     began: Option<Instant>,
     /// Pause after the next failure.
     pause: Duration,
+    /// Whether the members or the configuration have changed since the last round began.
+    has_news: bool,
 }
 
 /// Time at which a round is due.
@@ -47,15 +49,24 @@ impl Schedule {
     /// A round is due now.
     pub(super) fn new(now: Instant) -> Schedule {
         let due = Some(Due { at: now, latest: now, is_fixed: true });
-        Schedule { settle: Duration::ZERO, due, struck: None, began: None, pause: FILE_PAUSES.0 }
+        Schedule {
+            settle: Duration::ZERO,
+            due,
+            struck: None,
+            began: None,
+            pause: FILE_PAUSES.0,
+            has_news: true,
+        }
     }
 
     /// Takes up a configuration, for which a round is due now.
     pub(super) fn restart(&mut self, settle: Duration, now: Instant) {
+        self.has_news = true;
         (self.settle, self.due) = (settle, Some(Due { at: now, latest: now, is_fixed: true }));
     }
 
     pub(super) fn change(&mut self, urgency: Urgency, now: Instant) {
+        self.has_news = true;
         let storm = self.settle.saturating_mul(SETTLE_MAX);
         let latest = now + storm;
         let due = self.due.get_or_insert(Due { at: latest, latest, is_fixed: false });
@@ -80,8 +91,13 @@ impl Schedule {
         self.due.map(|due| due.at)
     }
 
+    /// Whether the next round is more than another attempt after a failure.
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news
+    }
+
     pub(super) fn begin(&mut self, now: Instant) {
-        (self.due, self.began) = (None, Some(now));
+        (self.due, self.began, self.has_news) = (None, Some(now), false);
     }
 
     /// Plans another attempt after a failure. Returns the pause before it.
