@@ -152,7 +152,7 @@ fn expression() -> impl Strategy<Value = String> {
             "[A][0]",
             "{'in':A }.in",
             "(A)|int",
-            "(A is not in([B]))",
+            "((A) is not in([B]) == B)",
             "[A,B]|length",
         ];
         (prop::sample::select(forms), inner.clone(), inner)
@@ -169,6 +169,29 @@ proptest! {
         let expression = expression.replace(['4', '5', '6', '7'], "x").replace(['1', '2', '8', '9'], "y");
         let text = format!("{{% set x, y = 5, 2 %}}{{% set z={expression}%}}{{{{ z }}}}{{{{ {expression} if 1 else z.pop() }}}}");
         prop_assert_eq!(told(&text), minijinja::Environment::new().render_str(&text, ()).expect("it is sound"));
+    }
+
+    /// A slip of the hand in a real template gives a text or a fault in one of its lines.
+    #[test]
+    fn a_damaged_template_gets_a_line(
+        text in prop::sample::select(vec![
+            include_str!("ansible/dnsmasq.j2"), include_str!("ansible/haproxy.j2"), include_str!("ansible/prometheus.j2"),
+            include_str!("ansible/services.j2"), include_str!("ansible/zookeeper.j2"),
+        ]),
+        slips in prop::collection::vec((any::<prop::sample::Index>(), 0..4_usize, r"[ -~é“\n]?| not | in |<1|%2|,\[\]"), 1..3),
+    ) {
+        let mut text: Vec<char> = text.chars().collect();
+        for (at, length, new) in slips {
+            let at = at.index(text.len() - length);
+            text.splice(at..at + length, new.chars());
+        }
+        let text = String::from_iter(text);
+        let values: serde_json::Value = serde_json::from_str(include_str!("ansible/values.json")).expect("it is JSON");
+        let values = context! { members => values["members"], ansible_managed => "" };
+        if let Err(fault) = Template::compile(&text).and_then(|mut template| template.fill(&values, 10_000)) {
+            prop_assert!((1..=text.lines().count() + 1).contains(&fault.line), "{}", fault);
+            prop_assert!(text.contains(&fault.part), "{}", fault);
+        }
     }
 
     #[test]

@@ -124,11 +124,18 @@ impl Rehearsal {
     fn take_templates(&mut self, file: &File) {
         for (index, spec) in file.files.iter().enumerate() {
             let Some(path) = &spec.template else { continue };
-            let name = path.display().to_string();
-            let text = files::read_existing(path)
-                .and_then(|text| String::from_utf8(text).map_err(|_| format!("{name}: is not UTF-8")));
-            let filled = text.and_then(|text| template::rehearse(&Template { name: name.clone(), text }));
-            self.mistakes.extend(filled.err().map(|why| about(&format!("files[{index}].template"), why)));
+            let about = |why| about(&format!("files[{index}].template"), why);
+            // This stops only its own entry, so it must not keep `systemctl reload` from the others.
+            if let Some(Err(why)) = spec.path.as_ref().map(|target| files::check_distinct(path, target)) {
+                self.remarks.push(about(why));
+                continue;
+            }
+            match files::read_existing(path)
+                .and_then(|bytes| template::review(&Template::read(path, &bytes)?))
+            {
+                Ok(remarks) => self.remarks.extend(remarks.into_iter().map(about)),
+                Err(why) => self.mistakes.push(about(why)),
+            }
         }
     }
 

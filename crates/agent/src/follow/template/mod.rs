@@ -58,6 +58,12 @@ impl Template {
         villein_template::Template::compile(&self.text).map_err(|fault| self.told(&fault))
     }
 
+    /// Remarks about the text, whatever the members are.
+    fn remarks(&self, compiled: &villein_template::Template) -> Vec<String> {
+        let unknown = compiled.unknown().into_iter().map(|fault| self.told(&fault));
+        compiled.remarks().iter().map(|text| self.remark(text)).chain(unknown).collect()
+    }
+
     fn remark(&self, text: &str) -> String {
         escape::line(format!("{}: {text}", self.name).as_bytes()).into_owned()
     }
@@ -129,7 +135,12 @@ pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result
     Ok(Contents {
         members: kept.len() - failed.len(),
         left_out: odd.chain(blamed).collect(),
-        remarks: compiled.remarks().iter().chain(&filled.remarks).map(|text| template.remark(text)).collect(),
+        remarks: filled
+            .remarks
+            .iter()
+            .map(|text| template.remark(text))
+            .chain(template.remarks(&compiled))
+            .collect(),
         bytes: filled.text.into_bytes(),
     })
 }

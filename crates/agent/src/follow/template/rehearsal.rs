@@ -27,8 +27,7 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     if let Some(fault) = compiled.undefined(&VARIABLES) {
         return Err(template.told(&fault));
     }
-    let mut remarks: Vec<String> = compiled.remarks().iter().map(|text| template.remark(text)).collect();
-    remarks.extend(compiled.unknown().iter().map(|fault| template.told(fault)));
+    let mut remarks = template.remarks(&compiled);
     let me = made_up(1);
     if let Err(fault) = compiled.fill(&values(vec![me.clone(), made_up(2)], &me), TEMPLATE_STEPS) {
         match fault.cause {
