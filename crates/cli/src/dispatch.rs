@@ -280,7 +280,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
     let of_words =
         stray::judge(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
     let of_choice = choosing::judge(command, &rewritten).map_err(Fault::Refused)?;
-    Ok((invocation, [of_words, remarks, of_choice].concat()))
+    Ok((invocation, [of_words, remarks, of_choice, stray::commands(command, &rewritten)].concat()))
 }
 
 /// Exit status after this message about the flags.

@@ -8,8 +8,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use villein_agent::escape;
-use villein_agent::judge::command::quoted;
+use villein_agent::judge::command::{quoted, without_draft};
 use villein_core::character::plain;
+use villein_host::start::command_flaw;
 
 use crate::args;
 use crate::goflags::{Rewritten, known, parts};
@@ -54,6 +55,18 @@ pub(crate) fn judge(
         _ => None,
     };
     Ok(late(command, &line.late, words.len()).into_iter().chain(own).collect())
+}
+
+/// Remarks about flags whose values are commands, as the same commands get them in a file.
+pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
+    let last = |flag| line.values(flag).last().and_then(|value| str::from_utf8(value).ok());
+    let told = |flag| {
+        let text = last(flag).filter(|text| !is_key(text.as_bytes()))?;
+        let out = last("out").filter(|_| (command, flag) == ("render", "check"));
+        let flaw = command_flaw(text).or_else(|| without_draft(text, out?))?;
+        Some(flaw.at("").in_file(&format!("-{flag}")))
+    };
+    ["check", "reload", "stop", "fence"].into_iter().filter_map(told).collect()
 }
 
 /// Message about flags after an argument. Other words may be keys, so they are not repeated.

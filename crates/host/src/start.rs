@@ -12,6 +12,7 @@ mod warnings;
 
 use self::plan::{Prepared, check_events, check_settings, check_snapshot, events_file, prepare};
 pub use self::rehearsal::{FileFindings, Rehearsal, rehearse};
+pub use self::remarks::command_flaw;
 pub use self::warnings::exposed;
 use crate::bind::{self, Clients, Listeners};
 use crate::boot::{self, Boot, Sockets};

@@ -169,7 +169,7 @@ fn pasted(before: &str, character: char, after: &str) -> Option<Flaw> {
     let remedy = character::remedy(character).filter(|_| is_syntax)?;
     // Word processors make an em dash of two hyphens.
     let remedy = if character == '—' { remedy.replacen('-', "--", 1) } else { remedy };
-    Some(Flaw::new("holds a character that only looks like one of the shell", remedy))
+    Some(Flaw::new("holds a character that the shell takes as part of a word", remedy))
 }
 
 /// Judges a command that must run for as long as its work does.

@@ -30,7 +30,7 @@ pub(super) fn propose(client: &mut Client, names: &[Text]) {
 }
 
 /// Question that names the members which this text resembles.
-fn proposal(members: &[Member], typed: &[u8]) -> Option<String> {
+pub(super) fn proposal(members: &[Member], typed: &[u8]) -> Option<String> {
     let typed = String::from_utf8_lossy(typed);
     let parts = name::names(&typed);
     let addresses: Vec<_> = parts.iter().filter_map(|part| name::address(part)).collect();

@@ -42,6 +42,12 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     lines
 }
 
+/// Judges a command line for a shell of this machine, by its text and by its programs.
+pub fn command_flaw(text: &str) -> Option<Flaw> {
+    let line = Line::read(text);
+    line.flaw.clone().or_else(|| Some(Flaw::new(format!("cannot run: {}", runnable::of_line(&line)?), "")))
+}
+
 fn of_machine(file: &File) -> Vec<Problem> {
     let mut found: Vec<Problem> = judge::values(file).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
@@ -52,10 +58,7 @@ fn of_machine(file: &File) -> Vec<Problem> {
 /// Judges the programs of a command, unless a mistake in its text explains why they are not found.
 fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
     let why = match kind {
-        Kind::Command => {
-            let line = Some(Line::read(text)).filter(|line| line.flaw.is_none())?;
-            line.programs().iter().find_map(|words| runnable::trouble(words))?
-        }
+        Kind::Command => runnable::of_line(&Some(Line::read(text)).filter(|line| line.flaw.is_none())?)?,
         Kind::Words if judge::command::without_shell(text).is_none() => {
             runnable::trouble(&allowed::words(text).iter().map(String::as_str).collect::<Vec<_>>())?
         }

@@ -8,11 +8,17 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
+use villein_agent::judge::command::Line;
 use villein_agent::shebang::{self, Needed};
 
 /// Programs whose first argument is a script, each with whether a carriage return in the script does harm.
 const INTERPRETERS: [(&str, bool); 5] =
     [("sh", true), ("bash", true), ("python3", false), ("perl", false), ("ruby", false)];
+
+/// Reason why a command line cannot run.
+pub(super) fn of_line(line: &Line) -> Option<String> {
+    line.programs().iter().find_map(|words| trouble(words))
+}
 
 /// Reason why a program cannot run with these arguments.
 pub(super) fn trouble(words: &[&str]) -> Option<String> {

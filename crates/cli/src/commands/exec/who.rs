@@ -2,7 +2,7 @@
 
 use villein_agent::follow::host::OUT;
 use villein_agent::judge::command::quoted;
-use villein_agent::judge::expression::glob;
+use villein_agent::judge::expression::{glob, meant};
 use villein_agent::work::is_drain;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
@@ -10,6 +10,7 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
+use super::super::meant::proposal;
 use super::super::{Failure, tag_map, unknown_member};
 use super::rollout::Rollout;
 use crate::args::ExecArgs;
@@ -63,14 +64,19 @@ impl Who {
                 && name.as_ref().is_none_or(|name| name.is_match(&member.name))
                 && tags.iter().all(|(tag, expr)| expr.is_match(member.tags.get(*tag).map_or(&[], |tag| tag)))
         };
+        if !members.iter().any(matches) {
+            // A pattern or a list has had its remark.
+            let is_unknown =
+                name.as_ref().is_some_and(|name| !members.iter().any(|member| name.is_match(&member.name)))
+                    && meant(&args.name.to_string()).is_none();
+            let hint = proposal(&members, &args.name).filter(|_| is_unknown).map(|text| format!(" {text}"));
+            return Err(Failure::Message(format!("No member matches.{}", hint.unwrap_or_default()).into()));
+        }
         let mut who = Who { all: args.all, ..Who::default() };
         for member in members.into_iter().filter(matches) {
             who.add(member);
         }
         who.asked.sort_by_cached_key(order);
-        if who.asked.is_empty() && who.missing.is_empty() && who.skipped.is_empty() {
-            return Err(Failure::Message(b"No member matches.".to_vec()));
-        }
         Ok(who)
     }
 
