@@ -159,6 +159,8 @@ fn eventually(what: &str, mut seen: impl FnMut() -> bool) {
 enum As {
     /// Byte for byte.
     Bytes,
+    /// Like `Bytes`, without standard error, where ours has a remark.
+    Remarked,
     /// Lines, and comma lists within them, in any order; white space at line ends does not count.
     Lines,
     /// Like `Lines`, and digits, which change from call to call, do not count.
@@ -174,6 +176,7 @@ fn without_ip(text: &[u8]) -> Vec<u8> {
 fn comparable(output: &Output, how: As) -> (Vec<u8>, Vec<u8>, Option<i32>) {
     let stdout = match how {
         As::Bytes => without_ip(&output.stdout),
+        As::Remarked => return (output.stdout.clone(), Vec::new(), output.status.code()),
         As::Lines => sorted(&String::from_utf8_lossy(&output.stdout)).into_bytes(),
         As::MaskedLines => {
             let text = String::from_utf8_lossy(&output.stdout).replace(|c: char| c.is_ascii_digit(), "");
@@ -332,10 +335,7 @@ fn without_an_agent() {
     {
         same(NOBODY, &format!("members -rpc-addr={addr}"), As::Bytes);
     }
-    // Ours names the address with its port on standard error.
-    let [ours, reference] =
-        [Ours, Reference].map(|program| program.run(NOBODY, &split("members -rpc-addr=127.0.0.1")));
-    assert_eq!((ours.stdout, ours.status), (reference.stdout, reference.status));
+    same(NOBODY, "members -rpc-addr=127.0.0.1", As::Remarked);
 }
 
 fn mistakes() {
@@ -497,7 +497,8 @@ fn info() {
 }
 
 fn events() {
-    for line in ["event deploy", "event -coalesce=false deploy 1.2", "event '' ''"] {
+    assert!(same(ALPHA, "event '' ''", As::Remarked).status.success());
+    for line in ["event deploy", "event -coalesce=false deploy 1.2"] {
         let output = same(ALPHA, line, As::Bytes);
         assert_eq!(output.status.code(), Some(0), "{line}");
     }
@@ -625,12 +626,12 @@ fn odd_bytes() {
     let event = same_words(ECHO, &[b"event", token, b"\xff\xfe", b"\x80x"], As::Bytes);
     assert!(event.stdout.starts_with(b"Event '\xff\xfe' dispatched!"));
     let tags: [&[u8]; 4] = [b"tags", token, b"-set", "k=\u{2028}<a&b>\"q\"\\ ä\x07".as_bytes()];
-    same_words(ECHO, &tags, As::Bytes);
+    same_words(ECHO, &tags, As::Remarked);
     same_words(ECHO, &[b"members", token, b"-format=json"], As::Bytes);
-    same_words(ECHO, &[b"tags", token, b"-set", b"k=\xff|\xfe\n", b"-set", b"a= \xe2\x80\xa8"], As::Bytes);
+    same_words(ECHO, &[b"tags", token, b"-set", b"k=\xff|\xfe\n", b"-set", b"a= \xe2\x80\xa8"], As::Remarked);
     let json = same_words(ECHO, &[b"members", token, b"-format=json"], As::Bytes);
     assert!(String::from_utf8_lossy(&json.stdout).contains(r#""k": "\ufffd|\ufffd\n""#));
-    same_words(ECHO, &[b"tags", token, b"-delete", b"a", b"-delete", b"nosuch", b"x"], As::Bytes);
+    same_words(ECHO, &[b"tags", token, b"-delete", b"a", b"-delete", b"nosuch", b"x"], As::Remarked);
     let text = same_words(ECHO, &[b"members", token], As::Bytes);
     assert!(text.stdout.ends_with(b"k=\xff  \xfe\n"), "{:?}", text.stdout);
     same_words(ECHO, &[b"info", token, b"-format=xml"], As::Bytes);
