@@ -40,7 +40,7 @@ impl Folder {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("typed").join(name);
         // Only an earlier run leaves one.
         let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("the folder is ours");
+        fs::create_dir_all(path.join("bin")).expect("the folder is ours");
         Folder(path)
     }
 
@@ -57,7 +57,9 @@ impl Folder {
         let ours = Path::new(PROGRAM).parent().expect("it is in a folder").display();
         let mut command = Command::new(program);
         command.current_dir(&self.0).stdin(Stdio::null()).env_clear();
-        command.env("PATH", format!("{ours}:/usr/bin:/bin")).env("RUNTIME_DIRECTORY", &self.0);
+        command
+            .env("PATH", format!("{ours}:/usr/bin:/bin:{}/bin", self.0.display()))
+            .env("RUNTIME_DIRECTORY", &self.0);
         command
     }
 }

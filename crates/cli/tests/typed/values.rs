@@ -75,6 +75,8 @@ fn an_agent_with_a_remark_starts_and_reloads_and_tells_it() {
         };
         check(comes(is_told_again), || agent.said())?;
         let (_, text) = doctor(folder, &agent);
+        // The guard of a duty outlives its agent until its `stop` succeeds, which one case has misspelled.
+        folder.write("bin/rmm", "#!/bin/sh\n", 0o755);
         check(has_words(case, &text), || format!("doctor: {text}"))
     });
 }
