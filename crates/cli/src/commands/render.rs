@@ -22,6 +22,12 @@ use super::{Failure, Outcome, connect, failed, remark, tag_filter};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
+    if target(args).is_some_and(|path| path.as_os_str().is_empty()) {
+        return Err(refused(
+            "-out= has an empty value; is a variable not set? For standard output, leave -out out."
+                .to_owned(),
+        ));
+    }
     let form = form(args)?;
     let status = match &*args.status {
         b"" => form.usual_status().into(),
