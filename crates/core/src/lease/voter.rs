@@ -148,6 +148,9 @@ impl Lease {
         let known = self.waiting.iter().position(|other| other.who.node == who);
         let known = known.map(|place| self.waiting.remove(place));
         let is_told = known.as_ref().is_some_and(|known| known.is_told);
+        // A host whose clock is slow seems to have come later each time that it asks. It must not lose its turn by that.
+        let called = known.as_ref().filter(|known| known.is_told && known.who == waiter.who);
+        let since = called.map_or(waiter.since, |known| known.since.min(waiter.since));
         // A wish that is much younger is another one.
         let came =
             known.filter(|known| waiter.since < known.since + TURN).map_or(waiter.came, |known| known.came);
@@ -155,7 +158,7 @@ impl Lease {
             self.turn = self.turn.max(waiter.heard);
         }
         if self.waiting.len() < limits::LEASE_WAITERS {
-            self.waiting.push(Waiter { came, is_told, ..waiter });
+            self.waiting.push(Waiter { since, came, is_told, ..waiter });
             self.waiting.sort_by(|one, other| {
                 let rank = |waiter: &Waiter| (std::cmp::Reverse(waiter.priority), waiter.since);
                 rank(one).cmp(&rank(other)).then_with(|| one.who.cmp(&other.who))
