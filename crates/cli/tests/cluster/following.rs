@@ -171,7 +171,7 @@ fn balancers_and_monitoring_follow_the_hosts() {
     let drained = net.client(&web2.agent, &["drain", "-for=1h"]);
     assert_eq!(drained.status, Some(0), "{}", drained.stdout);
     served(&["web1"]);
-    assert!(folder.read("hosts").contains("127.0.1.12 web2 web2.lan\n"), "who is sick must be found");
+    assert!(folder.read("hosts").contains("127.0.1.12 web2.lan web2\n"), "who is sick must be found");
     net.client(&web2.agent, &["drain", "-off"]);
     served(&["web1", "web2"]);
 
@@ -202,7 +202,7 @@ fn balancers_and_monitoring_follow_the_hosts() {
     drop(moved);
     let _moved = Web::new(&net, "web3", "127.0.1.14");
     served(&["web2", "web3"]);
-    assert!(folder.read("hosts").contains("127.0.1.14 web3 web3.lan\n"), "it has another address now");
+    assert!(folder.read("hosts").contains("127.0.1.14 web3.lan web3\n"), "it has another address now");
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod mixed;
 mod moves;
 mod namespaces;
 mod notify;
+mod odd_files;
 mod odd_snapshots;
 mod other_glibc;
 mod pasts;
