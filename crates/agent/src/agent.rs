@@ -11,13 +11,13 @@ use crate::cluster::reach::Reach;
 use crate::cluster::seeds::Seeds;
 use crate::config::Config;
 use crate::config::keeping::Keeping;
+use crate::config::own_tags::OwnTags;
 use crate::config::reload::Reloading;
 use crate::counters::Counters;
 use crate::cx::Cx;
 use crate::doctor::Doctor;
 use crate::duties::Duties;
 use crate::errand::{Errand, Waiter};
-use crate::escape;
 use crate::exec::Exec;
 use crate::follow::Follower;
 use crate::handlers::invoke::Invoker;
@@ -41,7 +41,7 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::io as node_io;
-use villein_core::io::{StreamEvent, StreamId, StreamOp};
+use villein_core::io::{StreamEvent, StreamId};
 use villein_core::mdns;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -93,6 +93,7 @@ pub struct Agent {
     names: Names,
     http: Http,
     keeping: Keeping,
+    own_tags: OwnTags,
     reloading: Reloading,
     notifier: Option<Notifier>,
     /// Set only in a replay.
@@ -122,6 +123,7 @@ macro_rules! with_cx {
 
 // They use the macro above.
 mod errands;
+mod node;
 mod notes;
 mod reloaded;
 
@@ -129,6 +131,7 @@ impl Agent {
     /// Makes an agent that has not started, with the state restored from its snapshot. The seed is split between the
     /// node, multicast discovery and the healing of the cluster.
     pub fn new(mut config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
+        let own_tags = OwnTags::restore(&mut config, &restored.own_tags);
         let work = Work::new(&mut config, &restored, now);
         let mut rng = Rng::new(seed);
         let [node_seed, mdns_seed, healing_seed, events_seed, doctor_seed, leases_seed, why_seed] =
@@ -168,6 +171,7 @@ impl Agent {
             discovery,
             reach: Reach::new(&config),
             keeping: Keeping::default(),
+            own_tags,
             reloading: Reloading::new(&config),
             notifier: config.service_manager.map(Notifier::new),
             witness: None,
@@ -350,7 +354,10 @@ impl Agent {
             self.duties.begin(cx);
         });
         self.tell_node(node_io::Input::Tick, out);
-        with_cx!(self, out, |cx| self.lifecycle.begin_start_join(cx));
+        with_cx!(self, out, |cx| {
+            self.own_tags.keep(cx);
+            self.lifecycle.begin_start_join(cx);
+        });
     }
 
     /// Runs whatever is due in the agent's own parts.
@@ -464,127 +471,6 @@ impl Agent {
             let text = format!("dropped packets that came faster than they are handled: {total} so far");
             with_cx!(self, out, |cx| cx.log(Level::Warn, "memberlist", &text));
         }
-    }
-
-    /// Gives the node an input and carries out its actions.
-    fn tell_node(&mut self, input: node_io::Input<'_>, out: &mut Outbox) {
-        self.roster.forget();
-        let mut node_out = std::mem::take(&mut self.node_out);
-        self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
-        self.node.handle(self.clock.now, input, &mut node_out);
-        for action in node_out.actions() {
-            match action {
-                node_io::Action::Send { to, bytes } => {
-                    self.reach.on_sent(self.clock.now, to);
-                    out.send(Socket::Gossip, to, bytes);
-                }
-                node_io::Action::Stream { id, op } => {
-                    let conn = Conn::Gossip(id);
-                    match op {
-                        StreamOp::Connect { to } => {
-                            self.doctor.on_dial(id, to, self.clock.now);
-                            out.connect(conn, to);
-                        }
-                        StreamOp::Write(bytes) => out.write(conn, bytes),
-                        StreamOp::Close => {
-                            self.doctor.on_dialed(id);
-                            out.close(conn);
-                        }
-                        StreamOp::Abort => {
-                            self.doctor.on_dialed(id);
-                            out.abort(conn);
-                        }
-                    }
-                }
-                node_io::Action::Store(op) => {
-                    self.telemetry.on_store(op, self.clock);
-                    out.store(op);
-                }
-                node_io::Action::Reply { id, reply } => self.on_reply(id, reply, out),
-                node_io::Action::Event(event @ Event::User { .. }) => {
-                    self.unreported_events.push_back(event.clone());
-                }
-                node_io::Action::Event(event) => {
-                    self.tell_events(out);
-                    self.on_event(event, out);
-                }
-                node_io::Action::Note(note) => self.on_note(note, out),
-            }
-        }
-        node_out.clear();
-        self.node_out = node_out;
-    }
-
-    /// Reports the user events that have arrived.
-    fn tell_events(&mut self, out: &mut Outbox) {
-        while let Some(event) = self.unreported_events.pop_front() {
-            self.on_event(&event, out);
-        }
-    }
-
-    fn on_event(&mut self, event: &Event, out: &mut Outbox) {
-        let received = match event {
-            Event::Members { kind, .. } => Some(kind.name().to_owned()),
-            Event::User { name, .. } => Some(format!("user-event: {}", escape::line(name))),
-            Event::Query { name, .. } => Some(format!("query: {}", escape::line(name))),
-            Event::NameLost { matching, responses } => {
-                let votes = (*matching, *responses);
-                with_cx!(self, out, |cx| self.lifecycle.on_name_lost(votes, cx));
-                return;
-            }
-            Event::Call { call, news } => {
-                with_cx!(self, out, |cx| {
-                    if !self.why.on_call(*call, news, cx)
-                        && !self.doctor.on_call(*call, news, cx)
-                        && !self.duties.on_call(*call, news, cx)
-                        && !self.heed.on_call(*call, news, cx)
-                    {
-                        self.exec.on_call(*call, news, cx);
-                    }
-                });
-                return;
-            }
-            Event::Told { from, body } => {
-                with_cx!(self, out, |cx| {
-                    if !self.duties.on_told(*from, body, cx) {
-                        self.doctor.on_told(*from, body, cx);
-                    }
-                });
-                return;
-            }
-            Event::KeyringChanged { token, keys } => {
-                with_cx!(self, out, |cx| self.keeping.keep_keyring(*token, keys, cx));
-                return;
-            }
-            Event::QueryAck { .. }
-            | Event::QueryResponse { .. }
-            | Event::QueryFailed { .. }
-            | Event::QueryDone { .. } => None,
-        };
-        match event {
-            Event::User { name, .. } => self.telemetry.count(&format!("serf.events.{name}"), self.clock),
-            Event::Query { name, .. } => self.telemetry.count(&format!("serf.queries.{name}"), self.clock),
-            _ => {}
-        }
-        with_cx!(self, out, |cx| {
-            if let Event::Members { kind, members } = event {
-                self.duties.on_members(*kind, members, cx);
-            }
-            if let Some(received) = received {
-                // The last line of an agent says that its shutdown is complete.
-                if !self.lifecycle.is_done() {
-                    cx.log(Level::Info, "agent", &format!("Received event: {received}"));
-                }
-                self.invoker.on_event(event, cx);
-            }
-            if let Some(witness) = &mut self.witness {
-                witness.on_event(event, cx.log);
-            }
-            // On one connection, the log lines that led to an event come before the event.
-            self.rpc.pump_monitors(cx);
-            self.rpc.on_event(event, cx);
-            self.http.on_event(event, self.company.standing(), cx);
-        });
     }
 }
 

@@ -9,6 +9,7 @@ pub mod kept;
 mod merge;
 pub(crate) mod odd;
 pub mod origin;
+pub(crate) mod own_tags;
 pub(crate) mod recipe;
 pub(crate) mod reload;
 mod remedy;
@@ -92,6 +93,8 @@ pub struct Config {
     pub retry_max: u32,
     /// Whether user events from before a join are delivered.
     pub replay_on_join: bool,
+    /// Time for which this host may stay off after a shutdown; with zero a shutdown is a leave.
+    pub away_time: Duration,
     /// Whether SIGTERM leaves gracefully.
     pub leave_on_terminate: bool,
     /// Whether SIGINT ends the agent without a graceful leave.
@@ -245,6 +248,7 @@ impl Config {
             retry_interval: Duration::from_secs(30),
             retry_max: 0,
             replay_on_join: false,
+            away_time: settings::AWAY_TIME,
             leave_on_terminate: false,
             skip_leave_on_interrupt: false,
             tags_file: None,

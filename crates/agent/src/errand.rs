@@ -73,8 +73,8 @@ pub(crate) enum EndErrand {
     Close(u8),
     /// End the duties of this host before the agent ends, or leave them to the next agent.
     Depart(Departure),
-    /// Leave the cluster gracefully.
-    Leave,
+    /// End all work that needs the cluster, because the agent goes.
+    Withdraw,
     /// Answer the client whose leave is over.
     Left(Ticket, Result<(), String>),
 }
@@ -114,6 +114,8 @@ pub(crate) enum LeaseErrand {
 pub(crate) enum Waiter {
     /// The join with this number.
     Join(u64),
+    /// The life cycle, which waits until the members know that this agent comes back.
+    Absence,
     /// The life cycle, which waits for the end of the leave.
     Leave,
     /// The client for whom another host is called.

@@ -488,3 +488,6 @@ pub const WHY_TIME: Duration = Duration::from_secs(2);
 
 /// Time within which agents hear of one and the same thing.
 pub const WHY_SAME: Duration = Duration::from_secs(10);
+
+/// Commands of `exec` that wait for the end of a restart. Each may hold 1 MiB of input.
+pub const EXEC_POSTPONED: usize = 256;

@@ -6,8 +6,9 @@ use lab::cluster::{Cluster, config_of};
 use villein_agent::config::Config;
 use villein_agent::config::File;
 use villein_agent::config::settings::exec;
-use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed};
+use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed, Signal};
 use villein_core::crypto::{Key, Keyring};
+use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Auth, Exec, Stop};
@@ -236,5 +237,25 @@ fn a_command_that_is_stopped_while_its_host_is_frozen_never_begins() {
         cluster.pass(Duration::from_secs(1));
         assert_eq!(cluster.nodes[1].programs.is_empty(), is_stopped, "{pieces}");
         assert_eq!(heard(&mut cluster).1.len(), usize::from(is_stopped), "the client hears one end");
+    }
+}
+
+#[test]
+fn a_command_waits_for_the_end_of_a_restart() {
+    for is_back in [true, false] {
+        let mut cluster = pair(true, &["uptime"]);
+        cluster.give(1, Input::Signal(Signal::Terminate));
+        assert_eq!(cluster.nodes[1].exit, Some(1));
+        ask(&mut cluster, "b", &["uptime"], b"");
+        cluster.pass(Duration::from_secs(1));
+        assert_eq!(heard(&mut cluster), (String::new(), Vec::new()));
+        if is_back {
+            let next = cluster.start(node("b", 2, true, &["uptime"]), Restored::default());
+            cluster.join(next, 0);
+            assert_eq!(cluster.nodes[next].programs.len(), 1);
+        } else {
+            cluster.pass(Duration::from_secs(40));
+            assert_eq!(end(&mut cluster), ExecEnd::Lost("failed".into()));
+        }
     }
 }

@@ -131,6 +131,22 @@ pub enum Command {
     Stop,
     /// Announce this node at another address, because its host has moved. Reply: [`Reply::Done`].
     Move(IpAddr),
+    /// Tell the members that understand it that this node goes and is to come back. It may then [leave](Command::Leave)
+    /// or just [stop](Command::Stop); either way its snapshot keeps the cluster. Reply: [`Reply::Done`] when they have
+    /// confirmed it, or after a probe timeout.
+    AnnounceAbsence(Outage),
+    /// Keep in the snapshot what the driver says of tags that were set by command; an empty text for none. Reply:
+    /// [`Reply::Done`].
+    RememberTags(Text),
+}
+
+/// Reason for an absence of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// The next process starts within [`RESTART`](crate::limits::RESTART).
+    Restart,
+    /// The host shuts down, and counts as failed if it is not back within this time.
+    Shutdown(Duration),
 }
 
 /// An operation on the keys of the cluster. The bytes of a key may have any length; each member checks it.

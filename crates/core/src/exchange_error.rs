@@ -37,6 +37,9 @@ pub enum ExchangeError {
 /// End of the operating system's error text for a connection to a port at which nothing listens.
 const REFUSED: &str = "connection refused";
 
+/// End of that text if the listener was closed while the connection was made.
+const RESET: &str = "connection reset by peer";
+
 /// End of that text if this host itself has no way to the address.
 const NO_WAY: &str = "network is unreachable";
 
@@ -44,6 +47,22 @@ impl ExchangeError {
     /// Whether the other host has answered that nothing listens at the address.
     pub fn is_refusal(&self) -> bool {
         matches!(self, ExchangeError::Connect(why) if why.ends_with(REFUSED))
+    }
+
+    /// Whether the other host has ended the connection, as it does when its agent ends.
+    pub(crate) fn is_broken_off(&self) -> bool {
+        match self {
+            ExchangeError::Connect(why) => why.ends_with(RESET),
+            other => {
+                matches!(other, ExchangeError::Closed | ExchangeError::CutOff | ExchangeError::Broken(_))
+            }
+        }
+    }
+
+    /// Whether nothing at all has come from the other host.
+    pub(crate) fn is_silence(&self) -> bool {
+        let is_unconnected = matches!(self, ExchangeError::Connect(_) | ExchangeError::ConnectTimedOut);
+        is_unconnected && !self.is_refusal() && !self.is_broken_off() && !self.is_own_fault()
     }
 
     /// Whether the reason lies in this host, so that the failure says nothing about the other one.

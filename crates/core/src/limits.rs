@@ -29,6 +29,14 @@ pub const EVENT_BYTES: usize = 8 << 20;
 /// stop an agent, replace its program and start it again in a few seconds; slow hosts take longer.
 pub const RESTART: Duration = Duration::from_secs(30);
 
+/// Members that are told of an absence at once, and the pause before the next ones. Their confirmations must fit into the
+/// receive buffer of a socket; ten thousand members are told within a second.
+pub const TOLD_AT_ONCE: (usize, Duration) = (128, Duration::from_millis(10));
+
+/// Connections that a host gets from all members together in a probe interval, while its agent is being restarted. In
+/// larger clusters each member asks less often.
+pub const KNOCKS: usize = 200;
+
 /// Nodes that are told that this one has found an older cluster. New nodes find each other in small numbers.
 pub const COMPANIONS: usize = 256;
 

@@ -91,7 +91,8 @@ impl Versions {
     /// The highest memberlist protocol of nodes that take calls of other nodes' applications as well.
     pub const CALLS: u8 = 7;
 
-    /// The highest memberlist protocol of nodes whose applications also say when they have followed a drain.
+    /// The highest memberlist protocol of nodes that also know [absences](Absence), and whose applications say when they
+    /// have followed a drain.
     pub const HEED: u8 = 8;
 
     /// Versions that one of Serf's agents announces when it speaks Serf protocol `serf`.
@@ -121,6 +122,11 @@ impl Versions {
 
     /// Whether the node's application says when it has followed a drain.
     pub const fn can_heed(self) -> bool {
+        self.memberlist_max() >= Versions::HEED
+    }
+
+    /// Whether the node announces its absences, and understands those of others.
+    pub const fn know_absences(self) -> bool {
         self.memberlist_max() >= Versions::HEED
     }
 
@@ -161,6 +167,19 @@ impl Status {
     pub const fn is_here(self) -> bool {
         matches!(self, Status::Alive | Status::Leaving)
     }
+}
+
+/// State of a member that has gone, or is about to, and said that it comes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// Its agent is being restarted. The member counts as alive.
+    Restarting,
+    /// Its host is shut down, and still has time to come back. The member counts as left.
+    Away,
+    /// The next agent has not started in time, or its host fell silent. The member counts as failed.
+    NotRestarted,
+    /// Its host has not come back in time. The member counts as failed.
+    NotBack,
 }
 
 /// A member as reported to the operator.

@@ -12,7 +12,7 @@ use crate::crypto::Keyring;
 use crate::cx::Cx;
 use crate::io::{Input, Outbox};
 use crate::limits;
-use crate::member::{Member, Standing, Tags};
+use crate::member::{Absence, Member, Standing, Tags};
 use crate::metric::{Metric, Metrics};
 use crate::note::Note;
 use crate::rng::Rng;
@@ -252,6 +252,11 @@ impl Node {
         self.serf.gone_for(name, self.now)
     }
 
+    /// State of the member with this name, if it has said that it comes back and is not back yet.
+    pub fn absence(&self, name: &[u8]) -> Option<Absence> {
+        self.serf.absence(name)
+    }
+
     /// Whether any other node is alive or suspected.
     pub fn others_live(&self) -> bool {
         self.swim.others_live()
@@ -478,10 +483,10 @@ impl Node {
                 match notice {
                     Notice::StateWanted { stream, extent } => {
                         let mut user_state = Vec::new();
-                        serf.encode_state(&extent, &mut user_state);
+                        serf.encode_state(&extent, cx.now, &mut user_state);
                         swim.send_state(stream, &user_state, &mut more, &mut cx);
                     }
-                    notice => serf.on_notice(notice, swim, &mut cx),
+                    notice => serf.on_notice(notice, swim, &mut more, &mut cx),
                 }
                 self.notices.append(&mut more);
             }

@@ -185,6 +185,14 @@ notes! {
     MemberReaped { name: Text } => Info, Serf, "EventMemberReap: {name}";
     /// A member was forgotten on demand.
     MemberForcedReaped { name: Text, ip: IpAddr } => Info, Serf, "EventMemberReap (forced): {name} {ip}";
+    /// A member has said that its agent is restarted.
+    MemberRestarts { name: Text } => Info, Serf, "the agent of {name} is being restarted";
+    /// The next agent of a member is there, and the application has noticed nothing.
+    MemberRestarted { name: Text } => Info, Serf, "the agent of {name} is back";
+    /// A member has said that its host shuts down.
+    MemberShutsDown { name: Text, within: Duration } => Info, Serf, "{name} shuts down; it counts as failed if it is not back within {}", crate::gotext::duration(Duration::from_secs(within.as_secs()));
+    /// This node goes without knowing that all members have heard why.
+    AbsenceUnconfirmed { count: usize } => Info, Serf, "members that have not confirmed that this agent comes back: {count}";
     /// This node tries to reach a failed member again.
     Reconnecting { name: Text, addr: SocketAddr } => Info, Serf, "attempting reconnect to {name} {addr}";
     /// No failed member is tried this time.

@@ -1,10 +1,10 @@
 //! The records of a snapshot file, which tell a restarted node what it knew before (gossip.md 15).
 //!
 //! This file decides what each line means and how it is written. The Serf layer decides when lines are written. Serf's
-//! agent has no line for members that failed or are away, their tags and times, join addresses, a drained node, and names
-//! with a line break. These are written as comments, which Serf's agent skips. In such comments a line break is `\n`, a carriage return `\r`, a zero byte `\0` and a
-//! backslash `\\`. The invariant: any bytes are a valid snapshot. A line that cannot be understood is skipped and
-//! noted, and does not affect other lines.
+//! agent has no line for members that failed or are away, their tags and times, join addresses, a drained node, its own
+//! tags, and names with a line break. These are written as comments, which Serf's agent skips. In such comments a line
+//! break is `\n`, a carriage return `\r`, a zero byte `\0` and a backslash `\\`. The invariant: any bytes are a valid
+//! snapshot. A line that cannot be understood is skipped and noted, and does not affect other lines.
 
 mod record;
 
@@ -32,6 +32,8 @@ pub struct Restored {
     pub seeds: Vec<Text>,
     /// Why this node takes no work, in the words of the driver; empty if it does.
     pub drained: Text,
+    /// Tags of this node that were set by command, in the words of the driver; empty if there are none.
+    pub own_tags: Text,
     /// Last member time that was seen; 0 for none.
     pub clock: u64,
     /// Time of the last user event that was delivered; 0 for none.
@@ -54,8 +56,21 @@ pub struct Details {
     pub meta: Text,
     /// Time at which the member went, in seconds since 1970; 0 if unknown.
     pub since: u64,
-    /// Time by which a member that is away is to be back, in seconds since 1970; 0 if unknown.
+    /// Time by which an absent member is to be back, in seconds since 1970; 0 if unknown.
     pub until: u64,
+    /// Lamport time at which the member announced its absence; 0 if it is not absent.
+    pub announced: u64,
+    /// Whether it announced a shutdown, and not a restart.
+    pub is_shutdown: bool,
+}
+
+impl Details {
+    /// Records of the member's absence.
+    pub(crate) fn of_absence(&self, name: &Text) -> impl Iterator<Item = Record> + use<> {
+        let record = if self.is_shutdown { Record::ShutsDown } else { Record::Restarts };
+        let until = (self.until > 0).then(|| Record::Until(name.clone(), self.until));
+        until.into_iter().chain([record(name.clone(), self.announced)])
+    }
 }
 
 impl Restored {
@@ -87,7 +102,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 16] = [
+const KEYS: [&[u8]; 19] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -102,6 +117,9 @@ const KEYS: [&[u8]; 16] = [
     b"# tags: ",
     b"# since: ",
     b"# until: ",
+    b"# restarts: ",
+    b"# shuts-down: ",
+    b"# own-tags: ",
     b"# seed: ",
     b"# drained: ",
 ];
@@ -159,6 +177,7 @@ impl From<Known> for Restored {
         let mut restored = Restored {
             seeds: known.seeds,
             drained: known.drained,
+            own_tags: known.own_tags,
             clock: known.clock,
             event_clock: known.event_clock,
             query_clock: known.query_clock,
@@ -202,6 +221,8 @@ pub(crate) struct Known {
     seeds: Vec<Text>,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
+    /// Tags of this node that were set by command.
+    pub(crate) own_tags: Text,
     /// Last member time that was seen.
     pub(crate) clock: u64,
     /// Time of the last user event that was delivered.
@@ -220,14 +241,20 @@ impl Known {
             Record::Tags(name, meta) => self.detail(&name, |details| details.meta = meta),
             Record::Since(name, time) => self.detail(&name, |details| details.since = time),
             Record::Until(name, time) => self.detail(&name, |details| details.until = time),
+            Record::Restarts(name, ltime) => self.absent(&name, plausible("member", ltime)?, false),
+            Record::ShutsDown(name, ltime) => self.absent(&name, plausible("member", ltime)?, true),
+            Record::OwnTags(tags) => self.own_tags = tags,
             Record::NotAlive(name) => drop(self.members.remove(&name)),
             Record::Seed(seed) => return self.put_seed(seed),
             Record::Clock(time) => self.clock = plausible("member", time)?,
             Record::EventClock(time) => self.event_clock = plausible("event", time)?,
             Record::QueryClock(time) => self.query_clock = plausible("query", time)?,
             Record::Drained(why) => self.drained = why,
-            // A drain is meant for the host, which may leave and come back.
-            Record::Leave => *self = Known { drained: std::mem::take(&mut self.drained), ..Known::default() },
+            // A drain and tags are meant for the host, which may leave and come back.
+            Record::Leave => {
+                let Known { drained, own_tags, .. } = std::mem::take(self);
+                *self = Known { drained, own_tags, ..Known::default() };
+            }
         }
         Ok(())
     }
@@ -252,6 +279,9 @@ impl Known {
             | Record::Tags(..)
             | Record::Since(..)
             | Record::Until(..)
+            | Record::Restarts(..)
+            | Record::ShutsDown(..)
+            | Record::OwnTags(_)
             | Record::NotAlive(_)
             | Record::Seed(_)
             | Record::Drained(_) => return,
@@ -269,6 +299,11 @@ impl Known {
     /// Encoded tags of the member; empty if there are none.
     pub(crate) fn meta(&self, name: &[u8]) -> &[u8] {
         self.members.get(name).map_or(&[], |place| &place.details.meta)
+    }
+
+    /// Lamport time at which the member announced its absence, or 0; `None` if the member is unknown.
+    pub(crate) fn announced(&self, name: &[u8]) -> Option<u64> {
+        self.members.get(name).map(|place| place.details.announced)
     }
 
     /// Whether this address was joined.
@@ -293,12 +328,11 @@ impl Known {
             if !details.meta.is_empty() {
                 Record::Tags(name.clone(), details.meta.clone()).write(out);
             }
-            for (time, record) in
-                [(details.since, Record::Since as fn(_, _) -> _), (details.until, Record::Until)]
-            {
-                if time > 0 {
-                    record(name.clone(), time).write(out);
-                }
+            if details.since > 0 {
+                Record::Since(name.clone(), details.since).write(out);
+            }
+            if details.announced > 0 || details.until > 0 {
+                details.of_absence(name).for_each(|record| record.write(out));
             }
         }
         for seed in &self.seeds {
@@ -306,6 +340,9 @@ impl Known {
         }
         if !self.drained.is_empty() {
             Record::Drained(self.drained.clone()).write(out);
+        }
+        if !self.own_tags.is_empty() {
+            Record::OwnTags(self.own_tags.clone()).write(out);
         }
         let clocks = [
             (self.clock, Record::Clock(self.clock)),
@@ -331,6 +368,10 @@ impl Known {
         if let Some(place) = self.members.get_mut(name) {
             change(&mut place.details);
         }
+    }
+
+    fn absent(&mut self, name: &[u8], announced: u64, is_shutdown: bool) {
+        self.detail(name, |details| (details.announced, details.is_shutdown) = (announced, is_shutdown));
     }
 
     /// Keeps the latest addresses, because the first ones may belong to another cluster.
@@ -362,6 +403,7 @@ impl From<&Restored> for Known {
             members: members.collect(),
             seeds: restored.seeds.clone(),
             drained: restored.drained.clone(),
+            own_tags: restored.own_tags.clone(),
             clock: restored.clock,
             event_clock: restored.event_clock,
             query_clock: restored.query_clock,

@@ -12,8 +12,10 @@ use villein_core::wire::serf::{Codec, Settings, Side, StreamReader, decode};
 const RELEASED: &str = include_str!("released/native-64.txt");
 
 /// Messages that were added after release 0.1.0.
-const ADDED: &str =
-    "tell 4009046e657773\nstream-call 4000000017070861206e756d62657207616e6f74686572020372756e";
+const ADDED: &str = "tell 4009046e657773
+stream-call 4000000017070861206e756d62657207616e6f74686572020372756e
+absent 40080906047765623201c0cf24
+noted 40080a060477656231";
 
 const VIEW: View = View { members: 0x1234_5678, event_ltime: 300, events: 7 };
 const ADDR: &[u8] = &[10, 0, 0, 11];
@@ -77,6 +79,16 @@ fn events() -> Vec<(&'static str, Message<'static>)> {
         ("relay", SerfMessage::Relay(relay)),
         ("offer", SerfMessage::Offer(Offer { ltime: 300, print: 0xdead_beef })),
         ("fetch", SerfMessage::Fetch(Fetch { ltime: 300, print: 0xdead_beef, node: b"web1" })),
+        (
+            "absent",
+            SerfMessage::Absent(Absent {
+                ltime: 6,
+                node: b"web2",
+                cause: Cause::Shutdown,
+                within_ms: 600_000,
+            }),
+        ),
+        ("noted", SerfMessage::Noted(JoinIntent { ltime: 6, node: b"web1" })),
     ];
     messages.into_iter().map(|(name, message)| (name, Message::Serf(message))).collect()
 }
@@ -146,4 +158,19 @@ fn every_message_is_written_and_read_as_released() {
         assert_eq!(reader.message(), Ok(message), "{name}");
     }
     assert!(released.is_empty(), "nothing here makes these: {:?}", released.keys());
+}
+
+#[test]
+fn absent_members_stand_behind_a_state() {
+    let word = |node, cause, within_ms| Absent { ltime: 6, node, cause, within_ms };
+    let all = Absentees(vec![word(b"a", Cause::Restart, 300), word(b"b", Cause::Leave, 0)]);
+    let mut written = Vec::new();
+    native::encode_absentees(&Absentees::default(), &mut written);
+    assert_eq!(hex(&written), "", "a state without any is that of Serf");
+    native::encode_absentees(&all, &mut written);
+    assert_eq!(hex(&written), "400206016100ac020601620200");
+    assert_eq!(native::decode_absentees(&written), all);
+    for cut in 0..written.len() {
+        assert_eq!(native::decode_absentees(&written[..cut]), Absentees::default(), "{cut}");
+    }
 }

@@ -141,7 +141,7 @@ pub fn is_without_members(file: &File, name: &Text, known: &[u8]) -> bool {
     // The snapshot may list this agent itself under an earlier name of the host, so loopback addresses do not count
     // either.
     let is_other = |(other, addr): &(Text, SocketAddr)| other != name && !addr.ip().is_loopback();
-    !has_aims && !past.alive.iter().chain(&past.failed).any(is_other)
+    !has_aims && !past.alive.iter().chain(&past.failed).chain(&past.away).any(is_other)
 }
 
 /// Reasons why an agent with these settings cannot start on this machine, each with the key of its setting. A port that

@@ -25,6 +25,7 @@ mod queries;
 mod quiet;
 mod refutation;
 mod replay;
+mod restarts;
 mod resurrection;
 mod selfhood;
 mod succession;
@@ -39,7 +40,7 @@ use crate::world::{Sight, Watcher, World};
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::crypto::Keyring;
-use villein_core::member::{Standing, State};
+use villein_core::member::{Absence, Standing, State};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -63,6 +64,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<dissemination::Dissemination>::default(),
         Box::<transitions::Transitions>::default(),
         Box::<lists::Lists>::default(),
+        Box::<restarts::Restarts>::default(),
         Box::<queries::Queries>::default(),
         Box::<names::Names>::default(),
         Box::<keys::Keys>::default(),
@@ -129,6 +131,12 @@ impl Scene<'_> {
     fn restored(&self, host: HostId) -> Restored {
         let host = self.world.host(host);
         Restored::parse(host.disk().bytes(), host.config().rejoin_after_leave)
+    }
+
+    /// Whether the node of a host has waited in vain for the member with this name.
+    fn is_overdue(&self, host: HostId, about: &Text) -> bool {
+        let absence = self.world.node(host).and_then(|node| node.absence(about));
+        matches!(absence, Some(Absence::NotRestarted | Absence::NotBack))
     }
 
     /// Name of the node whose host has this address.

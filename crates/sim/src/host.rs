@@ -2,7 +2,7 @@
 
 use crate::disk::Disk;
 use crate::network::HostId;
-use crate::world::Happening;
+use crate::world::{Happening, Return};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_core::Node;
 use villein_core::command::CommandId;
@@ -71,6 +71,8 @@ pub struct Host {
     pub(crate) accepted: u64,
     /// Leave command of the operator; the process ends when the node has answered it.
     pub(crate) leave: Option<CommandId>,
+    /// Command with which the process has announced that it comes back, and what follows it.
+    pub(crate) returns: Option<(CommandId, Return)>,
 }
 
 impl Host {
@@ -87,6 +89,7 @@ impl Host {
             held_bytes: 0,
             accepted: 0,
             leave: None,
+            returns: None,
         }
     }
 
@@ -120,9 +123,9 @@ impl Host {
         self.node.is_some() && !self.is_paused
     }
 
-    /// Whether an operator has told the process to leave.
+    /// Whether an operator has told the process to leave, or to end for a while.
     pub fn is_leaving(&self) -> bool {
-        self.leave.is_some()
+        self.leave.is_some() || self.returns.is_some()
     }
 
     /// Time at which the present process started, or the last one ended.

@@ -14,7 +14,7 @@ use crate::network::{Change, HostId, Latency, Network};
 use crate::seed::{Seed, draw_key};
 use std::net::SocketAddr;
 use villein_core::Node;
-use villein_core::command::{Command, CommandId, Reply};
+use villein_core::command::{Command, CommandId, Outage, Reply};
 use villein_core::config::Config;
 use villein_core::io::{Action, Input, Outbox};
 use villein_core::member::Event;
@@ -42,6 +42,8 @@ pub enum Deed {
     Unplug(HostId, usize),
     /// The process leaves the cluster, and ends when the leave is complete.
     Leave(HostId),
+    /// The process says that it comes back, and ends; the next one starts by itself.
+    Return(HostId, Return),
     /// The process is suspended. Packets and commands for it wait.
     Pause(HostId),
     /// The suspended process continues.
@@ -54,6 +56,17 @@ pub enum Deed {
     LoseDisk(HostId),
     /// The network changes.
     Network(Change),
+}
+
+/// Course of a restart or a reboot.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Return {
+    /// The reason. During a shutdown the host has no power.
+    pub outage: Outage,
+    /// Whether the process leaves before it ends.
+    pub leaves: bool,
+    /// Time between its end and the start of the next one.
+    pub pause: Duration,
 }
 
 /// Observation of a [`Watcher`].
@@ -373,11 +386,22 @@ impl World {
             Outcome::StoreFailed => {
                 self.give(id, Input::StoreFailed { why: "write snap: no space left on device" }, watch);
             }
-            Outcome::Left | Outcome::NameLost => {
-                self.commands += 1;
-                self.give(id, Input::Command { id: CommandId(self.commands), command: Command::Stop }, watch);
-                self.end(id, watch);
+            Outcome::Announced if self.hosts[id.index()].returns.is_some_and(|(_, course)| course.leaves) => {
+                self.perform_deed(Deed::Leave(id), watch);
             }
+            Outcome::Announced | Outcome::Left | Outcome::NameLost => self.stop(id, watch),
+        }
+    }
+
+    /// Ends a process in order.
+    fn stop(&mut self, id: HostId, watch: &mut impl Watcher) {
+        let returns = self.hosts[id.index()].returns;
+        self.commands += 1;
+        self.give(id, Input::Command { id: CommandId(self.commands), command: Command::Stop }, watch);
+        self.end(id, watch);
+        if let Some((_, Return { outage, pause, .. })) = returns {
+            self.hosts[id.index()].is_dark = outage != Outage::Restart;
+            self.plan(self.now + pause, Deed::Start(id));
         }
     }
 
@@ -398,6 +422,9 @@ impl World {
                 let is_leave = self.hosts[id.index()].leave == Some(command);
                 if is_leave && *reply == Reply::Done {
                     return Outcome::Left;
+                }
+                if self.hosts[id.index()].returns.is_some_and(|(announcement, _)| announcement == command) {
+                    return Outcome::Announced;
                 }
             }
             Action::Event(Event::NameLost { .. }) => return Outcome::NameLost,
@@ -456,6 +483,14 @@ impl World {
                 self.hosts[host.index()].leave = Some(id);
                 self.command(host, id, Command::Leave, watch);
             }
+            Deed::Return(host, course) => {
+                if self.node(host).is_some() && !self.hosts[host.index()].is_leaving() {
+                    self.commands += 1;
+                    let id = CommandId(self.commands);
+                    self.hosts[host.index()].returns = Some((id, course));
+                    self.command(host, id, Command::AnnounceAbsence(course.outage), watch);
+                }
+            }
             Deed::Pause(host) => self.hosts[host.index()].is_paused = self.node(host).is_some(),
             Deed::Resume(host) => self.resume(host, watch),
             Deed::Tell(host, id, command) => self.command(host, id, command, watch),
@@ -497,7 +532,7 @@ impl World {
         // The agent keeps keys and tags in files, so the next process has them too.
         host.config.keyring = node.keyring().cloned();
         host.config.tags = node.local_member().tags;
-        (host.since, host.leave) = (self.now, None);
+        (host.since, host.leave, host.returns) = (self.now, None, None);
         (host.is_paused, host.held, host.held_bytes) = (false, Vec::new(), 0);
         self.alarms.set(id.index(), Instant::NEVER);
         self.abandon(id);
@@ -525,6 +560,7 @@ impl World {
 enum Outcome {
     Done,
     StoreFailed,
+    Announced,
     Left,
     NameLost,
 }

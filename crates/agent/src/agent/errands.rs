@@ -24,6 +24,7 @@ impl Agent {
     fn answer(&mut self, waiter: Waiter, reply: &Reply, out: &mut Outbox) {
         with_cx!(self, out, |cx| match waiter {
             Waiter::Join(number) => self.joins.on_reply(number, reply, cx),
+            Waiter::Absence => self.lifecycle.on_announced(cx),
             Waiter::Leave => self.lifecycle.on_left(reply, cx),
             Waiter::Exec(client) => self.exec.on_calling(client, reply, cx),
             Waiter::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
@@ -49,22 +50,20 @@ impl Agent {
     pub(super) fn run_errands(&mut self, out: &mut Outbox) {
         while let Some(errand) = self.errands.pop_front() {
             match errand {
-                Errand::Command(waiter, command) => {
-                    let id = CommandId(self.next_command);
-                    self.next_command += 1;
-                    self.waiters.insert(id, waiter);
-                    self.tell_node(node_io::Input::Command { id, command }, out);
-                }
+                Errand::Command(waiter, command) => self.command(waiter, command, out),
                 Errand::Join { purpose, texts, replay } => {
                     with_cx!(self, out, |cx| self.joins.begin(purpose, &texts, replay, cx));
                 }
                 Errand::JoinEnded(ended) => self.on_join_ended(ended, out),
                 Errand::ChangeTags(waiter, change) => {
+                    if matches!(waiter, Waiter::Rpc(..)) {
+                        self.own_tags.on_command(&change);
+                    }
                     with_cx!(self, out, |cx| self.keeping.change_tags(waiter, change, cx));
                 }
                 Errand::Work(errand) => self.run_work_errand(errand, out),
                 Errand::Exec(client, asked) => {
-                    with_cx!(self, out, |cx| Exec::ask(client, &asked, cx));
+                    with_cx!(self, out, |cx| self.exec.ask(client, asked, cx));
                 }
                 Errand::Stop(client) => with_cx!(self, out, |cx| {
                     self.exec.stop(client, cx);
@@ -108,6 +107,17 @@ impl Agent {
                 Errand::End(errand) => self.run_end_errand(errand, out),
                 Errand::Exit(status) => self.exit(status, out),
             }
+        }
+    }
+
+    fn command(&mut self, waiter: Waiter, command: Command, out: &mut Outbox) {
+        let id = CommandId(self.next_command);
+        self.next_command += 1;
+        self.waiters.insert(id, waiter);
+        let sets_tags = matches!(command, Command::SetTags(_));
+        self.tell_node(node_io::Input::Command { id, command }, out);
+        if sets_tags {
+            with_cx!(self, out, |cx| self.own_tags.keep(cx));
         }
     }
 
@@ -158,12 +168,10 @@ impl Agent {
                     self.lifecycle.on_cleared(cx);
                 }
             }
-            EndErrand::Leave => {
-                // All work that needs the cluster ends.
+            EndErrand::Withdraw => {
                 self.seeds.stop();
                 self.follower.stop();
                 self.work.stop();
-                self.lifecycle.leave(cx);
             }
             EndErrand::Left(client, result) => self.rpc.on_left(client, result, cx),
         });
@@ -174,6 +182,7 @@ impl Agent {
         self.tell_events(out);
         self.log.finish(self.clock, out);
         with_cx!(self, out, |cx| {
+            self.invoker.close(cx);
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
             self.http.close_all(cx);

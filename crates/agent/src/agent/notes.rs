@@ -4,6 +4,7 @@ use super::Agent;
 use crate::cx::Cx;
 use crate::escape;
 use crate::io::Outbox;
+use crate::why::absence;
 use std::net::SocketAddr;
 use villein_core::note::{Component, Level, Note};
 use villein_core::text::Text;
@@ -20,7 +21,7 @@ impl Agent {
             Component::Memberlist => "memberlist",
             Component::Serf => "serf",
         };
-        self.journal.on_note(note, self.clock.now);
+        self.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
         with_cx!(self, out, |cx| self.doctor.on_note(note, cx));
         if let Some(witness) = &mut self.witness {
             witness.on_note(note, component, self.clock, &self.log);
@@ -37,8 +38,10 @@ impl Agent {
             }
             with_cx!(self, out, |cx| cx.log(note.level(), component, &escape::line(text.as_bytes())));
         }
-        if let Note::MemberFailed { name, .. } = note {
-            self.tell_failure(name, out);
+        match note {
+            Note::MemberFailed { name, .. } => self.tell_failure(name, out),
+            Note::MemberRestarted { name } => with_cx!(self, out, |cx| self.duties.on_joined(name, cx)),
+            _ => {}
         }
     }
 
@@ -47,9 +50,12 @@ impl Agent {
         with_cx!(self, out, |cx| {
             let member = cx.node.members().find(|member| member.name == *name);
             let Some(member) = member else { return };
-            let why = match cx.doubt {
-                Some((_, doubt)) => format!("but {doubt}"),
-                None => cx.journal.told(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now),
+            let why = match (cx.doubt, cx.node.absence(name)) {
+                (Some((_, doubt)), _) => format!("but {doubt}"),
+                (None, Some(absence)) => format!("it {}", absence::told(absence).1),
+                (None, None) => {
+                    cx.journal.told(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
+                }
             };
             let text = format!("{name} has failed: {why}");
             cx.log_sparingly("failures", (Level::Warn, "agent"), &escape::line(text.as_bytes()));

@@ -43,6 +43,7 @@ impl Agent {
         self.config.exec = plan.exec;
         self.config.rpc_changes = plan.rpc_changes;
         self.config.duties = plan.duties;
+        self.config.away_time = plan.away_time;
         self.config.leave_on_terminate = plan.leave_on_terminate;
         self.config.skip_leave_on_interrupt = plan.skip_leave_on_interrupt;
         with_cx!(self, out, |cx| {
@@ -53,6 +54,9 @@ impl Agent {
             self.follower.replace(cx);
             self.work.replace(cx);
             self.duties.replace(cx);
+            if let Some(tags) = plan.configured_tags {
+                self.own_tags.on_reload(tags, cx);
+            }
             match plan.tags {
                 Ok(Some(change)) => cx.errand(Errand::ChangeTags(Waiter::Reload, change)),
                 Ok(None) => cx.errand(Errand::Reloaded),

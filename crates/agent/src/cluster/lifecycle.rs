@@ -1,8 +1,8 @@
 //! Life cycle from the start to the exit: banner, start join, signals, leave, exit status (agent.md 1, 8.1 and 10).
 //!
 //! Decides when the agent ends and with which status; the node performs the leave itself. Before that the duties of this
-//! host end, or are left to the next agent ([`ending`]). Invariant: after [`Phase::Done`] the agent prints and does nothing
-//! more.
+//! host end, or are left to the next agent ([`ending`]), and an agent that is to come back tells the members so.
+//! Invariant: after [`Phase::Done`] the agent prints and does nothing more.
 
 use crate::cluster::address;
 use crate::cluster::ending::{self, Departure, Ending};
@@ -15,7 +15,7 @@ use crate::handlers::script;
 use crate::io::{ChildId, Kill, Printed, Signal};
 use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE};
 use crate::report::banner;
-use villein_core::command::{Command, Reply};
+use villein_core::command::{Command, Outage, Reply};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -40,8 +40,14 @@ enum Phase {
         question: ChildId,
         until: Instant,
     },
-    /// The duties of this host end. Then the agent leaves its cluster, if it `leaves`, and ends.
+    /// The duties of this host end. Then the agent announces its `outage`, if there is one.
     Clearing {
+        outage: Option<Outage>,
+        leaves: bool,
+        clients: Vec<Ticket>,
+    },
+    /// The members are told that this agent comes back. Then it leaves its cluster, if it `leaves`, and ends.
+    Announcing {
         leaves: bool,
         clients: Vec<Ticket>,
     },
@@ -180,7 +186,12 @@ impl Lifecycle {
 
     /// Begins the end.
     fn depart(&mut self, departure: Departure, leaves: bool, client: Option<Ticket>, cx: &mut Cx<'_>) {
-        self.phase = Phase::Clearing { leaves, clients: client.into_iter().collect() };
+        let outage = match departure.ending {
+            Ending::Restart => Some(Outage::Restart),
+            Ending::Shutdown if !cx.config.away_time.is_zero() => Some(Outage::Shutdown(cx.config.away_time)),
+            Ending::Shutdown | Ending::Stop => None,
+        };
+        self.phase = Phase::Clearing { outage, leaves, clients: client.into_iter().collect() };
         cx.errand(Errand::End(EndErrand::Depart(departure)));
     }
 
@@ -191,9 +202,24 @@ impl Lifecycle {
 
     /// Goes on when the duties of this host have ended, or are left to the next agent.
     pub(crate) fn on_cleared(&mut self, cx: &mut Cx<'_>) {
-        match self.phase {
-            Phase::Clearing { leaves: true, .. } => cx.errand(Errand::End(EndErrand::Leave)),
-            Phase::Clearing { .. } => self.shut_down(1, false, cx),
+        let Phase::Clearing { outage, leaves, clients } = &mut self.phase else { return };
+        let outage = *outage;
+        self.phase = Phase::Announcing { leaves: *leaves, clients: std::mem::take(clients) };
+        cx.errand(Errand::End(EndErrand::Withdraw));
+        match outage {
+            Some(outage) => cx.command(Waiter::Absence, Command::AnnounceAbsence(outage)),
+            None => self.on_announced(cx),
+        }
+    }
+
+    /// Goes on when the members know that this agent comes back.
+    pub(crate) fn on_announced(&mut self, cx: &mut Cx<'_>) {
+        match &mut self.phase {
+            Phase::Announcing { leaves: true, clients } => {
+                let clients = std::mem::take(clients);
+                self.leave(clients, cx);
+            }
+            Phase::Announcing { .. } => self.shut_down(1, false, cx),
             _ => {}
         }
     }
@@ -202,7 +228,11 @@ impl Lifecycle {
     pub(crate) fn on_leave_wanted(&mut self, client: Ticket, cx: &mut Cx<'_>) {
         match &mut self.phase {
             Phase::Leaving { clients, .. } => clients.push(client),
-            Phase::Clearing { leaves, clients } => {
+            Phase::Clearing { outage, leaves, clients } => {
+                (*outage, *leaves) = (None, true);
+                clients.push(client);
+            }
+            Phase::Announcing { leaves, clients } => {
                 *leaves = true;
                 clients.push(client);
             }
@@ -214,10 +244,8 @@ impl Lifecycle {
         }
     }
 
-    /// Has the node leave.
-    pub(crate) fn leave(&mut self, cx: &mut Cx<'_>) {
-        let Phase::Clearing { clients, .. } = &mut self.phase else { return };
-        let clients = std::mem::take(clients);
+    /// Has the node leave, and these clients wait for that.
+    fn leave(&mut self, clients: Vec<Ticket>, cx: &mut Cx<'_>) {
         cx.log.open_console(cx.out);
         if !clients.is_empty() {
             cx.log(Level::Info, "agent.ipc", "Graceful leave triggered");

@@ -2,7 +2,7 @@
 //!
 //! Files are merged in their order, each key by the rule of its type. Flags come last; a boolean flag counts even if it
 //! is false, because the operator typed it. Invariant: an empty text, a zero or a false in a file does not undo an
-//! earlier value.
+//! earlier value, unless zero has a meaning of its own.
 
 use super::table::{File, Slot};
 use std::collections::BTreeSet;
@@ -35,6 +35,7 @@ impl File {
         if same_names(&self.lease_voters, &later.lease_voters) {
             later.lease_voters.clear();
         }
+        replace(&mut self.away_time_ns, later.away_time_ns);
         for ((_, place), (_, value)) in self.slots().zip(later.slots()) {
             match (place, value) {
                 (Slot::Text(place), Slot::Text(value)) => {

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_core::time::Duration;
 
 /// Names of the tags that come from the configuration. All other tags were set while the agent ran, and stay.
 #[derive(Debug)]
@@ -38,6 +39,9 @@ pub(crate) struct Plan {
     pub(crate) rpc_changes: Changes,
     /// Change of tags: `None` if they are already right, or an error that says why they stay.
     pub(crate) tags: Result<Option<TagChange>, String>,
+    /// Tags of the settings; `None` if they are refused.
+    pub(crate) configured_tags: Option<Tags>,
+    pub(crate) away_time: Duration,
     pub(crate) leave_on_terminate: bool,
     pub(crate) skip_leave_on_interrupt: bool,
     /// Warnings for the log.
@@ -81,6 +85,8 @@ impl Reloading {
             duties,
             rpc_changes,
             tags: self.change_of_tags(&file, current),
+            away_time: settings::away_time(&file),
+            configured_tags: settings::tags(&file).ok(),
             leave_on_terminate: file.leave_on_terminate == Some(true),
             skip_leave_on_interrupt: file.skip_leave_on_interrupt == Some(true),
             warnings,

@@ -391,6 +391,7 @@ pub fn agent(file: &File, node: NodeConfig, machine: Machine) -> Config {
         retry_interval: file.retry_interval_ns.map_or(default.retry_interval, duration).max(LEAST),
         retry_max: u32::try_from(file.retry_max_attempts.unwrap_or(0).max(0)).unwrap_or(u32::MAX),
         replay_on_join: on(file.replay_on_join),
+        away_time: away_time(file),
         leave_on_terminate: on(file.leave_on_terminate),
         skip_leave_on_interrupt: on(file.skip_leave_on_interrupt),
         tags_file: file.tags_file.clone(),
@@ -513,6 +514,14 @@ fn label(file: &File) -> Result<Text, String> {
 /// Value of a boolean that is false by default.
 fn on(flag: Option<bool>) -> bool {
     flag == Some(true)
+}
+
+/// Time for which a host may stay off by default: a reboot with a check of the disks is over by then.
+pub(crate) const AWAY_TIME: Duration = Duration::from_mins(10);
+
+/// Time for which this host may stay off after a shutdown.
+pub(crate) fn away_time(file: &File) -> Duration {
+    file.away_time_ns.map_or(AWAY_TIME, duration)
 }
 
 /// Converts nanoseconds; a negative time becomes zero.

@@ -204,6 +204,8 @@ settings! {
         profile: Text { flag: "-profile=NAME", default: "lan" },
         /// How long a member may be silent until it counts as failed, at least 1s; a shorter freeze is forgiven
         failure_after_ns: Duration { key: "failure_after", flag: "-failure-after=DURATION", default: "2.5s; wan 15s, local 2s" },
+        /// How long this host may stay off after a shutdown until it counts as failed; with 0 a shutdown is a leave
+        away_time_ns: Duration { key: "away_time", default: "10m", reload: true },
         /// Protocol version to speak, 2 to 5
         protocol: Positive { flag: "-protocol=NUMBER", default: "5" },
         /// How long to wait for a message to reach the cluster, at least 1s

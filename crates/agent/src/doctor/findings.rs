@@ -8,9 +8,10 @@ use super::own::NO_KEY;
 use super::test::Test;
 use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
+use crate::why::absence;
 use crate::words::{Examined, Got};
 use std::net::SocketAddr;
-use villein_core::member::{Member, Status};
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
 
@@ -60,11 +61,24 @@ impl Finding {
     }
 }
 
+/// Remedy for a failed member that nobody will start again.
+const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
+
+/// About a member that has said why it went, and still has time to come back.
+pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
+    let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
+    Some(Finding::new(Weight::Note, &member.name, absence::told(absence).1, ""))
+}
+
 /// About a member whose agent cannot be asked.
-pub(super) fn untested(member: &Member) -> Finding {
-    if member.status == Status::Failed {
-        let what = "has failed, and its agent knows no tests";
-        return Finding::new(Weight::Bad, &member.name, what, "look at the host");
+pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
+    if let Some(failure) = absence::failure(&member.name, cx) {
+        return Finding::new(
+            Weight::Bad,
+            &member.name,
+            &failure,
+            &format!("look at the host; {GONE_FOR_GOOD}"),
+        );
     }
     let what = "large packets, connections and each direction apart could not be tested: its agent is one of Serf, or a \
                 Villein before 0.2";
@@ -144,10 +158,11 @@ fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
     if why.contains("decrypt") || cx.node.strangers().any(|host| host == ip.to_canonical()) {
         return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
     }
-    if test.status == Status::Failed {
-        let what = format!("has failed: nothing answers at {addr} ({why})");
-        let remedy =
-            format!("look whether the host runs and has the address {ip}, and whether its agent hangs");
+    if let Some(failure) = absence::failure(&test.name, cx) {
+        let what = format!("{failure}: nothing answers at {addr} ({why})");
+        let remedy = format!(
+            "look whether the host runs and has the address {ip}, and whether its agent hangs; {GONE_FOR_GOOD}"
+        );
         return bad(what, remedy);
     }
     if why.contains("label or key") {

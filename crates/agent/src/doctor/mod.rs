@@ -22,6 +22,7 @@ use self::watch::Watch;
 use crate::cx::Cx;
 use crate::errand::{DoctorCall, Errand, Ticket, Waiter};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
+use crate::why::absence;
 use crate::words::{Examine, Got, Words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -94,11 +95,13 @@ impl Doctor {
         findings.extend(self.settings.findings(cx));
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
-        members.retain(|member| match member.status {
-            Status::Alive | Status::Failed => names.is_empty() || names.contains(&member.name),
-            _ => false,
+        members.retain(|member| names.is_empty() || names.contains(&member.name));
+        findings.extend(members.iter().filter_map(|member| findings::expected(member, cx)));
+        let is_expected = |name: &Text| absence::is_expected(cx.node.absence(name));
+        members.retain(|member| {
+            matches!(member.status, Status::Alive | Status::Failed) && !is_expected(&member.name)
         });
-        for name in names.iter().filter(|name| ***name != *own) {
+        for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
                 let what = "this agent knows no live or failed member of that name";
                 findings.push(Finding::new(Weight::Odd, name, what, "'villein members' lists them"));
@@ -120,7 +123,7 @@ impl Doctor {
         let mut left = 0;
         for member in members {
             if !member.versions.take_calls() {
-                findings.push(findings::untested(&member));
+                findings.push(findings::untested(&member, cx));
                 continue;
             }
             let number = self.rng.u64();

@@ -92,8 +92,11 @@ fn of_files(cx: &Cx<'_>) -> Vec<Finding> {
 /// Live members whose agents give keys to every user of their host, if this host runs commands for others: those of Serf,
 /// and of Villein before 0.2.
 fn open_hosts(cx: &Cx<'_>) -> Option<String> {
-    let open =
-        cx.node.members().filter(|member| member.status == Status::Alive && !member.versions.take_calls());
+    // The snapshot does not say which program a member has.
+    let is_met = |name: &[u8]| !cx.node.awaits(name) && cx.node.absence(name).is_none();
+    let open = cx.node.members().filter(|member| {
+        member.status == Status::Alive && !member.versions.take_calls() && is_met(&member.name)
+    });
     let names: Vec<String> =
         open.take(FINDING_NAMES).map(|member| escape::line(&member.name).into_owned()).collect();
     (cx.config.exec.is_on() && !names.is_empty()).then(|| names.join(", "))

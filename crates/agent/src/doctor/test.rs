@@ -70,7 +70,6 @@ pub(super) struct Test {
     number: u64,
     pub(super) name: Text,
     pub(super) addr: SocketAddr,
-    pub(super) status: Status,
     began: Instant,
     packets: Packets,
     /// The direct call first, then those over other members.
@@ -95,7 +94,6 @@ impl Test {
             number,
             name: member.name.clone(),
             addr,
-            status: member.status,
             began: cx.clock.now,
             packets: Packets::new(number, addr, cx.clock.now),
             calls: Vec::new(),
@@ -144,6 +142,7 @@ impl Test {
             .node
             .members()
             .filter(|member| member.status == Status::Alive && member.versions.take_calls())
+            .filter(|member| cx.node.absence(&member.name).is_none())
             .filter(|member| member.name != self.name && *member.name != *cx.node.name())
             .collect();
         rng.shuffle(&mut others);

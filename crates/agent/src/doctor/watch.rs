@@ -75,7 +75,9 @@ impl Watch {
             return None;
         }
         let member = cx.node.members().find(is_it)?;
-        let can_answer = member.status == Status::Alive && member.versions.take_calls();
+        let can_answer = member.status == Status::Alive
+            && member.versions.take_calls()
+            && cx.node.absence(&member.name).is_none();
         if !can_answer || *member.name == *cx.node.name() || self.tested.contains_key(&member.name) {
             return None;
         }

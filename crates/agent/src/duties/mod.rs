@@ -350,10 +350,7 @@ impl Duties {
         self.absence.look(cx);
         for member in members {
             match kind {
-                MemberEventKind::Join => {
-                    self.give(lease::Input::Joined(&member.name), cx);
-                    self.offers.repeat(&member.name, cx);
-                }
+                MemberEventKind::Join => self.on_joined(&member.name, cx),
                 MemberEventKind::Leave | MemberEventKind::Reap => {
                     self.offers.forget(&member.name);
                     self.give(lease::Input::Left(&member.name), cx);
@@ -361,6 +358,12 @@ impl Duties {
                 MemberEventKind::Failed | MemberEventKind::Update => {}
             }
         }
+    }
+
+    /// Tells a new agent what it cannot know: that of a new member, or the next one after a restart.
+    pub(crate) fn on_joined(&mut self, name: &Text, cx: &mut Cx<'_>) {
+        self.give(lease::Input::Joined(name), cx);
+        self.offers.repeat(name, cx);
     }
 
     /// Takes a message about leases. Returns whether it is one.

@@ -1,30 +1,36 @@
 //! The side of the client: has the agents of other hosts run its commands, and passes on what they answer.
 //!
-//! Invariant: the last record that a client gets for a request is its end, and it gets exactly one.
+//! A command for a host whose agent is being restarted waits for the next agent. Invariant: the last record that a
+//! client gets for a request is its end, and it gets exactly one.
 
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket, Waiter};
 use crate::escape;
 use crate::io::ChildStatus;
-use crate::limits::EXEC_INPUT;
+use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
 use crate::words::{Piece, Request, Words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Status};
+use villein_core::member::{Absence, CallNews, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
+
+/// Refusal of a command for which there is no room.
+const TOO_MANY: &str = "this agent has too many commands under way: run fewer at once (-at-once)";
 
 /// Commands that clients of this agent have asked for.
 #[derive(Debug, Default)]
 pub(super) struct Asking {
     calls: BTreeMap<StreamId, Ticket>,
+    /// Commands that wait for the end of a restart.
+    postponed: BTreeMap<Ticket, request::Exec>,
 }
 
 impl Asking {
-    pub(super) fn ask(client: Ticket, asked: &request::Exec, cx: &mut Cx<'_>) {
+    pub(super) fn ask(&mut self, client: Ticket, asked: request::Exec, cx: &mut Cx<'_>) {
         let refuse = |why: &str, cx: &mut Cx<'_>| tell_end(client, ExecEnd::Refused(why.into()), cx);
         let length: usize = asked.command.iter().map(|word| word.len() + 1).sum();
         let input = asked.input.as_deref().unwrap_or_default();
@@ -36,6 +42,13 @@ impl Asking {
         };
         if member.status != Status::Alive {
             return tell_end(client, ExecEnd::Lost(member.status.name().into()), cx);
+        }
+        if is_restarting(&asked, cx) {
+            if self.postponed.len() >= EXEC_POSTPONED {
+                return refuse(TOO_MANY, cx);
+            }
+            self.postponed.insert(client, asked);
+            return;
         }
         if !member.versions.take_calls() {
             return refuse("its agent does not know 'exec': it is one of Serf, or a Villein before 0.2", cx);
@@ -52,16 +65,27 @@ impl Asking {
         cx.command(Waiter::Exec(client), call);
     }
 
+    /// Asks the hosts whose restart is over.
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let due: Vec<_> = self.postponed.extract_if(.., |_, asked| !is_restarting(asked, cx)).collect();
+        for (client, asked) in due {
+            self.ask(client, asked, cx);
+        }
+    }
+
     pub(super) fn on_calling(&mut self, client: Ticket, reply: &Reply, cx: &mut Cx<'_>) {
         if let Reply::Calling { call } = reply {
             self.calls.insert(*call, client);
         } else {
-            let why = "this agent has too many commands under way: run fewer at once (-at-once)";
-            tell_end(client, ExecEnd::Refused(why.into()), cx);
+            tell_end(client, ExecEnd::Refused(TOO_MANY.into()), cx);
         }
     }
 
     pub(super) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+        if self.postponed.remove(&client).is_some() {
+            let why = "its agent is being restarted; the command will not begin";
+            return tell_end(client, ExecEnd::Lost(why.into()), cx);
+        }
         let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
         if !cx.node.is_ringing(call) {
             return say(call, &Words::Stop, cx);
@@ -81,6 +105,7 @@ impl Asking {
     }
 
     pub(super) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        self.postponed.retain(|client, _| client.conn != conn);
         self.calls.retain(|call, client| {
             let stays = client.conn != conn;
             if !stays {
@@ -124,6 +149,10 @@ impl Asking {
             tell_end(client, end, cx);
         }
     }
+}
+
+fn is_restarting(asked: &request::Exec, cx: &Cx<'_>) -> bool {
+    cx.node.absence(&asked.node) == Some(Absence::Restarting)
 }
 
 /// Why nothing more is heard from the other agent.

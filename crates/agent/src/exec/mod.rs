@@ -32,8 +32,8 @@ pub(crate) struct Exec {
 
 impl Exec {
     /// Has a command run for a client.
-    pub(crate) fn ask(client: Ticket, request: &request::Exec, cx: &mut Cx<'_>) {
-        Asking::ask(client, request, cx);
+    pub(crate) fn ask(&mut self, client: Ticket, request: request::Exec, cx: &mut Cx<'_>) {
+        self.asking.ask(client, request, cx);
     }
 
     /// Handles the reply to the call that was begun for a client.
@@ -77,6 +77,7 @@ impl Exec {
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.asking.on_tick(cx);
         self.running.on_tick(cx);
     }
 

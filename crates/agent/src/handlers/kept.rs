@@ -56,6 +56,10 @@ pub(crate) enum Record<'a> {
     Done { number: u64, lane: u64 },
 }
 
+/// Number of no handler. With it a [`Record::Done`] says that the agent has ended, and its `number` is the time of the
+/// last event that it heard. Release 0.2.0 takes a new kind of record for damage, and this one for nothing.
+pub(crate) const END: u64 = u64::MAX;
+
 /// The beginning of a file with this mark.
 pub(crate) fn header(mark: Mark) -> Vec<u8> {
     [MAGIC, &mark].concat()
@@ -138,6 +142,8 @@ pub(crate) struct Kept {
     pub(crate) events: BTreeMap<(u64, u64), Pending>,
     /// Whether something in the file could not be read, except for a last record that was not written to its end.
     pub(crate) is_damaged: bool,
+    /// Lamport time of the last event that the agent heard, if it has ended in order.
+    pub(crate) heard: Option<u64>,
 }
 
 impl Kept {
@@ -197,6 +203,7 @@ impl Kept {
                     self.events.remove(&place);
                 }
             }
+            Record::Done { number, lane: END } => self.heard = Some(number),
             Record::Done { number, lane } => {
                 self.events.remove(&(number, lane));
             }

@@ -1,15 +1,16 @@
 //! The live members, by what DNS can ask for: a name, a tag with its value, or an address.
 //!
-//! Decides which names a member has, and the order of members, which is by distance. Invariant: a name below the domain
-//! belongs to one member at most, so that a member cannot get what is meant for another one.
+//! Decides which names a member has, and the order of members, which is by distance. A host that is being rebooted keeps
+//! its name and its address, and is in no answer for a tag. Invariant: a name below the domain belongs to one member at
+//! most, so that a member cannot get what is meant for another one.
 
 use super::message::is_label;
 use crate::follow::host::OUT;
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::Node;
-use villein_core::member::{Member, Status, Tags};
+use villein_core::member::{Absence, Member, Status, Tags};
 use villein_core::time::Duration;
 
 /// Tag with the port of the service that a member offers.
@@ -40,8 +41,9 @@ pub(super) struct Index {
 /// A member's claim to a name.
 struct Claim {
     place: usize,
-    /// Whether this is the member's whole name, and not only its beginning; and whether it has no capitals.
-    strength: (bool, bool),
+    /// Whether the member is alive; whether this is its whole name, and not only its beginning; and whether it has no
+    /// capitals.
+    strength: (bool, bool, bool),
     /// Whether nobody else has an equal claim.
     is_sole: bool,
 }
@@ -55,17 +57,23 @@ impl Index {
             (Some(own), Some(other)) => own.distance(other),
             _ => Duration::MAX,
         };
-        Index::new(node.members().map(|member| (distance(&member.name), member)).collect())
+        let members = node.members().map(|member| (distance(&member.name), member)).collect();
+        Index::new(members, |name| node.absence(name) == Some(Absence::Away))
     }
 
-    fn new(mut members: Vec<(Duration, Member)>) -> Index {
-        members.retain(|(_, member)| member.status == Status::Alive && can_be_reached(member.addr.ip()));
+    fn new(mut members: Vec<(Duration, Member)>, is_away: impl Fn(&[u8]) -> bool) -> Index {
+        let alive = members.iter().filter(|(_, member)| member.status == Status::Alive);
+        let taken: BTreeSet<IpAddr> = alive.map(|(_, member)| member.addr.ip()).collect();
+        members.retain(|(_, member)| {
+            let keeps_name = || is_away(&member.name) && !taken.contains(&member.addr.ip());
+            can_be_reached(member.addr.ip()) && (member.status == Status::Alive || keeps_name())
+        });
         // Members come sorted by name, and those at the same distance stay so.
         members.sort_by_key(|(distance, _)| *distance);
         let mut index = Index { by_name: names(&members), ..Index::default() };
         for (place, (_, member)) in members.into_iter().enumerate() {
             let label = label(&member.name).filter(|label| index.by_name.get(&lower(label)) == Some(&place));
-            if !member.tags.contains_key(OUT.as_bytes()) {
+            if member.status == Status::Alive && !member.tags.contains_key(OUT.as_bytes()) {
                 for (name, value) in
                     member.tags.iter().filter(|(name, value)| is_label(name) && is_label(value))
                 {
@@ -113,7 +121,11 @@ fn names(members: &[(Duration, Member)]) -> BTreeMap<Vec<u8>, usize> {
     let mut claims: BTreeMap<Vec<u8>, Claim> = BTreeMap::new();
     for (place, (_, member)) in members.iter().enumerate() {
         let Some(label) = label(&member.name) else { continue };
-        let strength = (label.len() == member.name.len(), !label.iter().any(u8::is_ascii_uppercase));
+        let strength = (
+            member.status == Status::Alive,
+            label.len() == member.name.len(),
+            !label.iter().any(u8::is_ascii_uppercase),
+        );
         let claim = Claim { place, strength, is_sole: true };
         match claims.entry(lower(label)) {
             Entry::Vacant(free) => drop(free.insert(claim)),
@@ -176,7 +188,7 @@ pub(super) mod tests {
     /// Index of members, each one farther away than the one before.
     pub(in super::super) fn index(members: impl IntoIterator<Item = Member>) -> Index {
         let at = |(place, member)| (Duration::from_millis(place as u64), member);
-        Index::new(members.into_iter().enumerate().map(at).collect())
+        Index::new(members.into_iter().enumerate().map(at).collect(), |name| name.starts_with(b"away"))
     }
 
     fn last(host: &Host) -> u8 {
@@ -205,6 +217,24 @@ pub(super) mod tests {
             None,
             "a label can have dots, and no member has it"
         );
+    }
+
+    #[test]
+    fn a_host_that_is_away_keeps_what_no_live_one_has_taken() {
+        let away =
+            |name: &[u8], last| Member { status: Status::Left, ..member(name, last, &[("role", "web")]) };
+        let index = index([
+            away(b"away1", 1),
+            away(b"away2", 2),
+            away(b"away3", 3),
+            member(b"new", 2, &[]),
+            member(b"away3.b", 4, &[]),
+        ]);
+        assert_eq!(
+            [b"away1", b"away2", b"away3"].map(|name| index.named(name).map(last)),
+            [Some(1), None, Some(4)]
+        );
+        assert_eq!((index.at([10, 0, 0, 1].into()).count(), index.tagged(b"role", b"web").count()), (1, 0));
     }
 
     #[test]

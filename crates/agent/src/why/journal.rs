@@ -3,10 +3,12 @@
 //! The journal is made of the node's notes and of the times at which packets came. It keeps one day. Invariant: a
 //! member's traces are in the order of time, and each member has a bounded number of them.
 
+use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
 use crate::words::Sight;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use villein_core::member::Absence;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -144,8 +146,9 @@ impl Journal {
         ports.next().filter(|from| from.port() != addr.port() && ports.next().is_none())
     }
 
-    /// Records a note of the node, if it is about a failure.
-    pub(crate) fn on_note(&mut self, note: &Note, now: Instant) {
+    /// Records a note of the node, if it is about a failure. `absence` tells of members that have said why they go: it
+    /// is no failure that they do not answer.
+    pub(crate) fn on_note(&mut self, note: &Note, absence: impl Fn(&[u8]) -> Option<Absence>, now: Instant) {
         let me = self.me.clone();
         let (node, by, what) = match note {
             Note::FoundSilent { node } => (node, &me, Sight::Silent),
@@ -160,9 +163,17 @@ impl Journal {
             }
             Note::CalledDead { node, from } => (node, from, Sight::CalledFailed),
             Note::SuspicionRefuted { node } => (node, node, Sight::Back),
-            Note::MemberJoined { name, .. } if self.members.contains_key(name) => (name, name, Sight::Back),
+            Note::MemberFailed { name, .. } if absence(name).is_some() => (name, &me, Sight::CalledFailed),
+            Note::MemberJoined { name, .. } | Note::MemberRestarted { name }
+                if self.members.contains_key(name) =>
+            {
+                (name, name, Sight::Back)
+            }
             _ => return,
         };
+        if what != Sight::Back && is_expected(absence(node)) {
+            return;
+        }
         if !self.members.contains_key(node) {
             self.make_room(now);
         }
@@ -250,7 +261,7 @@ impl Journal {
 }
 
 /// A time in the unit that fits.
-fn ago(time: Duration) -> String {
+pub(super) fn ago(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7200 => format!("{} min", seconds / 60),
@@ -281,7 +292,7 @@ mod tests {
     fn journal(notes: &[(u64, Note)]) -> Journal {
         let mut journal = Journal::new("me".into());
         for (time, note) in notes {
-            journal.on_note(note, at(*time));
+            journal.on_note(note, |_| None, at(*time));
         }
         journal
     }
@@ -362,8 +373,8 @@ mod tests {
     fn the_journal_is_bounded() {
         let mut journal = Journal::new("me".into());
         for number in 0..2 * WHY_MEMBERS as u64 {
-            journal.on_note(&suspected(&number.to_string(), "a"), at(number));
-            journal.on_note(&suspected("busy", &number.to_string()), at(number));
+            journal.on_note(&suspected(&number.to_string(), "a"), |_| None, at(number));
+            journal.on_note(&suspected("busy", &number.to_string()), |_| None, at(number));
         }
         assert_eq!(journal.members.len(), WHY_MEMBERS);
         assert_eq!(journal.members[&b"busy"[..]].traces.len(), WHY_TRACES);

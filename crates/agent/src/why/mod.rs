@@ -4,12 +4,13 @@
 //! agents are asked what they saw, those that accused the member first. Invariant: each request of a client is answered
 //! once, at the latest after [`WHY_TIME`].
 
+pub(crate) mod absence;
 pub(crate) mod journal;
 
 use self::journal::{Standout, Trace};
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket, Waiter};
-use crate::limits::{WHY_ASKED, WHY_SAME, WHY_TIME};
+use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME, WHY_TIME};
 use crate::words::{Recalled, Sight, Words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -59,6 +60,7 @@ impl Why {
             .members()
             .filter(|member| member.status == Status::Alive && member.versions.take_calls())
             .filter(|member| member.name != node && *member.name != *cx.node.name())
+            .filter(|member| cx.node.absence(&member.name).is_none())
             .collect();
         self.rng.shuffle(&mut others);
         others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
@@ -147,20 +149,36 @@ impl Question {
 
     fn account(self, cx: &Cx<'_>) -> Account {
         let member = cx.node.members().find(|member| member.name == self.node);
-        let traces = merged(self.traces).into_iter().map(|trace| {
-            let seconds = (cx.clock.now.since(trace.at).as_millis() + 500) / 1000;
-            TraceRecord {
-                at: cx.clock.unix_seconds.saturating_sub_unsigned(seconds as u64),
-                offset: cx.clock.offset_seconds,
-                by: trace.by,
-                kind: trace.what.kind().into(),
-                what: trace.what.told().into(),
-            }
-        });
+        let record = |ago: Duration, by: Text, (kind, what): (&str, &str)| TraceRecord {
+            at: cx.clock.unix_seconds.saturating_sub_unsigned(((ago.as_millis() + 500) / 1000) as u64),
+            offset: cx.clock.offset_seconds,
+            by,
+            kind: kind.into(),
+            what: what.into(),
+        };
+        let story = merged(self.traces);
+        let is_told = story.iter().any(|trace| trace.what == Sight::CalledFailed);
+        let seen = |trace: Trace| {
+            record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.told()))
+        };
+        let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
+        let gone = cx.node.gone_for(&self.node).unwrap_or_default();
+        let has_failed = member.as_ref().is_some_and(|member| member.status == Status::Failed);
+        if let Some(absence) = cx.node.absence(&self.node) {
+            traces.push(record(gone, self.node.clone(), absence::told(absence)));
+        } else if has_failed && !is_told {
+            // No agent that saw it runs any more, or it is more than a day ago.
+            traces.push(record(
+                gone,
+                cx.node.name().into(),
+                (Sight::CalledFailed.kind(), Sight::CalledFailed.told()),
+            ));
+        }
+        traces.sort_by_key(|trace| trace.at);
         Account {
             status: member.map(|member| member.status.name().into()).unwrap_or_default(),
-            failures: self.failures as u64,
-            traces: traces.collect(),
+            failures: self.failures.max(usize::from(has_failed && gone < WHY_DAY)) as u64,
+            traces,
             node: self.node,
         }
     }

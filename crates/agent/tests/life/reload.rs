@@ -260,3 +260,67 @@ fn tags_of_a_tags_file_stay() {
     assert_eq!(reload(&mut lab, r#"{"tags": {"a": "b"}}"#), refused);
     assert_eq!((tags(&lab).as_str(), lab.saving.len()), ("kept=1", 0));
 }
+
+#[test]
+fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_changes_them() {
+    let start = |text: &str, snapshot: &[u8]| {
+        let mut config = started_with(text);
+        config.node.snapshot = true;
+        Lab::with_snapshot(config, snapshot)
+    };
+    let configured = r#"{"tags": {"role": "web", "rack": "4", "zone": "a"}}"#;
+    let mut first = start(configured, b"");
+    first.client(1);
+    let set = [("role", "db"), ("owner", "two words\n")].map(|(name, value)| (name.into(), value.into()));
+    let change = TagChange { tags: set.into_iter().collect(), delete_tags: vec!["rack".into()] };
+    first.request(1, 1, &Request::Tags(change));
+    let changed = "dc=east,owner=two words\n,role=db,zone=a";
+    assert_eq!(tags(&first), changed);
+
+    // The agent was killed, or has left.
+    let killed = first.snapshot.clone();
+    first.signal(Signal::Interrupt);
+    first.pass(Duration::from_secs(5));
+    for snapshot in [&killed, &first.snapshot] {
+        let next = start(configured, snapshot);
+        assert_eq!(tags(&next), changed);
+        assert!(
+            next.printed.contains("tags that were changed by command stay so: owner, rack, role"),
+            "{}",
+            next.printed
+        );
+    }
+
+    let other = start(r#"{"tags": {"role": "cache", "rack": "4", "zone": "b"}}"#, &killed);
+    assert_eq!(tags(&other), "dc=east,owner=two words\n,role=cache,zone=b");
+    assert_eq!(
+        tags(&start(configured, &other.snapshot)),
+        "dc=east,owner=two words\n,role=web,zone=a",
+        "it is over for good"
+    );
+
+    let mut reloaded = start(configured, &killed);
+    reload(&mut reloaded, configured);
+    let anew = "dc=east,owner=two words\n,rack=4,role=web,zone=a";
+    assert_eq!([tags(&reloaded), tags(&start(configured, &reloaded.snapshot))], [anew, anew]);
+
+    let long = format!(r#"{{"tags": {{"role": "web", "rack": "4", "zone": "{}"}}}}"#, "z".repeat(475));
+    let crowded = start(&long, &killed);
+    assert!(
+        !tags(&crowded).contains("owner") && crowded.printed.contains("leave no room: owner, rack, role"),
+        "{}",
+        crowded.printed
+    );
+}
+
+#[test]
+fn an_away_time_of_zero_counts() {
+    for (texts, nanos) in [
+        ([r#"{"away_time": "5m"}"#, r#"{"away_time": "0"}"#], 0),
+        ([r#"{"away_time": "1s"}"#, "{}"], 1_000_000_000),
+    ] {
+        let Merged { file, .. } =
+            settings::merge(&texts.map(files).concat(), &File::default()).expect("they are right");
+        assert_eq!(file.away_time_ns, Some(nanos));
+    }
+}

@@ -1,8 +1,9 @@
 //! The founding story in containers: three from the image of `cargo xtask image` on Docker's default bridge, with the
 //! image's own command line, and the host of the bridge beside them.
 
+use crate::booted::{docker, docker_says, has_docker};
 use crate::support::{
-    Agent, Folder, Printed, Program, available, client, count, exists, first, members, run, sorted, target,
+    Agent, Folder, Printed, Program, available, client, count, first, members, run, sorted, target,
     wait_until,
 };
 use std::path::Path;
@@ -10,25 +11,9 @@ use std::process::Command;
 
 const GUESTS: [&str; 3] = ["node1", "node2", "node3"];
 
-pub(crate) fn docker(words: &[&str]) -> Printed {
-    run(Command::new("docker").args(words))
-}
-
-/// What a docker command that must succeed prints.
-pub(crate) fn docker_says(words: &[&str]) -> String {
-    let printed = docker(words);
-    assert_eq!(printed.status, Some(0), "docker {}: {}", words.join(" "), printed.stderr);
-    printed.stdout.trim_end().to_owned()
-}
-
 /// Containers need Docker and the program of the distribution; both are said when absent.
 fn can_make_containers() -> bool {
     has_docker() && has_distribution()
-}
-
-pub(crate) fn has_docker() -> bool {
-    let daemon = || docker(&["version", "--format={{.Server.Version}}"]).status == Some(0);
-    available("Docker (a daemon that answers `docker version`)", exists("docker") && daemon())
 }
 
 pub(crate) fn has_distribution() -> bool {

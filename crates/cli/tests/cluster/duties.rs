@@ -1,8 +1,7 @@
 //! Leases among real agents: who holds a name, and how fast it goes on to the next host.
 
 use crate::support::{
-    Agent, Folder, Kind, Printed, Program, Runtime, available, on_every_runtime, run, serf_is_here,
-    wait_until,
+    Agent, Folder, Kind, Printed, Program, Runtime, on_every_runtime, released, run, serf_is_here, wait_until,
 };
 use std::ffi::OsStr;
 use std::io::{Read, Write};
@@ -137,10 +136,6 @@ fn without_voters_nothing_is_held(runtime: Runtime) {
 
 /// The voters are two agents of this release and one of 0.2.0; agents of 0.1.0 and of Serf are members.
 fn restarts_move_nothing_beside_serf_and_older_releases(runtime: Runtime) {
-    let released = |name| {
-        let program = std::env::var_os(name);
-        available(&format!("the program of a release ({name})"), program.is_some()).then_some(program?)
-    };
     let (Some(first), Some(second), true) =
         (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), serf_is_here())
     else {
@@ -153,7 +148,7 @@ fn restarts_move_nothing_beside_serf_and_older_releases(runtime: Runtime) {
         "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
     std::fs::write(folder.path("agent.json"), text).expect("the folder can be written");
     let ours = OsStr::new(Program::Villein.path());
-    let programs = [ours, ours, &second, &first, OsStr::new(Program::Serf.path())];
+    let programs = [ours, ours, second.as_ref(), first.as_ref(), OsStr::new(Program::Serf.path())];
     let start = |at: usize| {
         let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
         let mut command = Command::new(programs[at]);

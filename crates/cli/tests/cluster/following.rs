@@ -185,8 +185,10 @@ fn balancers_and_monitoring_follow_the_hosts() {
     served(&["web2", "web3"]);
 
     // A template that is wrong, and a file that the balancer refuses, change nothing.
+    let line = 1 + HAPROXY.lines().position(|line| line.contains("host.addr")).expect("it names servers");
+    let undefined = format!("haproxy.j2:{line}: 'host.adr' is not defined");
     for (text, told) in [
-        (haproxy().replace("host.addr", "host.adr"), "haproxy.j2:22: 'host.adr' is not defined"),
+        (haproxy().replace("host.addr", "host.adr"), undefined.as_str()),
         (haproxy().replace(" server ", " sever "), "check: exit status 1"),
     ] {
         let before = folder.read("haproxy.cfg");

@@ -1,7 +1,8 @@
 //! Handlers when their agent is restarted or killed: events that wait, and scripts that run.
 
 use crate::support::{
-    Agent, Folder, Kind, Program, Runtime, ask_all, client, count, event, on_every_runtime, wait_until,
+    Agent, Folder, Kind, Program, Runtime, ask_all, client, count, event, on_every_runtime, released,
+    wait_until,
 };
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -18,6 +19,7 @@ on_every_runtime! {
     an_agent_killed_at_any_moment_loses_and_doubles_nothing,
     a_script_with_much_to_say_waits_for_the_next_agent,
     a_file_that_is_damaged_or_cannot_be_used_is_told,
+    nothing_old_runs_after_what_an_older_agent_has_run,
 }
 
 /// A folder with handlers, and the agent that runs them: one after the other, with the same snapshot.
@@ -241,4 +243,58 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
     agent.wait_for("events that wait for handlers would not survive a restart: open ");
     ask_all(&agent, [event("e", None)]);
     host.wait_for("ran", "e ends\n", &agent);
+}
+
+/// Release 0.1.0 does not know the events that wait; release 0.2.0 runs them itself.
+fn nothing_old_runs_after_what_an_older_agent_has_run(runtime: Runtime) {
+    let cases = [
+        ("VILLEIN_RELEASED", true, "e0 e3 e4"),
+        ("VILLEIN_RELEASED", false, "e0 e1 e2 e4"),
+        ("VILLEIN_RELEASED_0_2", true, "e0 e1 e2 e3 e4"),
+    ];
+    for (release, fires, expected) in cases {
+        let Some(program) = released(release) else { return };
+        let host = Host::new(runtime, "127.49.31.1");
+        let handler = format!("-event-handler=user={}", host.patient());
+        let mut first = host.start(&[&handler]);
+        ask_all(&first, ["e0", "e1", "e2"].map(|name| event(name, None)));
+        host.wait_for("ran", "e0\n", &first);
+        first.signal("TERM");
+        first.wait();
+        host.go();
+        host.wait_for("ran", "e0 ends\n", &first);
+
+        let mut command = Command::new(program);
+        command.args([
+            "agent",
+            "-node=a",
+            "-bind",
+            &host.ip,
+            "-rpc-addr",
+            &first.rpc,
+            "-snapshot",
+            &host.shown("snapshot"),
+            &handler,
+        ]);
+        let mut older = Agent::spawn(command, &first.rpc);
+        older.wait_for("EventMemberJoin: a");
+        if fires {
+            ask_all(&older, [event("e3", None)]);
+            host.wait_for("ran", "e3 ends\n", &older);
+        }
+        older.signal("TERM");
+        older.wait();
+        assert!(!older.output().contains("damaged"), "{}", older.output());
+
+        let next = host.start(&[&handler]);
+        ask_all(&next, [event("e4", None)]);
+        host.wait_for("ran", "e4 ends\n", &next);
+        let ran = host.folder.read("ran");
+        assert_eq!(
+            ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "),
+            expected
+        );
+        let is_named = next.output().contains("so these do not run any more: user e1, user e2");
+        assert_eq!(is_named, !expected.contains("e1"), "{}", next.output());
+    }
 }

@@ -4,6 +4,8 @@
 mod addresses;
 mod answers;
 mod bad_input;
+#[path = "../booted/mod.rs"]
+mod booted;
 mod commands;
 mod containers;
 mod doctor;

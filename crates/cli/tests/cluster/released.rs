@@ -3,7 +3,7 @@
 //! The files are in `tests/released`. `VILLEIN_RELEASED` names the program of that release; `.ci/run` builds it.
 
 use crate::support::{
-    Agent, Folder, Printed, Program, Runtime, available, client, count, first, on_every_runtime, run,
+    Agent, Folder, Printed, Program, Runtime, client, count, first, on_every_runtime, released, run,
     wait_until,
 };
 use std::path::{Path, PathBuf};
@@ -96,15 +96,9 @@ fn its_recording_is_read_to_its_end() {
     assert!(refused.is_empty(), "{refused:?}");
 }
 
-/// The program of the release, if it is here.
-fn released() -> Option<PathBuf> {
-    let program = std::env::var_os("VILLEIN_RELEASED").map(PathBuf::from);
-    available("the program of release 0.1.0 (VILLEIN_RELEASED)", program.is_some()).then_some(program?)
-}
-
 /// Everything that members do together works both ways.
 fn its_program_and_this_one_are_one_cluster(runtime: Runtime) {
-    let Some(program) = released() else { return };
+    let Some(program) = released("VILLEIN_RELEASED").map(PathBuf::from) else { return };
     let folder = Folder::new("released-cluster");
     let start = |program: &Path, event_loop: Runtime, host: u8, name: &str| {
         let ip = runtime.here(&format!("127.74.0.{host}"));

@@ -1,11 +1,14 @@
 //! An agent that starts as soon as another one has ended, with the same addresses and the same snapshot: what scripts do,
 //! and service managers.
 
-use crate::support::{Agent, Folder, Kind, Program, Runtime, client, on_every_runtime, wait_until};
+use crate::support::{
+    Agent, Folder, Kind, Program, Runtime, client, count, on_every_runtime, serf_is_here, wait_until,
+};
 use std::thread;
 
 on_every_runtime! {
     the_next_agent_starts_at_once,
+    a_restart_by_sigterm_is_a_failure_only_for_serf,
 }
 
 /// Some addresses at the same time, because a leave takes a second.
@@ -47,4 +50,34 @@ fn restart(runtime: Runtime, ip: &str) {
         let next = start();
         agent = next;
     }
+}
+
+/// So other supervisors than systemd restart an agent.
+fn a_restart_by_sigterm_is_a_failure_only_for_serf(runtime: Runtime) {
+    if !serf_is_here() {
+        return;
+    }
+    let folder = Folder::new("sigterm");
+    let [first, second, third] = [1, 2, 3].map(|host| runtime.here(&format!("127.48.17.{host}")));
+    let (join, snapshot) =
+        (format!("-join={first}"), format!("-snapshot={}", folder.path("snapshot").display()));
+    let watcher = Agent::on_loopback(runtime, &first, "watcher", &[]);
+    let serf = Agent::on_loopback(Program::Serf, &second, "serf", &[&join, "-profile=local"]);
+    let mut agent = Agent::on_loopback(runtime, &third, "again", &[&join, &snapshot]);
+    agent.wait_for("Join completed");
+    serf.wait_for("EventMemberJoin: again");
+    assert_eq!(client(Program::Villein, &agent, &["tags", "-set=role=db"]).status, Some(0));
+    watcher.wait_for("EventMemberUpdate: again");
+
+    agent.signal("TERM");
+    assert_eq!(agent.wait().code(), Some(1));
+    serf.wait_for("EventMemberFailed: again");
+    let _next = Agent::on_loopback(runtime, &third, "again", &[&snapshot]);
+    wait_until("Serf has it back", || count(&serf.output(), "EventMemberJoin: again") == 2, || serf.output());
+    watcher.wait_for("the agent of again is back");
+    let told = ["Join", "Update", "Failed", "Leave"]
+        .map(|kind| count(&watcher.output(), &format!("EventMember{kind}: again")));
+    assert_eq!(told, [1, 1, 0, 0], "{}", watcher.output());
+    let why = client(Program::Villein, &watcher, &["why", "again"]);
+    assert!(why.stdout.starts_with("again is alive; called failed never"), "{why:?}");
 }

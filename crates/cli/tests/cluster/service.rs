@@ -1,129 +1,7 @@
-//! The package's unit under a real systemd: in containers that see the programs of this host, and have all else to
-//! themselves.
+//! The package's unit under a real systemd, on one [booted](crate::booted) host.
 
-use crate::containers::{docker, docker_says, has_docker};
-use crate::support::{Folder, Printed, Program, available, run, wait_until};
-use std::fs;
-use std::path::Path;
-use std::process::Command;
-
-/// Docker mounts the control groups for reading only, and systemd makes some of its own.
-const BOOT: &str = "for groups in /sys/fs/cgroup /sys/fs/cgroup/*; do
-    mount -o remount,rw,bind $groups 2>/dev/null || mount -o remount,rw $groups
-done
-exec /usr/lib/systemd/systemd --unit=basic.target";
-
-/// A file of the package, for a host where the program is `/villein`.
-fn packaged(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist").join(name);
-    fs::read_to_string(path).expect("it is there").replace("/usr/bin/villein", "/villein")
-}
-
-/// A host with systemd, the unit, and no network. It is gone after the test.
-struct Host {
-    name: String,
-    /// What is copied to it.
-    folder: Folder,
-}
-
-impl Host {
-    /// Boots it, if that is possible here.
-    fn boot(test: &str) -> Option<Host> {
-        let systemd = Path::new("/usr/lib/systemd/systemd").exists();
-        if !has_docker() || !available("systemd (Debian's package `systemd`)", systemd) {
-            return None;
-        }
-        let host = Host { name: format!("villein-{}-{test}", std::process::id()), folder: Folder::new(test) };
-        host.make_image();
-        let programs =
-            ["--volume=/usr:/usr:ro".to_owned(), format!("--volume={}:/villein:ro", Program::Villein.path())];
-        docker_says(&[
-            "run",
-            "--detach",
-            "--name",
-            &host.name,
-            "--network=none",
-            "--cgroupns=private",
-            "--cap-add=SYS_ADMIN",
-            "--security-opt=seccomp=unconfined",
-            "--security-opt=apparmor=unconfined",
-            "--tmpfs=/run",
-            "--tmpfs=/tmp:exec",
-            "--env=container=docker",
-            &programs[0],
-            &programs[1],
-            &host.name,
-            "/bin/sh",
-            "-c",
-            BOOT,
-        ]);
-        let booted = || host.run("systemctl is-system-running").stdout;
-        wait_until("systemd has booted", || booted() == "running\n", booted);
-        Some(host)
-    }
-
-    /// An image of empty folders, the names of root and of the package's user, and the unit.
-    fn make_image(&self) {
-        let root = self.folder.path("root");
-        let unit = packaged("villein.service");
-        for folder in ["usr", "dev", "proc", "sys", "run", "tmp", "var", "etc/villein", "etc/systemd/system"]
-        {
-            fs::create_dir_all(root.join(folder)).expect("there is room");
-        }
-        for name in ["bin", "sbin", "lib", "lib64"] {
-            std::os::unix::fs::symlink(format!("usr/{name}"), root.join(name)).expect("there is room");
-        }
-        for (file, text) in [
-            ("passwd", "root:x:0:0:root:/:/bin/sh\nvillein:x:999:999::/var/lib/villein:/usr/sbin/nologin\n"),
-            ("group", "root:x:0:\nvillein:x:999:\n"),
-            ("machine-id", ""),
-            ("systemd/system/villein.service", &unit),
-        ] {
-            fs::write(root.join("etc").join(file), text).expect("there is room");
-        }
-        let mut import = Command::new("sh");
-        import.args(["-c", "tar -C \"$0\" -c . | docker import - \"$1\""]).arg(&root).arg(&self.name);
-        let made = run(&mut import);
-        assert_eq!(made.status, Some(0), "{}", made.stderr);
-    }
-
-    fn run(&self, script: &str) -> Printed {
-        docker(&["exec", &self.name, "sh", "-c", script])
-    }
-
-    /// Writes a file there.
-    fn put(&self, path: &str, text: &str) {
-        let file = self.folder.path("file");
-        fs::write(&file, text).expect("there is room");
-        docker_says(&["cp", &file.display().to_string(), &format!("{}:{path}", self.name)]);
-    }
-
-    fn configure(&self, text: &str) {
-        self.put("/etc/villein/agent.json", text);
-    }
-
-    /// What systemd knows of the service.
-    fn setting(&self, name: &str) -> String {
-        self.run(&format!("systemctl show --value --property={name} villein")).stdout.trim_end().to_owned()
-    }
-
-    /// What an operator sees of the service.
-    fn status(&self) -> String {
-        self.run("systemctl status --no-pager --full villein").stdout
-    }
-
-    fn wait_for(&self, name: &str, value: &str) {
-        wait_until(&format!("{name} is {value}"), || self.setting(name) == value, || self.status());
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        // What was not made cannot be removed, and need not be.
-        let _ = docker(&["rm", "--force", "--volumes", &self.name]);
-        let _ = docker(&["image", "rm", "--force", &self.name]);
-    }
-}
+use crate::booted::{Host, docker_says, packaged};
+use crate::support::wait_until;
 
 #[test]
 fn a_service_with_mistaken_files_stays_down_and_says_why() {
@@ -328,9 +206,7 @@ fn a_host_gets_no_work_any_more_before_its_services_end() {
         host.run("systemctl restart villein-drain; /villein members | grep -c villein_out").stdout,
         "0\n"
     );
-    host.run("systemctl poweroff");
-    let is_off = || docker_says(&["container", "inspect", "--format={{.State.Running}}", &host.name]);
-    wait_until("it is off", || is_off().trim_end() == "false", is_off);
+    host.shut_down();
     let file = host.folder.path("at-the-end");
     docker_says(&["cp", &format!("{}:/at-the-end", host.name), &file.display().to_string()]);
     assert_eq!(host.folder.read("at-the-end"), "", "the balancer has no host left");

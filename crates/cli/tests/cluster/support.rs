@@ -94,6 +94,13 @@ pub(crate) fn serf_is_here() -> bool {
     available("the real serf (Debian's package `serf`)", present)
 }
 
+/// The program of the earlier release that this variable names, if it is here.
+pub(crate) fn released(variable: &str) -> Option<String> {
+    let program = std::env::var(variable).ok();
+    available(&format!("the program of an earlier release ({variable})"), program.is_some())
+        .then_some(program?)
+}
+
 /// A folder that is gone after the test.
 pub(crate) struct Folder(PathBuf);
 

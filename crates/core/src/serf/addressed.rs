@@ -8,7 +8,8 @@
 //! The invariant: nothing is guessed. If it cannot be said which nodes match, the set is empty, and the query takes its
 //! whole time.
 
-use super::members::{Members, Memory};
+use super::entry::Memory;
+use super::members::Members;
 use crate::command::QueryParams;
 use crate::expression::{Allowance, Extent, Refusal};
 use crate::identity::Identity;
@@ -68,9 +69,9 @@ mod tests {
             encode_meta(&tags, 5, &mut meta);
             let addr = WireAddr::from_ip([127, 0, 0, 1].into());
             let identity = Identity::new(name.as_bytes(), addr, 7946, Versions::ours(5), &meta);
-            assert!(members.appear(identity).is_some());
+            assert!(members.appear(identity, Instant::ORIGIN));
         }
-        assert!(members.vanish(b"c", Instant::ORIGIN).is_some());
+        members.vanish(b"c", Instant::ORIGIN);
         members
     }
 

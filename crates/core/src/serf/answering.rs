@@ -369,7 +369,7 @@ impl Serf {
     /// Up to `wanted` random members that can relay.
     fn relays(&self, wanted: usize, cx: &mut Cx<'_>) -> Vec<SocketAddr> {
         let able = self.members.entries().filter(|(identity, entry)| {
-            entry.status == Status::Alive
+            entry.plain == Status::Alive
                 && identity.versions().memberlist_max() >= RELAY_PROTOCOL
                 && identity.name() != self.home.name.as_bytes()
         });

@@ -41,7 +41,8 @@ pub(super) struct Beginning {
 
 impl Beginning {
     pub(super) fn new(replay: bool, restored: &Restored) -> Beginning {
-        let knows_nobody = restored.alive.is_empty() && restored.failed.is_empty();
+        let knows_nobody =
+            [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
         Beginning {
             is_new: knows_nobody && restored.event_clock == 0,
             replay,

@@ -10,18 +10,22 @@ use crate::cx::Cx;
 use crate::limits;
 use crate::note::Note;
 use crate::swim::{Extent, Sums, group};
+use crate::time::Instant;
 use crate::wire::message::{EventSlot, JoinIntent, LeaveIntent, SerfMessage, SerfState, UserEvent};
 use crate::wire::native;
-use crate::wire::serf::{decode_serf, encode_serf};
+use crate::wire::serf::{decode_with_rest, encode_serf};
 use std::collections::BTreeMap;
 
 impl Serf {
     /// Appends the part of the state that `extent` asks for; for a [summary](Extent::Summary) that is [`Sums`].
-    pub(crate) fn encode_state(&self, extent: &Extent, out: &mut Vec<u8>) {
+    pub(crate) fn encode_state(&self, extent: &Extent, now: Instant, out: &mut Vec<u8>) {
         if let Extent::Summary { groups } = extent {
             let mut sums = vec![0; *groups];
             for (identity, entry) in self.members.entries() {
                 sums[group(identity.name(), *groups)] ^= entry.fingerprint(identity.name(), true) as u32;
+            }
+            for (name, fingerprint) in self.absence_fingerprints() {
+                sums[group(name, *groups)] ^= fingerprint as u32;
             }
             return native::append(&Sums { groups: sums, events: self.events.sums() }, out);
         }
@@ -45,12 +49,13 @@ impl Serf {
             events: slots.collect(),
         };
         encode_serf(&SerfMessage::PushPull(state), out);
+        native::encode_absentees(&self.absentees(extent, now), out);
     }
 
     /// Merges a peer's state. Nothing of it is gossiped, because every node gets it by exchanges of its own.
     pub(super) fn merge_state(&mut self, bytes: &[u8], join: bool, cx: &mut Cx<'_>) {
-        let mut state = match decode_serf(bytes) {
-            Ok(SerfMessage::PushPull(state)) => state,
+        let (mut state, rest) = match decode_with_rest(bytes) {
+            Ok((SerfMessage::PushPull(state), rest)) => (state, rest),
             Ok(_) => return cx.note(Note::SerfMalformed { why: "an exchange without a state".to_owned() }),
             Err(error) => return cx.note(Note::SerfMalformed { why: error.to_string() }),
         };
@@ -85,6 +90,7 @@ impl Serf {
         self.beginning.end();
         let times = std::mem::take(&mut state.status_ltimes);
         self.members.share(times.iter().map(|(name, _)| *name));
+        self.merge_absentees(&native::decode_absentees(rest), state.ltime, cx);
         self.merge_intents(times, &state.left_members, cx);
         // They come in the order of the peer's ring, which may begin at any time.
         state.events.sort_by_key(|slot| slot.ltime);
@@ -159,7 +165,7 @@ mod tests {
         for name in ["a", "b"] {
             let identity =
                 Identity::new(name.as_bytes(), config.addr, config.port, Versions::ours(5), &[0xff, 0x80]);
-            assert!(serf.members.appear(identity).is_some());
+            assert!(serf.members.appear(identity, Instant::ORIGIN));
         }
         serf.beginning.end();
         serf
@@ -234,7 +240,7 @@ mod tests {
             }
         }
         let mut bytes = Vec::new();
-        one.encode_state(&Extent::Whole, &mut bytes);
+        one.encode_state(&Extent::Whole, Instant::ORIGIN, &mut bytes);
         for serf in [&mut newcomer, &mut laggard] {
             assert!(merge_bytes(serf, &bytes, false).is_empty());
             assert_eq!(times(serf), times(&one));
@@ -324,10 +330,14 @@ mod tests {
         assert!(merge(&mut other, all(Some(151)), false).is_empty());
         let part_for = |teller: &Serf, events| {
             let mut bytes = Vec::new();
-            teller.encode_state(&Extent::Part { groups: 1, wanted: vec![], events }, &mut bytes);
+            teller.encode_state(
+                &Extent::Part { groups: 1, wanted: vec![], events },
+                Instant::ORIGIN,
+                &mut bytes,
+            );
             bytes
         };
-        let told = |bytes: &[u8]| match decode_serf(bytes) {
+        let told = |bytes: &[u8]| match crate::wire::serf::decode_serf(bytes) {
             Ok(SerfMessage::PushPull(state)) => {
                 state.events.iter().map(|slot| slot.ltime).collect::<Vec<_>>()
             }
@@ -351,12 +361,12 @@ mod tests {
         let state = SerfState { event_ltime: 6, events: events.collect(), ..SerfState::default() };
         assert!(merge(&mut one, state, false).is_empty());
         let mut bytes = Vec::new();
-        one.encode_state(&Extent::Whole, &mut bytes);
+        one.encode_state(&Extent::Whole, Instant::ORIGIN, &mut bytes);
         let mut other = serf();
         assert!(merge_bytes(&mut other, &bytes, true).is_empty());
         assert_eq!(times(&other), times(&one));
         let mut again = Vec::new();
-        other.encode_state(&Extent::Whole, &mut again);
+        other.encode_state(&Extent::Whole, Instant::ORIGIN, &mut again);
         assert_eq!(again, bytes);
         assert_eq!(other.events.slots().count(), 3);
     }

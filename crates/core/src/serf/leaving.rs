@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Here,
+    /// This node has announced an absence. It may end without a leave.
+    Absent,
     Leaving,
     Left,
 }
@@ -49,9 +51,14 @@ impl Leaving {
         Leaving { stage: Stage::Here, leavers: Vec::new(), waits: BTreeMap::new() }
     }
 
-    /// Whether no leave has begun.
+    /// Whether neither a leave nor an absence has begun.
     pub(super) fn is_here(&self) -> bool {
         self.stage == Stage::Here
+    }
+
+    /// Records that this node has announced an absence. From now on it does not say that it stays, which would end that.
+    pub(super) fn begin_absence(&mut self) {
+        self.stage = Stage::Absent;
     }
 }
 
@@ -76,13 +83,17 @@ impl Serf {
                 self.leaving.leavers.push(id);
                 return Ok(());
             }
-            Stage::Here => {}
+            Stage::Here => self.snapshot.on_leave(cx.now, cx.out),
+            // The next process goes on with the cluster of this one.
+            Stage::Absent => {}
         }
+        self.hand_over_events();
         self.leaving.stage = Stage::Leaving;
-        self.snapshot.on_leave(cx.now, cx.out);
         self.leaving.leavers.push(id);
         let name = self.home.name.clone();
-        match self.send_leave_intent(&name, false, swim, cx) {
+        let announced = self.departure.as_ref().map(|departure| departure.ltime);
+        let ltime = announced.unwrap_or_else(|| self.members.clock.tick());
+        match self.send_leave_intent(LeaveIntent { ltime, node: &name, prune: false }, swim, cx) {
             Some(token) => self.await_broadcast(token, Wait::LeaveIntent, cx),
             None => self.announce_death(swim, notices, cx),
         }
@@ -105,7 +116,8 @@ impl Serf {
         if self.leaving.waits.len() >= limits::WAITING_COMMANDS {
             return Err(CommandError::Busy);
         }
-        match self.send_leave_intent(name, prune, swim, cx) {
+        let intent = LeaveIntent { ltime: self.members.clock.tick(), node: name, prune };
+        match self.send_leave_intent(intent, swim, cx) {
             Some(token) => self.await_broadcast(token, Wait::Removal(id), cx),
             None => cx.out.reply(id, Reply::Done),
         }
@@ -203,12 +215,10 @@ impl Serf {
     /// All nodes that are there hear it, including its subject: a subject that is alive must be able to refute.
     fn send_leave_intent(
         &mut self,
-        name: &Text,
-        prune: bool,
+        intent: LeaveIntent<'_>,
         swim: &mut Swim,
         cx: &mut Cx<'_>,
     ) -> Option<Token> {
-        let intent = LeaveIntent { ltime: self.members.clock.tick(), node: name, prune };
         self.on_leave_intent(&intent, Source::Own, cx);
         if !swim.others_live() {
             return None;

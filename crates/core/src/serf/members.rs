@@ -1,81 +1,21 @@
 //! The member table: which nodes are members, and in which state (gossip.md 13.5, 13.6).
 //!
 //! Two sources meet here: the membership layer says which nodes are there, and intents say which nodes join or leave.
-//! This file applies both and returns the consequences; the caller tells others. The invariant: a member is in the
-//! failed or the left list exactly if that is its status.
+//! This file applies both; the caller tells others and the application. The invariant: a member that is gone is in the
+//! list of its status, and no other member is in a list.
 
 use super::clock::Clock;
+use super::entry::{Entry, Memory, Phase};
 use super::gone::Gone;
 use super::intents::{By, Intents, Kind, Said, Upsert};
 use crate::identity::Identity;
 use crate::limits;
-use crate::member::{Member, MemberEventKind, Status};
+use crate::member::{Member, Status};
 use crate::note::Note;
 use crate::text::Text;
 use crate::time::{Duration, Instant, Moment};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry as Place;
-use xxhash_rust::xxh64::xxh64;
-
-/// Knowledge about a member that only this layer has. There may be very many entries, so the fields leave no gap in
-/// memory.
-#[derive(Clone, Debug)]
-pub(super) struct Entry {
-    pub(super) status: Status,
-    pub(super) memory: Memory,
-    /// Kind of the last accepted intent about the member. `by` and `ltime` say how late it was [`said`](Entry::said).
-    kind: Kind,
-    by: By,
-    ltime: u64,
-}
-
-/// How this node knows a member that is here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Memory {
-    /// The membership layer has found the member.
-    Found,
-    /// Only the snapshot names the member.
-    Old,
-    /// The snapshot names the member, and so does another node.
-    Shared,
-}
-
-impl Entry {
-    fn said(&self) -> Said {
-        Said { ltime: self.ltime, by: self.by }
-    }
-
-    /// Records an accepted intent.
-    fn hear(&mut self, kind: Kind, said: Said) {
-        (self.kind, self.by, self.ltime) = (kind, said.by, said.ltime);
-    }
-
-    /// Whether a state lists the member among those that left. A member that has announced its return is not listed,
-    /// even if the membership layer has not found it yet. Readers of the state would conclude that it left after its
-    /// return.
-    pub(super) fn is_listed_as_left(&self) -> bool {
-        self.status == Status::Left && self.kind == Kind::Leave
-    }
-
-    /// Fingerprint of what is known about the member. Not every node knows the members that are gone, so these count
-    /// only if `gone` is set. Members of an earlier life do not count.
-    pub(super) fn fingerprint(&self, name: &[u8], gone: bool) -> u64 {
-        if self.memory != Memory::Found {
-            return 0;
-        }
-        let kind = u64::from(self.status == Status::Leaving || self.is_listed_as_left());
-        if self.status.is_here() || gone { xxh64(name, self.status_ltime() << 1 | kind) } else { 0 }
-    }
-
-    /// Lamport time that a state gives for the member. Readers add one for a member that left (gossip.md 13.13). If
-    /// this node has added one itself, that is taken back here. Otherwise any two nodes would drive each other's clocks
-    /// on forever.
-    pub(super) fn status_ltime(&self) -> u64 {
-        let is_later = self.status == Status::Left && self.by == By::Conclusion;
-        self.ltime.saturating_sub(u64::from(is_later))
-    }
-}
 
 /// Result of applying an intent.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,10 +27,7 @@ pub(super) enum Verdict {
     /// The intent is about an unknown name, and there is no room to remember it.
     Full,
     /// The intent has been applied, and must be passed on.
-    Applied {
-        /// The member that had failed and now counts as left.
-        forced: Option<MemberSnapshot>,
-    },
+    Applied,
     /// This node must announce itself again. It is said to leave but does not, or another node has a time for it that
     /// is not its own.
     Refute,
@@ -128,6 +65,8 @@ pub(crate) struct Members {
     intents: Intents,
     failed: Gone,
     left: Gone,
+    /// Members that count as left and are expected back. They are not forgotten before their time is over.
+    away: Gone,
 }
 
 impl Members {
@@ -141,6 +80,7 @@ impl Members {
             intents: Intents::default(),
             failed: Gone::default(),
             left: Gone::default(),
+            away: Gone::default(),
         }
     }
 
@@ -149,9 +89,8 @@ impl Members {
         let mut members = Members::new();
         let mut entries = Vec::new();
         for identity in identities {
-            let ltime = members.clock.tick();
-            let (status, memory) = (Status::Alive, Memory::Found);
-            let entry = Entry { status, memory, kind: Kind::Join, by: By::Message, ltime };
+            let said = Said { ltime: members.clock.tick(), by: By::Message };
+            let entry = Entry::new(Status::Alive, Memory::Found, Kind::Join, said);
             members.sum ^= entry.fingerprint(identity.name(), false);
             entries.push((identity.clone(), entry));
         }
@@ -180,6 +119,11 @@ impl Members {
         self.table.get_key_value(name).map(|(identity, entry)| (identity, entry.status))
     }
 
+    /// The member with this name, and all that is known of it.
+    pub(super) fn entry(&self, name: &[u8]) -> Option<(&Identity, &Entry)> {
+        self.table.get_key_value(name)
+    }
+
     /// The same as [`get`](Members::get), as a value to keep.
     pub(super) fn seen(&self, name: &[u8]) -> Option<MemberSnapshot> {
         self.get(name).map(|(identity, status)| MemberSnapshot { identity: identity.clone(), status })
@@ -192,6 +136,15 @@ impl Members {
 
     pub(super) fn status(&self, name: &[u8]) -> Status {
         self.table.get(name).map_or(Status::None, |entry| entry.status)
+    }
+
+    /// Status of the member by Serf's rules.
+    pub(super) fn plain(&self, name: &[u8]) -> Status {
+        self.table.get(name).map_or(Status::None, |entry| entry.plain)
+    }
+
+    pub(super) fn phase(&self, name: &[u8]) -> Phase {
+        self.table.get(name).map_or(Phase::None, |entry| entry.phase)
     }
 
     /// Failed members; the one that failed first comes first.
@@ -209,23 +162,28 @@ impl Members {
         self.table.get(name).map_or(Memory::Found, |entry| entry.memory)
     }
 
-    /// Adds a member of an earlier life that was here or, if `gone` says since when, had failed. Has no effect without
-    /// room.
-    pub(super) fn restore(&mut self, identity: Identity, gone: Option<Moment>) {
+    /// Adds a member of an earlier life with this plain status. One that was here is awaited; any other has been gone
+    /// `since`. Returns whether it is new, and there was room.
+    pub(super) fn restore(
+        &mut self,
+        identity: Identity,
+        (plain, phase): (Status, Phase),
+        since: Moment,
+    ) -> bool {
         if self.table.len() >= limits::NODES || self.table.contains_key(&identity) {
-            return;
+            return false;
         }
-        let (kind, Said { ltime, by }) = (Kind::Join, Said::default());
-        let (status, memory) = match gone {
-            Some(_) => (Status::Failed, Memory::Found),
-            None => (Status::Alive, Memory::Old),
-        };
-        self.awaited += usize::from(gone.is_none());
+        let memory = if plain.is_here() { Memory::Old } else { Memory::Found };
+        self.awaited += usize::from(plain.is_here());
         self.changes += 1;
-        if let Some(since) = gone {
-            self.failed.insert(identity.clone(), since);
+        let mut entry = Entry::new(plain, memory, Kind::Join, Said::default());
+        entry.phase = phase;
+        entry.show();
+        if let Some(list) = self.list(&entry) {
+            list.insert(identity.clone(), since);
         }
-        self.table.insert(identity, Entry { status, memory, kind, by, ltime });
+        self.table.insert(identity, entry);
+        true
     }
 
     /// Records that another node knows the members with these names.
@@ -240,14 +198,47 @@ impl Members {
         }
     }
 
-    /// Records that a member is found, or no longer awaited.
-    fn end_wait(&mut self, known: &Entry) {
-        self.awaited -= usize::from(known.memory != Memory::Found);
+    /// The list in which such a member belongs; `None` if it is here.
+    fn list(&mut self, entry: &Entry) -> Option<&mut Gone> {
+        match entry.status {
+            Status::Failed => Some(&mut self.failed),
+            Status::Left if entry.phase.is_expected() => Some(&mut self.away),
+            Status::Left => Some(&mut self.left),
+            Status::None | Status::Alive | Status::Leaving => None,
+        }
     }
 
-    /// Number of members that left.
+    /// Changes the entry of a member, if there is one, and all that follows from it.
+    fn update(&mut self, name: &[u8], now: Instant, change: impl FnOnce(&mut Entry)) {
+        let Some(entry) = self.table.get_mut(name) else { return };
+        let before = entry.clone();
+        change(entry);
+        entry.show();
+        let after = entry.clone();
+        self.sum ^= before.fingerprint(name, false) ^ after.fingerprint(name, false);
+        self.awaited -= usize::from(before.memory != Memory::Found && after.memory == Memory::Found);
+        if (before.status, before.phase) == (after.status, after.phase) {
+            return;
+        }
+        self.changes += 1;
+        let listed = self.list(&before).and_then(|list| list.remove(name));
+        // A failure is as old as the moment at which it was found. A forced leave does not prolong the memory.
+        let has_failed = after.status == Status::Failed && before.status != Status::Failed;
+        let since = listed.filter(|_| !has_failed).map_or(now.into(), |(_, since)| since);
+        let identity = self.get(name).expect("the member has just been changed").0.clone();
+        if let Some(list) = self.list(&after) {
+            list.insert(identity, since);
+        }
+    }
+
+    /// Sets the progress of a member's absence.
+    pub(super) fn set_phase(&mut self, name: &[u8], phase: Phase, now: Instant) {
+        self.update(name, now, |entry| entry.phase = phase);
+    }
+
+    /// Number of members that count as left.
     pub(super) fn left_count(&self) -> usize {
-        self.left.len()
+        self.left.len() + self.away.len()
     }
 
     /// Time since this member failed; `None` if it has not failed.
@@ -257,7 +248,8 @@ impl Members {
 
     /// Time since this member left or failed; `None` if it is here.
     pub(super) fn gone_for(&self, name: &[u8], now: Instant) -> Option<Duration> {
-        self.failed.since(name).or_else(|| self.left.since(name)).map(|gone| gone.until(now))
+        let since = [&self.failed, &self.left, &self.away].into_iter().find_map(|list| list.since(name));
+        since.map(|gone| gone.until(now))
     }
 
     /// Applies the intent that a node leaves, or must be forgotten. `stays` is this node's name, unless this node is
@@ -270,7 +262,7 @@ impl Members {
         now: Instant,
     ) -> Result<Verdict, Note> {
         self.clock.witness(said.ltime)?;
-        let Some(entry) = self.table.get_mut(node) else {
+        let Some(entry) = self.table.get(node) else {
             return Ok(self.remember(node, Kind::Leave, said, now));
         };
         let is_mine = stays == Some(node);
@@ -281,25 +273,11 @@ impl Members {
         if is_mine {
             return Ok(Verdict::Refute);
         }
-        self.sum ^= entry.fingerprint(node, false);
-        entry.hear(Kind::Leave, said);
-        let mut forced = None;
-        match entry.status {
-            Status::Alive => {
-                entry.status = Status::Leaving;
-                self.changes += 1;
-            }
-            Status::Failed => {
-                self.changes += 1;
-                entry.status = Status::Left;
-                let (identity, since) = self.failed.remove(node).expect("each failed member is listed");
-                forced = Some(MemberSnapshot { identity: identity.clone(), status: Status::Left });
-                self.left.insert(identity, since);
-            }
-            Status::Leaving | Status::Left | Status::None => {}
-        }
-        self.sum ^= entry.fingerprint(node, false);
-        Ok(Verdict::Applied { forced })
+        self.update(node, now, |entry| {
+            entry.hear(Kind::Leave, said);
+            entry.plain = if entry.plain.is_here() { Status::Leaving } else { Status::Left };
+        });
+        Ok(Verdict::Applied)
     }
 
     /// Applies the intent that a node has joined, or stays. `stays` is this node's name if a later time for it must be
@@ -312,7 +290,7 @@ impl Members {
         now: Instant,
     ) -> Result<Verdict, Note> {
         self.clock.witness(said.ltime)?;
-        let Some(entry) = self.table.get_mut(node) else {
+        let Some(entry) = self.table.get(node) else {
             return Ok(self.remember(node, Kind::Join, said, now));
         };
         if said <= entry.said() {
@@ -321,14 +299,13 @@ impl Members {
         if stays == Some(node) {
             return Ok(Verdict::Refute);
         }
-        self.sum ^= entry.fingerprint(node, false);
-        entry.hear(Kind::Join, said);
-        if entry.status == Status::Leaving {
-            entry.status = Status::Alive;
-            self.changes += 1;
-        }
-        self.sum ^= entry.fingerprint(node, false);
-        Ok(Verdict::Applied { forced: None })
+        self.update(node, now, |entry| {
+            entry.hear(Kind::Join, said);
+            if entry.plain == Status::Leaving {
+                entry.plain = Status::Alive;
+            }
+        });
+        Ok(Verdict::Applied)
     }
 
     /// Removes the joins from `joined` that are not new. They come from a state and must be sorted by name. Among
@@ -358,7 +335,7 @@ impl Members {
 
     /// Members that have announced a leave and are still here, with the Lamport times of the announcements.
     pub(super) fn leaving(&self) -> impl Iterator<Item = (Identity, u64)> {
-        let leaving = self.table.iter().filter(|(_, entry)| entry.status == Status::Leaving);
+        let leaving = self.table.iter().filter(|(_, entry)| entry.plain == Status::Leaving);
         leaving.map(|(identity, entry)| (identity.clone(), entry.ltime))
     }
 
@@ -367,74 +344,66 @@ impl Members {
         if self.table.len() < limits::NODES || self.table.contains_key(name) {
             return None;
         }
-        let (_, gone) = [self.failed.first(), self.left.first()].into_iter().flatten().min()?;
+        let (_, gone) = [&self.failed, &self.left, &self.away].into_iter().filter_map(Gone::first).min()?;
         let gone = gone.clone();
         self.erase(gone.name())
     }
 
-    /// Adds a node that the membership layer has found, and returns its status; `None` if there is no room.
-    pub(super) fn appear(&mut self, identity: Identity) -> Option<Status> {
-        let has_room = self.table.len() < limits::NODES;
-        let known = match self.table.entry(identity.clone()) {
-            Place::Vacant(_) if !has_room => return None,
-            Place::Vacant(place) => {
-                let intent = self.intents.take(identity.name());
-                let (kind, Said { ltime, by }) =
-                    intent.map_or((Kind::Join, Said::default()), |intent| (intent.kind, intent.said));
-                let status = if kind == Kind::Leave { Status::Leaving } else { Status::Alive };
-                let entry = place.insert(Entry { status, memory: Memory::Found, kind, by, ltime });
-                self.changes += 1;
-                self.sum ^= entry.fingerprint(identity.name(), false);
-                return Some(status);
-            }
-            Place::Occupied(known) => known.remove(),
-        };
-        self.failed.remove(identity.name());
-        self.left.remove(identity.name());
+    /// Adds a node that the membership layer has found. Returns whether there was room.
+    pub(super) fn appear(&mut self, identity: Identity, now: Instant) -> bool {
+        if self.table.contains_key(&identity) {
+            self.update(identity.name(), now, |entry| {
+                // Of a member of an earlier life the intents came before the member.
+                let is_leaving = entry.memory != Memory::Found && entry.kind == Kind::Leave;
+                entry.plain = if is_leaving { Status::Leaving } else { Status::Alive };
+                entry.memory = Memory::Found;
+            });
+            self.change(identity);
+            return true;
+        }
+        if self.table.len() >= limits::NODES {
+            return false;
+        }
+        let intent = self.intents.take(identity.name());
+        let (kind, said) = intent.map_or((Kind::Join, Said::default()), |intent| (intent.kind, intent.said));
+        let plain = if kind == Kind::Leave { Status::Leaving } else { Status::Alive };
+        let entry = Entry::new(plain, Memory::Found, kind, said);
         self.changes += 1;
-        self.end_wait(&known);
-        // Of a member of an earlier life the intents came before the member.
-        let is_leaving = known.memory != Memory::Found && known.kind == Kind::Leave;
-        let status = if is_leaving { Status::Leaving } else { Status::Alive };
-        let entry = Entry { status, memory: Memory::Found, ..known };
-        self.sum ^= known.fingerprint(identity.name(), false) ^ entry.fingerprint(identity.name(), false);
+        self.sum ^= entry.fingerprint(identity.name(), false);
         self.table.insert(identity, entry);
-        Some(status)
+        true
     }
 
     /// Handles a node that the membership layer has lost. It left if it announced that before, and failed otherwise.
-    pub(super) fn vanish(&mut self, name: &[u8], now: Instant) -> Option<(MemberEventKind, MemberSnapshot)> {
-        let (status, kind, list) = match self.status(name) {
-            Status::Leaving => (Status::Left, MemberEventKind::Leave, &mut self.left),
-            Status::Alive => (Status::Failed, MemberEventKind::Failed, &mut self.failed),
-            Status::None | Status::Left | Status::Failed => return None,
-        };
-        let (identity, entry) = self.table.remove_entry(name)?;
-        self.sum ^= entry.fingerprint(name, false);
-        list.insert(identity.clone(), now.into());
-        self.changes += 1;
-        self.end_wait(&entry);
-        self.table.insert(identity.clone(), Entry { status, memory: Memory::Found, ..entry });
-        Some((kind, MemberSnapshot { identity, status }))
+    pub(super) fn vanish(&mut self, name: &[u8], now: Instant) {
+        self.update(name, now, |entry| {
+            entry.plain = match entry.plain {
+                Status::Leaving => Status::Left,
+                Status::Alive => Status::Failed,
+                gone => gone,
+            };
+            entry.memory = Memory::Found;
+            if entry.phase == Phase::Going {
+                entry.phase = Phase::Away;
+            }
+        });
     }
 
     /// Replaces the identity of a node that has changed; its status stays the same.
-    pub(super) fn change(&mut self, identity: Identity) -> Option<MemberSnapshot> {
-        let entry = self.table.remove(&identity)?;
-        self.changes += 1;
-        let status = entry.status;
-        self.table.insert(identity.clone(), entry);
-        Some(MemberSnapshot { identity, status })
+    pub(super) fn change(&mut self, identity: Identity) {
+        if let Some(entry) = self.table.remove(&identity) {
+            self.changes += 1;
+            self.table.insert(identity, entry);
+        }
     }
 
     /// Forgets a member.
     pub(super) fn erase(&mut self, name: &[u8]) -> Option<MemberSnapshot> {
         let (identity, entry) = self.table.remove_entry(name)?;
         self.changes += 1;
-        self.end_wait(&entry);
+        self.awaited -= usize::from(entry.memory != Memory::Found);
         self.sum ^= entry.fingerprint(name, false);
-        self.failed.remove(name);
-        self.left.remove(name);
+        self.list(&entry).and_then(|list| list.remove(name));
         Some(MemberSnapshot { identity, status: entry.status })
     }
 
@@ -504,14 +473,13 @@ mod tests {
             return members;
         }
         members.join_intent(b"b", at(5), None, NOW).unwrap();
-        assert!(members.appear(member("b")).is_some());
+        assert!(members.appear(member("b"), NOW));
         if status == Status::Failed {
             members.vanish(b"b", NOW);
         }
         if matches!(status, Status::Leaving | Status::Left) {
             // The time of the intent must stay the same for all rows of the tables below.
-            let entry = members.table.get_mut(&b"b"[..]).unwrap();
-            entry.status = Status::Leaving;
+            members.update(b"b", NOW, |entry| entry.plain = Status::Leaving);
             if status == Status::Left {
                 members.vanish(b"b", NOW);
             }
@@ -537,18 +505,14 @@ mod tests {
             (Leaving, 6, "applied",    Leaving, (0, 0)),
             (Left,    6, "applied",    Left,    (0, 1)),
             (Failed,  5, "old",        Failed,  (1, 0)),
-            (Failed,  6, "forced",     Left,    (0, 1)),
+            (Failed,  6, "applied",    Left,    (0, 1)),
         ];
         for (before, ltime, verdict, after, after_lists) in rows {
             let mut members = table(before);
             let said = match members.leave_intent(b"b", at(ltime), Some(b"a"), NOW).unwrap() {
                 Verdict::Old => "old",
                 Verdict::Remembered => "remembered",
-                Verdict::Applied { forced: Option::None } => "applied",
-                Verdict::Applied { forced: Some(member) } => {
-                    assert_eq!(member.status, Left);
-                    "forced"
-                }
+                Verdict::Applied => "applied",
                 other => panic!("{other:?}"),
             };
             let row = format!("{before:?} at {ltime}");
@@ -564,7 +528,7 @@ mod tests {
     #[test]
     fn join_intents_follow_the_table() {
         use Status::{Alive, Failed, Leaving, Left, None};
-        let applied = Verdict::Applied { forced: Option::None };
+        let applied = Verdict::Applied;
         let rows = [
             (None, 1, Verdict::Remembered, None),
             (Alive, 5, Verdict::Old, Alive),
@@ -605,7 +569,7 @@ mod tests {
     fn what_is_concluded_counts_least() {
         for join in [in_state(6), at(6)] {
             let mut members = table(Status::Alive);
-            let applied = Ok(Verdict::Applied { forced: None });
+            let applied = Ok(Verdict::Applied);
             assert_eq!(members.leave_intent(b"b", concluded(6), Some(b"a"), NOW), applied);
             assert_eq!(members.status(b"b"), Status::Leaving);
             assert_eq!(members.join_intent(b"b", join, None, NOW), applied);
@@ -614,7 +578,7 @@ mod tests {
             // The same holds for a node that is not a member yet.
             members.leave_intent(b"c", concluded(6), Some(b"a"), NOW).unwrap();
             members.join_intent(b"c", join, None, NOW).unwrap();
-            assert!(members.appear(member("c")).is_some());
+            assert!(members.appear(member("c"), NOW));
             assert_eq!(members.status(b"c"), Status::Alive);
         }
         // A state does not say whether its time is that of a leave; a message does.
@@ -661,21 +625,21 @@ mod tests {
         // The answer has a later time, and its echo is old.
         let ltime = members.clock.time();
         assert_eq!(ltime, 10);
-        assert_eq!(members.join_intent(b"b", at(ltime), None, NOW), Ok(Verdict::Applied { forced: None }));
+        assert_eq!(members.join_intent(b"b", at(ltime), None, NOW), Ok(Verdict::Applied));
         assert_eq!(members.join_intent(b"b", at(ltime), Some(b"b"), NOW), Ok(Verdict::Old));
         // The other node must answer what is said about it.
-        assert_eq!(members.join_intent(b"b", at(12), Some(b"a"), NOW), Ok(Verdict::Applied { forced: None }));
+        assert_eq!(members.join_intent(b"b", at(12), Some(b"a"), NOW), Ok(Verdict::Applied));
     }
 
     #[test]
     fn what_appears_is_alive_unless_an_intent_came_before() {
         let mut members = Members::new();
-        assert!(members.appear(member("a")).is_some());
+        assert!(members.appear(member("a"), NOW));
         members.leave_intent(b"b", at(3), Some(b"a"), NOW).unwrap();
         assert_eq!(members.leave_intent(b"b", at(3), Some(b"a"), NOW), Ok(Verdict::Old));
-        assert!(members.appear(member("b")).is_some());
+        assert!(members.appear(member("b"), NOW));
         members.join_intent(b"c", at(4), None, NOW).unwrap();
-        assert!(members.appear(member("c")).is_some());
+        assert!(members.appear(member("c"), NOW));
         let known: Vec<_> =
             members.entries().map(|(_, entry)| (entry.status, entry.status_ltime())).collect();
         assert_eq!(known, [(Status::Alive, 0), (Status::Leaving, 3), (Status::Alive, 4)]);
@@ -685,21 +649,21 @@ mod tests {
     fn what_vanishes_left_if_it_said_so() {
         let gone = |status| {
             let mut members = table(status);
-            let event = members.vanish(b"b", NOW).map(|(kind, member)| (kind, member.status));
-            (event, lists(&members))
+            members.vanish(b"b", NOW);
+            (members.status(b"b"), lists(&members))
         };
-        assert_eq!(gone(Status::None), (None, (0, 0)));
-        assert_eq!(gone(Status::Alive), (Some((MemberEventKind::Failed, Status::Failed)), (1, 0)));
-        assert_eq!(gone(Status::Leaving), (Some((MemberEventKind::Leave, Status::Left)), (0, 1)));
-        assert_eq!(gone(Status::Left), (None, (0, 1)));
-        assert_eq!(gone(Status::Failed), (None, (1, 0)));
+        assert_eq!(gone(Status::None), (Status::None, (0, 0)));
+        assert_eq!(gone(Status::Alive), (Status::Failed, (1, 0)));
+        assert_eq!(gone(Status::Leaving), (Status::Left, (0, 1)));
+        assert_eq!(gone(Status::Left), (Status::Left, (0, 1)));
+        assert_eq!(gone(Status::Failed), (Status::Failed, (1, 0)));
     }
 
     #[test]
     fn what_returns_is_alive_and_keeps_its_time() {
         for status in [Status::Alive, Status::Leaving, Status::Left, Status::Failed] {
             let mut members = table(status);
-            assert!(members.appear(member("b")).is_some());
+            assert!(members.appear(member("b"), NOW));
             let (_, entry) = members.entries().next().unwrap();
             assert_eq!((entry.status, entry.status_ltime()), (Status::Alive, 5), "{status:?}");
             assert_eq!(lists(&members), (0, 0), "{status:?}");
@@ -709,11 +673,10 @@ mod tests {
     #[test]
     fn a_change_keeps_the_status() {
         let mut members = table(Status::Failed);
-        let changed = members.change(identity("b", 1)).unwrap().member();
-        assert_eq!((changed.port, changed.status), (1, Status::Failed));
-        let known = members.get(b"b").map(|(identity, status)| identity.member(status));
-        assert_eq!(known, Some(changed));
-        assert_eq!(members.change(member("x")), None);
+        members.change(identity("b", 1));
+        members.change(member("x"));
+        let changed = members.seen(b"b").unwrap().member();
+        assert_eq!((changed.port, changed.status, members.len()), (1, Status::Failed, 1));
     }
 
     #[test]
@@ -721,7 +684,7 @@ mod tests {
         let second = Duration::from_secs(1);
         let timeouts = Timeouts { failed: 3 * second, left: 2 * second, intents: second };
         let mut members = table(Status::Failed);
-        members.appear(member("c"));
+        members.appear(member("c"), NOW);
         members.leave_intent(b"c", at(9), None, NOW).unwrap();
         members.vanish(b"c", NOW);
         members.join_intent(b"x", at(9), None, NOW).unwrap();
@@ -749,16 +712,21 @@ mod tests {
     proptest! {
         /// The lists agree with the statuses after any history.
         #[test]
-        fn lists_agree_with_statuses(steps in prop::collection::vec((0u8..5, 0u8..3, 1u64..9), 0..40)) {
+        fn lists_agree_with_statuses(steps in prop::collection::vec((0u8..6, 0u8..3, 1u64..9), 0..40)) {
             let mut members = Members::new();
             for (step, (action, who, ltime)) in steps.into_iter().enumerate() {
                 let now = Instant::from_nanos(step as u64);
                 let name = ["a", "b", "c"][usize::from(who)];
                 match action {
-                    0 => { members.appear(member(name)); }
+                    0 => { members.appear(member(name), now); }
                     1 => { members.vanish(name.as_bytes(), now); }
                     2 => { members.leave_intent(name.as_bytes(), at(ltime), Some(b"a"), now).unwrap(); }
                     3 => { members.join_intent(name.as_bytes(), at(ltime), None, now).unwrap(); }
+                    4 => {
+                        use Phase::{Away, Back, Going, None, Overdue, Restarting};
+                        let phase = [None, Restarting, Going, Away, Overdue, Back][ltime as usize % 6];
+                        members.set_phase(name.as_bytes(), phase, now);
+                    }
                     _ => { members.erase(name.as_bytes()); }
                 }
                 let count = |status| members.entries().filter(|(_, e)| e.status == status).count();

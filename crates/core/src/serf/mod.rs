@@ -4,13 +4,17 @@
 //! broadcasts, direct messages, and events for the application. This file holds the state and dispatches; each noun has
 //! a file of its own. The invariant: no function waits. Whatever takes time is in the state, with a deadline.
 
+mod absence;
 mod addressed;
 mod answering;
 mod asking;
 mod beginning;
 mod clock;
 mod coalesce;
+mod commands;
 mod conflict;
+mod departure;
+mod entry;
 mod events;
 mod exchange;
 mod fetching;
@@ -21,6 +25,7 @@ mod intents;
 mod internal;
 mod joining;
 mod keys;
+mod knocking;
 mod leaving;
 mod members;
 mod news;
@@ -37,7 +42,6 @@ mod tests;
 
 use crate::Stats;
 use crate::broadcast::{SerfQueue, Spoken, Token};
-use crate::command::{Command, CommandError, CommandId, Reply};
 use crate::config::Config;
 use crate::crypto::Version;
 use crate::cx::Cx;
@@ -47,16 +51,18 @@ use crate::member::{Member, MemberEventKind, Status};
 use crate::metric::Metric;
 use crate::note::Note;
 use crate::snapshot::Restored;
-use crate::swim::{Notice, Purpose, Swim, USER_KIND, seal_for_native, send_to_native};
+use crate::swim::{Notice, Purpose, Swim, USER_KIND};
 use crate::time::{Duration, Instant, earlier};
 use crate::timers::Timers;
 use crate::wire::message::{Message, SerfMessage, View};
 use crate::wire::serf::decode_serf;
+use absence::Absences;
 use answering::Answering;
-use asking::{Asking, Client};
+use asking::Asking;
 use beginning::Beginning;
 use coalesce::Delivery;
 use conflict::Rival;
+use departure::Departure;
 use events::{Events, Waiting};
 use fetching::Fetching;
 use handing::Newcomers;
@@ -68,7 +74,7 @@ use members::{MemberSnapshot, Timeouts};
 use presence::Source;
 use reaping::Pruning;
 use rejoining::Rejoining;
-use rotation::{Party, Rotation};
+use rotation::Rotation;
 use sequence::Sequence;
 use snapshot_writer::SnapshotWriter;
 use std::collections::VecDeque;
@@ -85,6 +91,9 @@ const QUEUE_WARNING: usize = 128;
 
 /// Shortest time between two attempts to reach a failed member. Without a pause the attempts would never end.
 const RECONNECT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Shortest time for a knock. Without one a node that has no room for a connection would try again for ever.
+const KNOCK_TIMEOUT_MIN: Duration = Duration::from_millis(10);
 
 /// Bytes that a message of this layer needs in a packet in addition to its own (gossip.md 4.8).
 const PACKET_OVERHEAD: usize = 3;
@@ -112,6 +121,10 @@ enum Due {
     NameCheck,
     /// The key operation that has waited longest.
     Rotation,
+    /// The next step for a member that is expected back.
+    Absence,
+    /// The next members that are told of this node's absence.
+    Departure,
 }
 
 /// The settings that this layer needs.
@@ -119,6 +132,11 @@ enum Due {
 struct Settings {
     protocol: u8,
     gossip_interval: Duration,
+    probe_interval: Duration,
+    probe_timeout: Duration,
+    /// Time that a knock waits for the host of a member that is being restarted.
+    knock_timeout: Duration,
+    knows_absences: bool,
     /// Length of the longest message that fits into a gossip packet.
     gossip_room: usize,
     user_event_size_limit: usize,
@@ -141,6 +159,12 @@ impl Settings {
         Settings {
             protocol: config.protocol,
             gossip_interval: config.profile.gossip_interval,
+            probe_interval: config.profile.probe_interval,
+            probe_timeout: config.profile.probe_timeout,
+            knock_timeout: (config.profile.failure_after / knocking::SILENT)
+                .max(config.profile.probe_timeout)
+                .max(KNOCK_TIMEOUT_MIN),
+            knows_absences: config.versions().know_absences(),
             gossip_room: config.udp_buffer_size.saturating_sub(overhead),
             user_event_size_limit: config.user_event_size_limit.min(limits::USER_EVENT),
             long_event_size_limit: config.long_event_size_limit.min(limits::LONG_EVENT),
@@ -190,6 +214,9 @@ pub(crate) struct Serf {
     beginning: Beginning,
     joining: Joining,
     leaving: Leaving,
+    absences: Absences,
+    /// The absence that this node has announced.
+    departure: Option<Departure>,
     pruning: Pruning,
     sequence: Sequence,
     delivery: Delivery,
@@ -234,6 +261,8 @@ impl Serf {
             beginning: Beginning::new(config.replay, &restored),
             joining: Joining::new(),
             leaving: Leaving::new(),
+            absences: Absences::default(),
+            departure: None,
             pruning: Pruning::new(),
             sequence: Sequence::default(),
             delivery: Delivery::new(config.coalesce),
@@ -298,6 +327,12 @@ impl Serf {
                 }
             }
             SerfMessage::Fetch(fetch) => self.on_fetch(fetch, cx),
+            SerfMessage::Absent(absent) => {
+                if let Some(from) = from {
+                    self.on_absent(absent, from, cx);
+                }
+            }
+            SerfMessage::Noted(noted) => self.on_noted(noted, cx),
             SerfMessage::PushPull(_) => {
                 cx.note(Note::SerfMalformed { why: "a state outside of an exchange".to_owned() });
             }
@@ -305,7 +340,13 @@ impl Serf {
     }
 
     /// Handles a notice of the membership layer.
-    pub(crate) fn on_notice(&mut self, notice: Notice, swim: &mut Swim, cx: &mut Cx<'_>) {
+    pub(crate) fn on_notice(
+        &mut self,
+        notice: Notice,
+        swim: &mut Swim,
+        notices: &mut Vec<Notice>,
+        cx: &mut Cx<'_>,
+    ) {
         match notice {
             Notice::Joined(node) => self.on_joined(&swim.table().get(node).identity, cx),
             Notice::Gone(node) => {
@@ -317,8 +358,15 @@ impl Serf {
                 self.on_conflict(&node, SocketAddr::new(addr.ip(), port), asked, swim, cx);
             }
             Notice::ClaimantSilent { at } => self.on_claimant_silent(at, cx),
-            Notice::RemoteState { state, join } => self.merge_state(&state, join, cx),
+            Notice::RemoteState { state, join } => {
+                let was_back = self.has_returned();
+                self.merge_state(&state, join, cx);
+                if self.has_returned() && !was_back {
+                    swim.renew(notices, cx);
+                }
+            }
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
+            Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, notices, cx),
             Notice::User(body) => self.on_message(None, &body, cx),
             Notice::ExchangeDone { purpose: Purpose::Join(number), to, result } => {
                 self.on_join_exchange(number, to, result, cx);
@@ -337,100 +385,6 @@ impl Serf {
         }
     }
 
-    /// Handles a command of the operator.
-    pub(crate) fn on_command(
-        &mut self,
-        id: CommandId,
-        command: Command,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        let outcome = match command {
-            Command::Join { addrs, ignore_old } => self.join(id, addrs, ignore_old, swim, notices, cx),
-            Command::Leave => self.leave(id, swim, notices, cx),
-            Command::ForceLeave { name, prune } => self.force_leave(id, &name, prune, swim, cx),
-            Command::SetTags(tags) => self.set_tags(id, tags, swim, notices, cx),
-            Command::Query(params) => self.ask(Client::Application(id), &params, swim, cx),
-            Command::EndQuery(key) => {
-                self.end_query(key, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::UserEvent { name, payload, coalesce } => {
-                self.fire_in_turn(id, (name, payload, coalesce), swim, cx)
-            }
-            Command::Respond { key, payload } => {
-                self.respond(key, &payload, cx).map(|()| cx.out.reply(id, Reply::Done))
-            }
-            Command::RespondWithOutput { key, output, length } => {
-                self.respond_with_output(key, &output, length, cx).map(|reply| cx.out.reply(id, reply))
-            }
-            Command::RespondFailed { key, why } => {
-                self.respond_failed(key, &why, cx).map(|()| cx.out.reply(id, Reply::Done))
-            }
-            Command::Keys(request) => self.rotate(Party::Operator(id), request, swim, cx),
-            Command::KeyringKept { token, result } => {
-                self.on_keyring_kept(token, result, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::RememberSeeds(seeds) => {
-                self.snapshot.on_seeds(seeds, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::RememberDrained(why) => {
-                self.snapshot.on_drained(why, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::Call { to, body } => match swim.call(to, body, cx) {
-                Some(call) => {
-                    cx.out.reply(id, Reply::Calling { call });
-                    Ok(())
-                }
-                None => Err(CommandError::Busy),
-            },
-            Command::Say { call, body } => {
-                swim.say(call, body, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::Tell { to, body } => {
-                send_to_native(to, &Message::Tell(&body), cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::Seal { body } => {
-                let datagram = seal_for_native(&Message::Tell(&body), cx);
-                cx.out.reply(id, Reply::Sealed(datagram));
-                Ok(())
-            }
-            Command::HangUp(call) => {
-                swim.hang_up(call, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::Move(ip) => {
-                self.home.addr = self.home.addr.with_ip(ip);
-                swim.relocate(ip, cx);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-            Command::Stop => {
-                // Events that are held for merging count as heard, and nobody would tell them after a restart.
-                self.delivery.flush(&self.members, cx.out);
-                self.snapshot.on_stop(cx.now, cx.out);
-                cx.out.reply(id, Reply::Done);
-                Ok(())
-            }
-        };
-        if let Err(error) = outcome {
-            cx.out.reply(id, Reply::Failed(error));
-        }
-    }
-
     /// Does everything that is due.
     pub(crate) fn on_tick(&mut self, swim: &mut Swim, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
         while let Some(due) = self.timers.pop_due(cx.now) {
@@ -445,6 +399,8 @@ impl Serf {
                 Due::QueueCheck => self.check_queues(cx),
                 Due::NameCheck => self.check_name(swim, cx),
                 Due::Rotation => self.rotate_on(swim, cx),
+                Due::Absence => self.on_absence_due(swim, cx),
+                Due::Departure => self.on_departure_due(cx),
             }
         }
         if self.reap_at().is_some_and(|at| at <= cx.now) {

@@ -1,7 +1,9 @@
 //! Members that come and go: the consequences of the membership layer's notices and of intents (gossip.md 13.5, 13.6).
 //!
-//! The member table has the rules; this file tells others.
+//! The member table has the rules; this file tells others and the application. The invariant: each change of a member
+//! goes through [`Serf::changing`], so the application hears of exactly the changes that it can see.
 
+use super::entry::Phase;
 use super::intents::{By, Said};
 use super::members::{MemberSnapshot, Verdict};
 use super::{Due, Serf};
@@ -34,66 +36,105 @@ pub(super) enum Source {
 impl Serf {
     /// Handles a node that the membership layer has found.
     pub(super) fn on_joined(&mut self, node: &Identity, cx: &mut Cx<'_>) {
-        let is_flapping =
-            self.members.failed_since(node.name(), cx.now).is_some_and(|gone| gone < FLAP_TIMEOUT);
-        if let Some(seen) = self.members.make_room(node.name()) {
+        let name = node.name();
+        let is_flapping = self.members.failed_since(name, cx.now).is_some_and(|gone| gone < FLAP_TIMEOUT);
+        if let Some(seen) = self.members.make_room(name) {
             self.reaped(&seen, cx);
         }
         self.note_if_new(node, cx.now);
-        // The application has not heard of a member of an earlier life.
-        let before = self.members.seen(node.name()).filter(|_| !self.awaits(node.name()));
-        let Some(status) = self.members.appear(node.clone()) else {
-            return cx.note(Note::MembersFull { name: node.name().into() });
-        };
-        cx.count(Metric::MemberJoin, 1.0);
+        let was_restarted = self.members.phase(name) == Phase::Restarting && !self.awaits(name);
+        if !self.changing(name, cx, |serf, cx| serf.members.appear(node.clone(), cx.now)) {
+            return cx.note(Note::MembersFull { name: name.into() });
+        }
+        if was_restarted {
+            cx.note(Note::MemberRestarted { name: name.into() });
+        }
         if is_flapping {
             cx.count(Metric::MemberFlap, 1.0);
         }
-        self.call_off_prune(node.name(), cx);
+        self.call_off_prune(name, cx);
         cx.broadcasts.serf_members = self.members.len();
-        self.await_leave(node.name(), cx);
-        let seen = MemberSnapshot { identity: node.clone(), status };
-        cx.note(Note::MemberJoined { name: seen.name(), ip: node.addr().ip() });
-        let before = before.unwrap_or(MemberSnapshot { identity: node.clone(), status: Status::None });
-        self.report(MemberEventKind::Join, before, &seen, cx);
+        self.await_leave(name, cx);
     }
 
     /// Handles a node that the membership layer has lost.
     pub(super) fn on_gone(&mut self, name: &[u8], cx: &mut Cx<'_>) {
-        let Some(before) = self.members.seen(name) else {
+        if self.members.get(name).is_none() {
             // There was no room for the node, or it was pruned. The coordinate from its acks is still there.
             return cx.coordinates.forget(name);
-        };
-        let Some((kind, seen)) = self.members.vanish(name, cx.now) else { return };
-        let (name, ip) = (seen.name(), seen.identity.addr().ip());
-        if kind == MemberEventKind::Leave {
-            cx.count(Metric::MemberLeft, 1.0);
-            cx.note(Note::MemberLeft { name, ip });
-        } else {
-            cx.count(Metric::MemberFailed, 1.0);
-            cx.note(Note::MemberFailed { name, ip });
-            self.expect_return(cx);
         }
-        self.report(kind, before, &seen, cx);
+        self.changing(name, cx, |serf, cx| serf.members.vanish(name, cx.now));
     }
 
     /// Handles a node whose identity has changed.
     pub(super) fn on_updated(&mut self, node: &Identity, cx: &mut Cx<'_>) {
-        let Some(before) = self.members.seen(node.name()) else { return };
-        let Some(seen) = self.members.change(node.clone()) else { return };
-        if before.identity.socket_addr() != node.socket_addr() {
-            return self.on_relocated(before, &seen, cx);
-        }
-        // Another version of the program makes no difference to the application (gossip.md 9.2).
-        if before.identity.meta() == node.meta() {
-            return;
-        }
-        cx.count(Metric::MemberUpdate, 1.0);
-        cx.note(Note::MemberUpdated { name: seen.name() });
-        self.report(MemberEventKind::Update, before, &seen, cx);
+        self.changing(node.name(), cx, |serf, _| serf.members.change(node.clone()));
     }
 
-    /// Tells the application that this node has another address: a list of members loses the old one and gets the new
+    /// Makes a change to the member with this name, and reports what the application sees of it.
+    pub(super) fn changing<T>(
+        &mut self,
+        name: &[u8],
+        cx: &mut Cx<'_>,
+        change: impl FnOnce(&mut Serf, &mut Cx<'_>) -> T,
+    ) -> T {
+        // The application has not heard of a member of an earlier life.
+        let before = self.members.seen(name).filter(|_| !self.awaits(name));
+        let result = change(self, cx);
+        self.notice_return(name, cx.now);
+        let Some(seen) = self.members.seen(name) else { return result };
+        if !self.awaits(name) {
+            let unknown = || MemberSnapshot { status: Status::None, ..seen.clone() };
+            self.report_change(before.unwrap_or_else(unknown), &seen, cx);
+        }
+        self.keep_absence(&seen, cx);
+        result
+    }
+
+    /// Reports the difference between a member as the application knows it and as it is.
+    fn report_change(&mut self, before: MemberSnapshot, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
+        use Status::{Alive, Failed, Leaving, Left};
+        let (name, ip) = (|| seen.name(), seen.identity.addr().ip());
+        let (kind, metric, note) = match (before.status, seen.status) {
+            (Alive | Leaving, Alive | Leaving)
+                if before.identity.socket_addr() != seen.identity.socket_addr() =>
+            {
+                return self.on_relocated(before, seen, cx);
+            }
+            // Another version of the program makes no difference to the application (gossip.md 9.2).
+            (Alive | Leaving, Alive | Leaving) if before.identity.meta() == seen.identity.meta() => return,
+            (Alive | Leaving, Alive | Leaving) => {
+                (MemberEventKind::Update, Metric::MemberUpdate, Note::MemberUpdated { name: name() })
+            }
+            (_, Alive | Leaving) => {
+                (MemberEventKind::Join, Metric::MemberJoin, Note::MemberJoined { name: name(), ip })
+            }
+            (Alive | Leaving, Left) => {
+                (MemberEventKind::Leave, Metric::MemberLeft, Note::MemberLeft { name: name(), ip })
+            }
+            (Failed, Left) => {
+                (MemberEventKind::Leave, Metric::MemberLeave, Note::MemberForcedLeft { name: name(), ip })
+            }
+            (Alive | Leaving | Left, Failed) => {
+                self.expect_return(cx);
+                (MemberEventKind::Failed, Metric::MemberFailed, Note::MemberFailed { name: name(), ip })
+            }
+            // A member of an earlier life was there before it failed.
+            (Status::None, Failed) => {
+                let was = MemberSnapshot { status: Alive, ..seen.clone() };
+                self.report_change(before, &was, cx);
+                return self.report_change(was, seen, cx);
+            }
+            // One that has left meanwhile was never there for this life of the application.
+            (Status::None, Left) => return self.snapshot.forget(name(), cx),
+            (Left, Left) | (Failed, Failed) | (_, Status::None) => return,
+        };
+        cx.count(metric, 1.0);
+        cx.note(note);
+        self.report(kind, before, seen, cx);
+    }
+
+    /// Tells the application that a member has another address: a list of members loses the old one and gets the new
     /// one.
     fn on_relocated(&mut self, before: MemberSnapshot, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
         let left = MemberSnapshot { status: Status::Left, ..before.clone() };
@@ -107,14 +148,18 @@ impl Serf {
         let by = if matches!(source, Source::State) { By::Conclusion } else { By::Message };
         let said = Said { ltime: intent.ltime, by };
         let stays = self.leaving.is_here().then_some(&*home);
-        match self.members.leave_intent(intent.node, said, stays, cx.now) {
-            Ok(Verdict::Applied { forced }) => {
-                if let Some(seen) = forced {
-                    cx.count(Metric::MemberLeave, 1.0);
-                    cx.note(Note::MemberForcedLeft { name: seen.name(), ip: seen.identity.addr().ip() });
-                    let before = MemberSnapshot { status: Status::Failed, ..seen.clone() };
-                    self.report(MemberEventKind::Leave, before, &seen, cx);
-                }
+        let verdict = self.changing(intent.node, cx, |serf, cx| {
+            let verdict = serf.members.leave_intent(intent.node, said, stays, cx.now)?;
+            // A state says "left" of absent members too, at ever later times. Only a message is a new leave.
+            let is_new = by == By::Message && verdict != Verdict::Refute;
+            let has_ended = is_new && serf.end_absence(intent.node, intent.ltime, cx.now);
+            if is_new && verdict == Verdict::Applied {
+                serf.weigh_leave(intent.node, cx.now);
+            }
+            Ok(if has_ended { Verdict::Applied } else { verdict })
+        });
+        match verdict {
+            Ok(Verdict::Applied) => {
                 if intent.prune {
                     self.prune(intent.node, cx);
                 }
@@ -143,13 +188,15 @@ impl Serf {
         let by = if matches!(source, Source::State) { By::State } else { By::Message };
         let said = Said { ltime: intent.ltime, by };
         let stays = (by == By::State && self.leaving.is_here()).then_some(&*home);
-        match self.members.join_intent(intent.node, said, stays, cx.now) {
+        match self
+            .changing(intent.node, cx, |serf, cx| serf.members.join_intent(intent.node, said, stays, cx.now))
+        {
             Ok(Verdict::Refute) => {
                 cx.note(Note::RefutedTime { ltime: intent.ltime });
                 self.announce(cx);
             }
             verdict => {
-                if self.members.status(intent.node) == Status::Alive {
+                if self.members.plain(intent.node) == Status::Alive {
                     self.call_off_prune(intent.node, cx);
                 }
                 self.after_intent(verdict, (intent.node, SerfMessage::Join(intent.clone())), source, cx);
@@ -159,7 +206,7 @@ impl Serf {
 
     /// Makes sure that a member that is leaving is checked again when it should be gone.
     fn await_leave(&mut self, name: &[u8], cx: &mut Cx<'_>) {
-        if self.members.status(name) == Status::Leaving && !self.timers.contains(Due::Leaving) {
+        if self.members.plain(name) == Status::Leaving && !self.timers.contains(Due::Leaving) {
             self.timers.set(Due::Leaving, cx.now + LEAVE_TIMEOUT);
         }
     }
@@ -191,7 +238,7 @@ impl Serf {
         cx: &mut Cx<'_>,
     ) {
         match verdict {
-            Ok(Verdict::Applied { .. } | Verdict::Remembered) => self.forward_intent(intent, source, cx),
+            Ok(Verdict::Applied | Verdict::Remembered) => self.forward_intent(intent, source, cx),
             Ok(Verdict::Old | Verdict::Refute) => {}
             Ok(Verdict::Full) => cx.note(Note::IntentsFull { name: node.into() }),
             Err(note) => cx.note(note),
@@ -233,7 +280,7 @@ mod tests {
     fn who_is_gone_for_longest_gives_way_to_newcomers() {
         alone(|serf, cx| {
             for number in 0..limits::NODES {
-                assert!(serf.members.appear(identity(&format!("n{number}"))).is_some());
+                assert!(serf.members.appear(identity(&format!("n{number}")), cx.now));
             }
             serf.on_joined(&identity("early"), cx);
             assert_eq!(serf.members.status(b"early"), Status::None, "all are here");

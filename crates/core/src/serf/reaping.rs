@@ -135,6 +135,7 @@ impl Serf {
     fn forgotten(&mut self, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
         cx.coordinates.forget(seen.identity.name());
         self.beginning.part(seen.identity.name());
+        self.absences.forget(seen.identity.name());
         cx.broadcasts.serf_members = self.members.len();
         self.report(MemberEventKind::Reap, seen.clone(), seen, cx);
     }

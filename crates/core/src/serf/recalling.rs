@@ -1,7 +1,7 @@
 //! Members of an earlier life: what the snapshot says of them, until they are found or given up.
 //!
 //! A node that starts has the members of before in its table, with their tags, so that nothing that follows the members
-//! sees fewer of them because this node was restarted. Those that had failed are still failed, for as long as they were.
+//! sees fewer of them because this node was restarted. Those that had failed or were away still are, with their times.
 //! Others are alive until they answer or fail. What other nodes know of them counts more. The application hears of a
 //! member when it is found, as in any other life; of one that is given up it hears that it was there and has failed.
 //!
@@ -9,16 +9,16 @@
 //! if this node hears others. The invariant: a member that is awaited is looked for ([`rejoining`](super::rejoining)).
 
 use super::Serf;
-use super::members::{MemberSnapshot, Memory};
+use super::entry::{Memory, Phase};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::identity::Identity;
 use crate::limits;
-use crate::member::{MemberEventKind, Status, Versions, WireAddr};
-use crate::note::Note;
+use crate::member::{Status, Versions, WireAddr};
 use crate::snapshot::{Details, Restored};
 use crate::text::Text;
 use crate::time::{Duration, Instant, Moment};
+use crate::wire::message::Cause;
 use std::net::SocketAddr;
 
 /// Time for which a node that hears nobody waits for others that are silent. A host may be up minutes before its network.
@@ -31,25 +31,40 @@ impl Serf {
     /// Takes the members of the snapshot into the table, once, and reports the notes about the snapshot.
     pub(crate) fn recall(&mut self, cx: &mut Cx<'_>) {
         let Some(past) = self.past.take() else { return };
-        let Restored { alive, failed, details, oddities, .. } = *past;
+        let Restored { alive, failed, away, details, oddities, .. } = *past;
         for note in oddities {
             cx.note(note);
         }
+        if self.settings.knows_absences && !alive.is_empty() {
+            self.absences.late_until = cx.now + self.settings.probe_timeout;
+        }
         let home = SocketAddr::new(self.home.addr.ip(), self.home.port);
-        let places = [(alive, Status::Alive), (failed, Status::Failed)];
+        let places = [(alive, Status::Alive), (failed, Status::Failed), (away, Status::Left)];
         let places = places
             .into_iter()
             .flat_map(|(places, status)| places.into_iter().map(move |place| (place, status)));
-        for ((name, addr), status) in places.filter(|((name, _), _)| *name != self.home.name) {
+        let me = self.home.name.clone();
+        for ((name, addr), status) in places.filter(|((name, _), _)| *name != me) {
             let details = details.get(&name).cloned().unwrap_or_default();
-            let gone = (status == Status::Failed).then(|| gone_for(&details, cx.date));
+            let (phase, within) = absence(status, &details, cx.date);
+            // A host that was away has failed since its time was over.
+            let went =
+                if (status, phase) == (Status::Left, Phase::Overdue) { details.until } else { details.since };
+            let gone = time_since(went, cx.date);
+            let is_reaped = phase.shows(status) == Status::Failed && gone >= self.settings.timeouts.failed;
             // At this address this node had another name.
-            if addr == home || gone.is_some_and(|gone| gone >= self.settings.timeouts.failed) {
+            if addr == home || is_reaped {
                 self.snapshot.forget(name, cx);
                 continue;
             }
-            let gone = gone.map(|gone| Moment::before(cx.now, gone));
-            self.members.restore(identity(&name, addr, &details), gone);
+            let since = Moment::before(cx.now, gone);
+            if self.members.restore(identity(&name, addr, &details), (status, phase), since)
+                && phase.is_open()
+            {
+                let is_shutdown = details.is_shutdown || status == Status::Left;
+                let cause = if is_shutdown { Cause::Shutdown } else { Cause::Restart };
+                self.expect(&name, (details.announced, cause), within, cx);
+            }
         }
         cx.broadcasts.serf_members = self.members.len();
     }
@@ -72,7 +87,7 @@ impl Serf {
     /// Weighs that an awaited member could not be reached, and gives it up if that is proof enough. `is_back` says that
     /// this node has found another one.
     pub(super) fn on_missed(&mut self, name: &Text, why: &ExchangeError, is_back: bool, cx: &mut Cx<'_>) {
-        let patience = if why.is_refusal() {
+        let patience = if why.is_refusal() || why.is_broken_off() {
             limits::RESTART
         } else if is_back {
             Duration::ZERO
@@ -84,40 +99,48 @@ impl Serf {
         }
     }
 
-    /// Handles the news that a member has left. If it is still awaited, it is forgotten.
+    /// Handles the news that a member has left. If it is still awaited, it will not be found.
     pub(super) fn on_told_left(&mut self, name: &[u8], cx: &mut Cx<'_>) {
-        if self.awaits(name) && self.members.status(name) == Status::Leaving {
-            self.forget_awaited(name, cx);
+        if self.awaits(name) && self.members.plain(name) == Status::Leaving {
+            self.on_gone(name, cx);
         }
     }
 
-    /// Forgets an awaited member. The application has not heard of it.
-    fn forget_awaited(&mut self, name: &[u8], cx: &mut Cx<'_>) {
-        self.members.erase(name);
-        self.beginning.part(name);
-        cx.broadcasts.serf_members = self.members.len();
-        self.snapshot.forget(name.into(), cx);
-    }
-
-    /// Gives up a member of an earlier life: it has failed, or is about to leave. If no other node knows it any more, it is forgotten.
+    /// Gives up a member of an earlier life: it has failed, or has left. If no other node knows it any more, it is
+    /// forgotten; the application has not heard of it.
     pub(super) fn give_up(&mut self, name: &Text, is_back: bool, cx: &mut Cx<'_>) {
-        let Some(seen) = self.members.seen(name).filter(|_| self.awaits(name)) else { return };
-        if is_back && self.members.memory(name) == Memory::Old {
-            return self.forget_awaited(name, cx);
+        match self.members.memory(name) {
+            Memory::Found => {}
+            Memory::Old if is_back => {
+                self.members.erase(name);
+                self.absences.forget(name);
+                self.beginning.part(name);
+                cx.broadcasts.serf_members = self.members.len();
+                self.snapshot.forget(name.clone(), cx);
+            }
+            Memory::Old | Memory::Shared => self.on_gone(name, cx),
         }
-        cx.note(Note::MemberJoined { name: seen.name(), ip: seen.identity.addr().ip() });
-        let before = MemberSnapshot { status: Status::None, ..seen.clone() };
-        self.report(MemberEventKind::Join, before, &seen, cx);
-        self.on_gone(name, cx);
     }
 }
 
-/// Time for which a member has been gone at this date, as far as that is known.
-fn gone_for(details: &Details, date: u64) -> Duration {
-    if details.since < FIRST_DATE {
-        Duration::ZERO
-    } else {
-        Duration::from_secs(date.saturating_sub(details.since))
+/// Time since a date of the snapshot, as far as that is known.
+fn time_since(then: u64, date: u64) -> Duration {
+    if then < FIRST_DATE { Duration::ZERO } else { Duration::from_secs(date.saturating_sub(then)) }
+}
+
+/// Phase of the absence of a member that the snapshot has with this status, and the time that the member has left.
+fn absence(status: Status, details: &Details, date: u64) -> (Phase, Duration) {
+    // The clock of a host that boots may not be set yet.
+    let within = Duration::from_secs(details.until.saturating_sub(date.max(details.since)));
+    match status {
+        Status::Left if within.is_zero() => (Phase::Overdue, within),
+        Status::Left => (Phase::Away, within),
+        Status::Failed if details.announced > 0 => (Phase::Overdue, Duration::ZERO),
+        // A restart of long ago is over, one way or the other.
+        Status::Alive if details.announced > 0 && !within.is_zero() => {
+            (Phase::Restarting, within.min(limits::RESTART))
+        }
+        _ => (Phase::None, Duration::ZERO),
     }
 }
 

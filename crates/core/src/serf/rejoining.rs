@@ -10,7 +10,7 @@
 //! reconnect interval while no node answers. The invariant: a node is being tried, or there is a deadline, or the search
 //! is over.
 
-use super::members::Memory;
+use super::entry::{Memory, Phase};
 use super::{Due, Serf};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
@@ -126,7 +126,9 @@ impl Serf {
         if rejoining.is_back {
             let is_over = cx.now.since(*started) >= SEARCH;
             let is_missing = |(name, _): &Place| {
-                members.memory(name) != Memory::Found || (!is_over && members.status(name) == Status::Failed)
+                let is_away = members.status(name) == Status::Left && members.phase(name) == Phase::Away;
+                let may_return = is_away || members.status(name) == Status::Failed;
+                members.memory(name) != Memory::Found || (!is_over && may_return)
             };
             for places in [&mut rejoining.alive, &mut rejoining.failed] {
                 places.retain(is_missing);

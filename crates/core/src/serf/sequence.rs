@@ -2,8 +2,9 @@
 //!
 //! A node that fires an event gives it the time after the last one that it has heard of. So a time without a known
 //! event shows that something is still on its way: in another packet, in an answer to a comparison, or on a stream, if
-//! it is long. Events after such a gap wait for it. The invariant: no event waits longer than [`PATIENCE`], and events
-//! wait only behind a gap.
+//! it is long. Events after such a gap wait for it. A node that ends leaves them to its next process, which would otherwise
+//! take the gap for delivered. The invariant: in a node that stays no event waits longer than [`PATIENCE`], and events wait
+//! only behind a gap.
 
 use super::Serf;
 use crate::cx::Cx;
@@ -24,6 +25,8 @@ pub(super) struct Sequence {
     count: usize,
     /// End of the wait for the gap before the held events.
     until: Option<Instant>,
+    /// Whether the next process of this node gets the events behind a gap.
+    is_handed_over: bool,
 }
 
 impl Sequence {
@@ -54,7 +57,9 @@ impl Sequence {
         let has_waited =
             self.count > limits::EVENTS_UNDER_WAY || self.until.is_some_and(|until| until <= now);
         if ltime > self.next && !has_waited {
-            self.until.get_or_insert(now + PATIENCE);
+            if !self.is_handed_over {
+                self.until.get_or_insert(now + PATIENCE);
+            }
             return None;
         }
         let events = first.remove();
@@ -90,9 +95,19 @@ impl Serf {
         }
     }
 
-    /// Delivers all events that wait, because no more will come.
+    /// Stops giving up on gaps, if the snapshot tells the next process where to go on. Others send few events to a node
+    /// that leaves, so gaps are usual then.
+    pub(super) fn hand_over_events(&mut self) {
+        if self.snapshot.keeps_clocks() {
+            (self.sequence.is_handed_over, self.sequence.until) = (true, None);
+        }
+    }
+
+    /// Delivers all events that wait for this process, because no more will come.
     pub(super) fn deliver_all(&mut self, cx: &mut Cx<'_>) {
-        self.sequence.skip_to(u64::MAX);
+        if !self.sequence.is_handed_over {
+            self.sequence.skip_to(u64::MAX);
+        }
         self.deliver_ready(cx);
         self.delivery.flush(&self.members, cx.out);
     }
@@ -122,6 +137,15 @@ mod tests {
             }
         }
         all
+    }
+
+    #[test]
+    fn a_node_that_ends_never_passes_a_gap() {
+        let (mut sequence, now) = (Sequence { is_handed_over: true, ..Sequence::default() }, Instant::ORIGIN);
+        assert_eq!(released(&mut sequence, now, &[7, 9]), [7]);
+        assert_eq!(sequence.deadline(), None);
+        assert_eq!(released(&mut sequence, now + PATIENCE, &[10]), [0; 0]);
+        assert_eq!(released(&mut sequence, now + PATIENCE, &[8]), [8, 9, 10]);
     }
 
     #[test]

@@ -6,16 +6,18 @@
 //! to be rewritten. Whatever waits has a deadline, so that an idle node does not wake.
 
 use super::Serf;
+use super::members::MemberSnapshot;
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::io::{Outbox, StoreOp};
 use crate::limits;
-use crate::member::MemberEventKind;
+use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
-use crate::snapshot::{Known, Record, Restored};
+use crate::snapshot::{Details, Known, Record, Restored};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
+use std::net::SocketAddr;
 
 /// Time for which lines are gathered. Serf's agent takes as long, but forgets to write the last ones.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
@@ -36,7 +38,7 @@ pub(super) struct SnapshotWriter {
     rejoin_after_leave: bool,
     /// Name of this node, whose tags are in its configuration.
     home: Text,
-    /// A leave has begun, so nothing but the member clock is recorded.
+    /// A leave has begun, so nothing but clocks is recorded.
     left: bool,
     known: Known,
     /// The present clocks; `known` has them as they were written.
@@ -107,18 +109,44 @@ impl SnapshotWriter {
         match kind {
             MemberEventKind::Join => self.record(Record::Alive(name.clone(), addr), cx),
             MemberEventKind::Update => {}
-            MemberEventKind::Failed => {
-                self.forget(name.clone(), cx);
-                self.record(Record::Failed(name.clone(), addr), cx);
-                if cx.date > 0 {
-                    self.record(Record::Since(name.clone(), cx.date), cx);
-                }
-            }
+            MemberEventKind::Failed => self.gone(node, Record::Failed, cx),
             MemberEventKind::Leave | MemberEventKind::Reap => return self.forget(name, cx),
         }
+        self.tags(node, cx);
+    }
+
+    /// Records the absence of a member, or that it has none, as far as the file does not say so yet.
+    pub(super) fn on_absence(&mut self, seen: &MemberSnapshot, absence: Option<Details>, cx: &mut Cx<'_>) {
+        let announced = absence.as_ref().map_or(0, |absence| absence.announced);
+        if self.known.announced(seen.identity.name()).unwrap_or(0) == announced {
+            return;
+        }
+        if seen.status == Status::Left {
+            if absence.is_none() {
+                return self.forget(seen.name(), cx);
+            }
+            self.gone(&seen.identity, Record::Away, cx);
+            self.tags(&seen.identity, cx);
+        }
+        if self.known.has_member(seen.identity.name()) {
+            absence.unwrap_or_default().of_absence(&seen.name()).for_each(|record| self.record(record, cx));
+        }
+    }
+
+    /// Records that a member has gone now, and may come back. For Serf's agent it is just gone.
+    fn gone(&mut self, node: &Identity, record: fn(Text, SocketAddr) -> Record, cx: &mut Cx<'_>) {
+        let name = Text::from(node.name());
+        self.forget(name.clone(), cx);
+        self.record(record(name.clone(), node.socket_addr()), cx);
+        if cx.date > 0 {
+            self.record(Record::Since(name, cx.date), cx);
+        }
+    }
+
+    fn tags(&mut self, node: &Identity, cx: &mut Cx<'_>) {
         let meta = if node.meta() == Identity::NO_TAGS { &[][..] } else { node.meta() };
-        if self.known.meta(&name) != meta && name != self.home {
-            self.record(Record::Tags(name, meta.into()), cx);
+        if self.known.meta(node.name()) != meta && *self.home != *node.name() {
+            self.record(Record::Tags(node.name().into(), meta.into()), cx);
         }
     }
 
@@ -131,7 +159,7 @@ impl SnapshotWriter {
 
     /// Records the time of a user event that is delivered.
     pub(super) fn on_event(&mut self, ltime: u64, now: Instant) {
-        if self.on && !self.left && ltime > self.event_clock {
+        if self.keeps_clocks() && ltime > self.event_clock {
             self.event_clock = ltime;
             self.await_flush(now);
         }
@@ -139,10 +167,16 @@ impl SnapshotWriter {
 
     /// Records the time of a query that this node must answer, perhaps an internal one.
     pub(super) fn on_query(&mut self, ltime: u64, now: Instant) {
-        if self.on && !self.left && ltime > self.query_clock {
+        if self.keeps_clocks() && ltime > self.query_clock {
             self.query_clock = ltime;
             self.await_flush(now);
         }
+    }
+
+    /// Whether the times of events and queries are recorded. A node that comes back after its leave would deliver those
+    /// again that arrived during it.
+    pub(super) fn keeps_clocks(&self) -> bool {
+        self.on && (!self.left || self.rejoin_after_leave)
     }
 
     /// Records the member clock. It shows `time`, which is one more than the last time seen.
@@ -165,10 +199,21 @@ impl SnapshotWriter {
     /// Records why this node takes no work, or that it does.
     pub(super) fn on_drained(&mut self, why: Text, cx: &mut Cx<'_>) {
         if self.known.drained != why {
-            self.record(Record::Drained(why), cx);
-            // The operator may stop the agent next.
-            self.flush_at = self.flush_at.map(|_| cx.now);
+            self.record_at_once(Record::Drained(why), cx);
         }
+    }
+
+    /// Records the tags of this node that were set by command.
+    pub(super) fn on_own_tags(&mut self, tags: Text, cx: &mut Cx<'_>) {
+        if self.known.own_tags != tags {
+            self.record_at_once(Record::OwnTags(tags), cx);
+        }
+    }
+
+    /// Records a command of the operator, who may kill the agent next.
+    fn record_at_once(&mut self, record: Record, cx: &mut Cx<'_>) {
+        self.record(record, cx);
+        self.flush_at = self.flush_at.map(|_| cx.now);
     }
 
     /// Records that this node leaves. From now on the file is that of a node that no longer knows the cluster, unless

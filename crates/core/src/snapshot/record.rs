@@ -23,12 +23,18 @@ pub(crate) enum Record {
     Failed(Text, SocketAddr),
     /// The member's host was shut down and is to come back.
     Away(Text, SocketAddr),
-    /// Encoded tags of the member; empty if it has none. This and the next two say nothing of unknown members.
+    /// Encoded tags of the member; empty if it has none. This and the next four say nothing of unknown members.
     Tags(Text, Text),
     /// Time at which the member went, in seconds since 1970.
     Since(Text, u64),
     /// Time by which the member is to be back.
     Until(Text, u64),
+    /// Lamport time at which the member said that its agent is restarted; 0 if it is back.
+    Restarts(Text, u64),
+    /// Lamport time at which the member said that its host shuts down.
+    ShutsDown(Text, u64),
+    /// Tags of this node that were set by command, in the words of the driver.
+    OwnTags(Text),
     /// This address was joined, as it was typed.
     Seed(Text),
     /// Why this node takes no work; empty if it does.
@@ -97,6 +103,9 @@ impl Record {
             }
             b"since: " => time().map(|(name, time)| Record::Since(name, time))?,
             b"until: " => time().map(|(name, time)| Record::Until(name, time))?,
+            b"restarts: " => time().map(|(name, ltime)| Record::Restarts(name, ltime))?,
+            b"shuts-down: " => time().map(|(name, ltime)| Record::ShutsDown(name, ltime))?,
+            b"own-tags: " => Record::OwnTags(unescaped(value)),
             b"not-alive: " => Record::NotAlive(checked_name(unescaped(value))?),
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
@@ -127,22 +136,13 @@ impl Record {
                 write_comment("tags", name, out);
                 writeln!(out, " {}", BASE64.encode(meta))
             }
-            Record::Since(name, time) => {
-                write_comment("since", name, out);
-                writeln!(out, " {time}")
-            }
-            Record::Until(name, time) => {
-                write_comment("until", name, out);
-                writeln!(out, " {time}")
-            }
-            Record::Seed(seed) => {
-                write_comment("seed", seed, out);
-                writeln!(out)
-            }
-            Record::Drained(why) => {
-                write_comment("drained", why, out);
-                writeln!(out)
-            }
+            Record::Since(name, time) => write_time("since", name, *time, out),
+            Record::Until(name, time) => write_time("until", name, *time, out),
+            Record::Restarts(name, ltime) => write_time("restarts", name, *ltime, out),
+            Record::ShutsDown(name, ltime) => write_time("shuts-down", name, *ltime, out),
+            Record::OwnTags(tags) => write_text("own-tags", tags, out),
+            Record::Seed(seed) => write_text("seed", seed, out),
+            Record::Drained(why) => write_text("drained", why, out),
             Record::Clock(time) => writeln!(out, "clock: {time}"),
             Record::EventClock(time) => writeln!(out, "event-clock: {time}"),
             Record::QueryClock(time) => writeln!(out, "query-clock: {time}"),
@@ -189,6 +189,18 @@ fn write_comment(key: &str, text: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(key.as_bytes());
     out.extend_from_slice(b": ");
     write_escaped(text, out);
+}
+
+/// Appends a comment with a time of this member.
+fn write_time(key: &str, name: &[u8], time: u64, out: &mut Vec<u8>) -> std::io::Result<()> {
+    write_comment(key, name, out);
+    writeln!(out, " {time}")
+}
+
+/// Appends a comment with nothing but this text.
+fn write_text(key: &str, text: &[u8], out: &mut Vec<u8>) -> std::io::Result<()> {
+    write_comment(key, text, out);
+    writeln!(out)
 }
 
 /// Appends the beginning of a line about a member. If Serf's agent would read the name as two lines, or if the name

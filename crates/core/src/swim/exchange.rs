@@ -81,8 +81,8 @@ pub(super) enum Role {
     PushPull(Option<Purpose>),
     /// This node sends a message for the layer above.
     Letter(Box<[u8]>),
-    /// This node probes the peer.
-    Ping { node: Text, sequence: u32 },
+    /// This node pings the peer: for a probe or a test, or as a [knock](Swim::knock) of the layer above.
+    Ping { node: Text, sequence: u32, is_knock: bool },
 }
 
 impl Streams {
@@ -244,7 +244,17 @@ impl Swim {
         end: Instant,
         cx: &mut Cx<'_>,
     ) {
-        self.dial(to, Role::Ping { node, sequence }, end, cx);
+        self.dial(to, Role::Ping { node, sequence, is_knock: false }, end, cx);
+    }
+
+    /// Pings a node over TCP for the layer above, which gets [`Notice::Knocked`] by `end`. Returns whether there was room.
+    pub(crate) fn knock(&mut self, to: SocketAddr, node: Text, end: Instant, cx: &mut Cx<'_>) -> bool {
+        let has_room = self.streams.has_room();
+        if has_room {
+            let sequence = self.next_sequence();
+            self.dial(to, Role::Ping { node, sequence, is_knock: true }, end, cx);
+        }
+        has_room
     }
 
     /// Sends messages that fit into no datagram, as far as streams may be opened.
@@ -375,7 +385,7 @@ impl Swim {
                 cx.out.close(id);
                 self.finish(id, Ok(()), notices, cx);
             }
-            Role::Ping { node, sequence } => {
+            Role::Ping { node, sequence, .. } => {
                 let ping =
                     Ping { seq: *sequence, node, source: self.source(Dialect::Serf), ..Ping::default() };
                 write(id, cx, |plain| encode_stream_ping(&ping, plain));
@@ -542,7 +552,12 @@ impl Swim {
             }
             (Role::Letter(_), Err(why)) => cx.note(Note::LetterLost { to: peer, why }),
             (Role::Letter(_), Ok(())) => {}
-            (Role::Ping { node, sequence }, result) => self.on_stream_ping_done(node, sequence, result, cx),
+            (Role::Ping { node, is_knock: true, .. }, result) => {
+                notices.push(Notice::Knocked { node, result });
+            }
+            (Role::Ping { node, sequence, .. }, result) => {
+                self.on_stream_ping_done(node, sequence, result, cx);
+            }
         }
         while self.streams.has_room() {
             let Some((to, purpose)) = self.streams.waiting.pop_front() else { return };

@@ -124,6 +124,13 @@ pub(crate) enum Notice {
     },
     /// A message for the layer above that came on a stream.
     User(Vec<u8>),
+    /// A [knock](Swim::knock) is over.
+    Knocked {
+        /// Name of the node that was asked for.
+        node: Text,
+        /// Whether it has answered.
+        result: Result<(), ExchangeError>,
+    },
     /// A join or reconnect is over.
     ExchangeDone {
         /// Purpose that was given to [`Swim::exchange`].
@@ -416,6 +423,15 @@ impl Swim {
         cx: &mut Cx<'_>,
     ) {
         self.announce(meta, Some(token), notices, cx);
+    }
+
+    /// Takes a new incarnation, so that accusations against the earlier process of this node, which may still be on their
+    /// way, do not count against this one.
+    pub(crate) fn renew(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+        if !self.is_moving() {
+            let identity = self.own_entry().identity.clone();
+            self.announce(identity.meta(), None, notices, cx);
+        }
     }
 
     /// Announces, once, that this node leaves. The node goes on answering and gossiping (gossip.md 12).

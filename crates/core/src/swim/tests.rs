@@ -311,6 +311,7 @@ fn describe_notice(swim: &Swim, told: &Notice) -> String {
         Notice::ExchangeDone { purpose, result, .. } => format!("{purpose:?} {result:?}"),
         Notice::OldKey { .. } => unreachable!("these nodes have no keys"),
         Notice::ClaimantSilent { at } => format!("silent {at}"),
+        Notice::Knocked { node, result } => format!("knocked {node} {result:?}"),
         Notice::StateWanted { .. } => unreachable!("answered at once"),
     }
 }

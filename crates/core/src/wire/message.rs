@@ -9,6 +9,9 @@
 
 #![expect(clippy::ref_option_ref, reason = "serde hands fields over by reference")]
 
+mod absence;
+
+pub use self::absence::{Absent, Absentees, Cause};
 use crate::limits;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -362,6 +365,10 @@ pub enum SerfMessage<'a> {
     Offer(Offer),
     /// Asks for an announced event.
     Fetch(#[serde(borrow)] Fetch<'a>),
+    /// The sender goes, and is to come back. Nobody passes this on, and Serf's dialect has no such message.
+    Absent(#[serde(borrow)] Absent<'a>),
+    /// Confirms such a message: its Lamport time, and the name of the member that has heard it.
+    Noted(#[serde(borrow)] JoinIntent<'a>),
 }
 
 /// Intent to leave (gossip.md 13.2, type 0).

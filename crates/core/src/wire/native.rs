@@ -9,7 +9,7 @@
 //! that understand only that.
 
 use super::Dialect;
-use super::message::{Message, SerfMessage, StreamMessage};
+use super::message::{Absentees, Message, SerfMessage, StreamMessage};
 use super::serf::{DecodeError, Fault};
 use crate::coordinate::Coordinate;
 use crate::limits;
@@ -70,6 +70,20 @@ pub fn encode(message: &Message<'_>, out: &mut Vec<u8>) {
 /// Appends any value in postcard, without a version byte.
 pub fn append(value: &impl Serialize, out: &mut Vec<u8>) {
     postcard::serialize_with_flavor::<_, _, ()>(value, Tail(out)).expect("there is always room in memory");
+}
+
+/// Appends the absent members to a state, if there are any.
+pub fn encode_absentees(absentees: &Absentees<'_>, out: &mut Vec<u8>) {
+    if !absentees.0.is_empty() {
+        out.push(VERSION);
+        append(absentees, out);
+    }
+}
+
+/// Decodes the bytes behind a state. Anything else than a list of absent members means nothing there.
+pub fn decode_absentees(rest: &[u8]) -> Absentees<'_> {
+    let list = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::from_bytes(body).ok());
+    list.unwrap_or_default()
 }
 
 /// Decodes a stream message after the version byte.
@@ -136,7 +150,8 @@ fn names<'a>(message: &Message<'a>) -> [&'a [u8]; 2] {
         Message::Alive(alive) => one(alive.node),
         Message::Serf(message) => match message {
             SerfMessage::Leave(intent) => one(intent.node),
-            SerfMessage::Join(intent) => one(intent.node),
+            SerfMessage::Join(intent) | SerfMessage::Noted(intent) => one(intent.node),
+            SerfMessage::Absent(absent) => one(absent.node),
             SerfMessage::Query(query) => one(query.source_node),
             SerfMessage::Response(response) => one(response.from),
             SerfMessage::Relay(relay) => one(relay.name),

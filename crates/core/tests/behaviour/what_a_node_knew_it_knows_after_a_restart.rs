@@ -97,7 +97,7 @@ fn but_others_know_better() {
     lab.run_for(Duration::from_mins(1));
     let again = lab.restart(3, keeper(3));
     lab.run_for(Duration::from_mins(1));
-    assert_eq!(members(&lab, again), ["node0 alive web", "node1 alive", "node3 alive web"]);
+    assert_eq!(members(&lab, again), ["node0 alive web", "node1 alive", "node2 left web", "node3 alive web"]);
     let told = kinds(&lab.take_events(again));
     assert!(told.len() == 1 && told[0].1.len() == 3, "who has left was never there: {told:?}");
 }

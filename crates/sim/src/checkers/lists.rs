@@ -1,6 +1,6 @@
 //! An application can keep a correct list of the members from the member events alone. Each event changes the list, and
-//! in the end it holds all present members with their addresses and tags. Who had failed before the process started is
-//! known from an earlier list.
+//! in the end it holds all present members with their addresses and tags. Who had failed or was away before the process
+//! started is known from an earlier list. A member that has left may still fail, if it has said that it comes back.
 //!
 //! Events are coalesced for a short time, so the list may be late, but it is never wrong for good.
 
@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::Action;
 use villein_core::member::{Event, Member, MemberEventKind, Tags};
+use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 
 /// Address of a member, and its tags.
@@ -58,12 +59,17 @@ impl Checker for Lists {
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
             Sight::Started(host) => {
-                let failed = scene.restored(*host).failed;
-                *self.lists.of(*host) = failed.into_iter().map(|(name, _)| (name, None)).collect();
+                let Restored { failed, away, .. } = scene.restored(*host);
+                *self.lists.of(*host) =
+                    failed.into_iter().chain(away).map(|(name, _)| (name, None)).collect();
             }
             Sight::Action(host, Action::Event(Event::Members { kind, members })) => {
                 let list = self.lists.of(*host);
-                let odd = members.iter().find(|member| !hear(list, *kind, member));
+                let odd = members.iter().find(|member| {
+                    let is_overdue =
+                        *kind == MemberEventKind::Failed && scene.is_overdue(*host, &member.name);
+                    !hear(list, *kind, member) && !is_overdue
+                });
                 return odd.map_or(Ok(()), |odd| {
                     let known = list.get(&odd.name);
                     Err(format!("{host:?} tells {} of {odd:?}, and told {known:?} before", kind.name()))

@@ -5,9 +5,9 @@ use crate::bounds::Bounds;
 use crate::host::addr;
 use crate::network::Latency;
 use crate::seed::Seed;
-use crate::world::Deed;
+use crate::world::{Deed, Return};
 use std::collections::BTreeSet;
-use villein_core::command::{Command, KeyRequest, QueryParams};
+use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
 use villein_core::config::Config;
 use villein_core::crypto::Key;
 use villein_core::member::{Event, Tags};
@@ -216,6 +216,8 @@ fn all_rules_hold_and_count() {
     world.act(Deed::Leave(hosts[7]));
     world.run_for(Bounds::of(&world).agreement(), &mut court);
     court.conclude(&world);
+    world.act(Deed::Return(hosts[1], Return { outage: Outage::Restart, leaves: true, pause: second }));
+    world.run_for(10 * second, &mut court);
     assert_eq!(court.violation().map(ToString::to_string), None);
     for (rule, judged) in court.judged() {
         assert!(judged > 0, "nothing was held to the rule that {rule}");

@@ -1,19 +1,23 @@
 //! The states of a member follow each other in order. It joins, may be updated while it is present, fails or leaves,
-//! and is then forgotten or joins again. A process that starts knows from its snapshot who had failed.
+//! and is then forgotten or joins again. One that has left fails only if it has said that it comes back. A process that
+//! starts knows from its snapshot who had failed or was away, and may learn in silence that others have left.
 //!
 //! The changes are read from the notes, which come at once. Events for the application are coalesced; see
 //! [`lists`](super::lists).
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::io::Action;
 use villein_core::note::Note;
+use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 
 #[derive(Debug, Default)]
 pub(super) struct Transitions {
     members: PerHost<BTreeMap<Text, Stage>>,
+    /// Members that the snapshot of each process has as away.
+    away: PerHost<BTreeSet<Text>>,
     judged: u64,
 }
 
@@ -55,8 +59,13 @@ impl Checker for Transitions {
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
             Sight::Started(host) => {
-                let failed = scene.restored(*host).failed;
-                *self.members.of(*host) = failed.into_iter().map(|(name, _)| (name, Stage::Failed)).collect();
+                let Restored { alive, failed, away, .. } = scene.restored(*host);
+                *self.away.of(*host) = away.iter().map(|(name, _)| name.clone()).collect();
+                let gone = [(failed, Stage::Failed), (alive, Stage::Left), (away, Stage::Left)];
+                let gone = gone
+                    .into_iter()
+                    .flat_map(|(all, stage)| all.into_iter().map(move |(name, _)| (name, stage)));
+                *self.members.of(*host) = gone.collect();
             }
             Sight::Action(host, Action::Note(note)) => {
                 let Some((name, from, to)) = step(note) else { return Ok(()) };
@@ -66,7 +75,13 @@ impl Checker for Transitions {
                 if let Some(to) = to {
                     members.insert(name.clone(), to);
                 }
-                if !from.contains(&stage) {
+                let is_overdue =
+                    (stage, to) == (Some(Stage::Left), Some(Stage::Failed)) && scene.is_overdue(*host, name);
+                // A host that was away may be overdue when the process starts.
+                let was_overdue = stage == Some(Stage::Left)
+                    && matches!(note, Note::MemberForcedLeft { .. })
+                    && self.away.of(*host).remove(name);
+                if !from.contains(&stage) && !is_overdue && !was_overdue {
                     return Err(format!("{host:?} says '{note}' of one that was {stage:?}"));
                 }
             }

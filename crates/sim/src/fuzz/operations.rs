@@ -10,9 +10,9 @@ use crate::checkers::{self, Court};
 use crate::host::addr;
 use crate::network::{Chance, Change, HostId, Latency, Weather};
 use crate::seed::Seed;
-use crate::world::{Deed, World};
+use crate::world::{Deed, Return, World};
 use villein_core::Node;
-use villein_core::command::{Command, KeyRequest, QueryParams};
+use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
 use villein_core::crypto::Keyring;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Secret;
@@ -49,6 +49,7 @@ enum Fate {
     Resume,
     FillDisk(bool),
     LoseDisk,
+    Return(Return),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +110,18 @@ impl Fate {
             4 => Fate::Pause,
             5 => Fate::Resume,
             6 => Fate::FillDisk(bytes.flag()),
-            _ => Fate::LoseDisk,
+            _ => match bytes.byte() {
+                0..128 => Fate::LoseDisk,
+                course => Fate::Return(Return {
+                    outage: if course & 1 == 0 {
+                        Outage::Restart
+                    } else {
+                        Outage::Shutdown(Duration::from_secs(5))
+                    },
+                    leaves: course & 2 == 0,
+                    pause: Duration::from_millis(u64::from(course >> 2 & 31).pow(2) * 10),
+                }),
+            },
         }
     }
 }
@@ -195,6 +207,7 @@ impl Pair {
                     Fate::Kill => Deed::Kill(host),
                     Fate::Unplug { kept } => Deed::Unplug(host, usize::from(kept)),
                     Fate::Leave => Deed::Leave(host),
+                    Fate::Return(course) => Deed::Return(host, course),
                     Fate::Pause => Deed::Pause(host),
                     Fate::Resume => Deed::Resume(host),
                     Fate::FillDisk(is_full) => Deed::FillDisk(host, is_full),

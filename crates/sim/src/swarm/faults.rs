@@ -4,14 +4,17 @@
 use crate::host::Drift;
 use crate::network::{Chance, Change, HostId, Loss, Transport, Weather};
 use crate::seed::Seed;
-use crate::world::{Deed, World};
+use crate::world::{Deed, Return, World};
 use clap::ValueEnum;
 use std::collections::BTreeSet;
-use villein_core::command::{Command, KeyRequest};
+use villein_core::command::{Command, KeyRequest, Outage};
 use villein_core::crypto::Key;
 use villein_core::rng::Rng;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
+
+/// Time in which a process has announced its absence and has left, with any profile.
+const LONGEST_LEAVE: Duration = Duration::from_secs(15);
 
 /// One kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -63,6 +66,10 @@ pub enum Fault {
     Leave,
     /// Operators replace keys, and some nodes miss it; only where there are keys
     Rekey,
+    /// Processes are restarted, and say so
+    Restart,
+    /// Hosts are rebooted, and say so; some take longer than they may
+    Reboot,
 }
 
 impl Fault {
@@ -177,6 +184,11 @@ impl Faults<'_> {
                 return;
             }
             Fault::Leave => vec![(from, Deed::Leave(host)), (until, Deed::Start(host))],
+            Fault::Restart | Fault::Reboot => {
+                // A node that behaves like Serf's agent forgets its cluster when it leaves, perhaps after all was mended.
+                world.join(until + LONGEST_LEAVE, host, &self.hosts[..2]);
+                vec![(from, Deed::Return(host, course(spell, rng)))]
+            }
         };
         let returns = deeds.iter().filter(|(_, deed)| matches!(deed, Deed::Start(_))).count();
         for (at, deed) in deeds {
@@ -215,6 +227,16 @@ impl Faults<'_> {
 
     fn any(&self, rng: &mut Rng) -> HostId {
         self.hosts[rng.below(self.hosts.len())]
+    }
+}
+
+/// Draws the course of a restart or a reboot. Half of them are over at once.
+fn course(Spell { fault, from, until, .. }: Spell, rng: &mut Rng) -> Return {
+    let away = Duration::from_secs(1) + rng.duration_below(Duration::from_secs(60));
+    Return {
+        outage: if fault == Fault::Restart { Outage::Restart } else { Outage::Shutdown(away) },
+        leaves: rng.below(2) == 0,
+        pause: until.since(from) / if rng.below(2) == 0 { 1 } else { 100 },
     }
 }
 

@@ -9,9 +9,9 @@ use crate::checkers::{self, Court, Violation};
 use crate::digest::Digest;
 use crate::network::{Change, HostId, Weather};
 use crate::seed::Seed;
-use crate::world::{Deed, Watcher, World};
+use crate::world::{Deed, Return, Watcher, World};
 use std::collections::BTreeSet;
-use villein_core::command::{Command, KeyRequest, QueryParams};
+use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
 use villein_core::member::Tags;
 use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
@@ -52,11 +52,12 @@ pub(super) fn live(seed: &Seed, without: &BTreeSet<Fault>, watch: &mut impl Watc
     let mut court = Court::new(checkers::all());
     let peace = Bounds::of(&life.world).agreement();
     // Phases: the length, whether the cluster must be at peace at the end, and the change that follows.
-    let parts: [(Duration, bool, Step); 4] = [
+    let parts: [(Duration, bool, Step); 5] = [
         (heal, false, Life::mend),
         (peace, true, Life::upkeep),
         (UPKEEP, false, Life::lose_one),
-        (peace, true, |_| {}),
+        (peace, true, Life::restart_some),
+        (UPKEEP, false, |_| {}),
     ];
     for (length, is_peace, next) in parts {
         let end = life.world.now() + length;
@@ -255,5 +256,20 @@ impl Life {
     fn lose_one(&mut self) {
         let host = self.hosts[self.rng.below(self.hosts.len())];
         self.world.act(Deed::Kill(host));
+    }
+
+    /// Restarts some or all processes of a quiet cluster: at the same moment, or within some seconds.
+    fn restart_some(&mut self) {
+        let one_of = [1, 2, self.hosts.len()][self.rng.below(3)];
+        let within = Duration::from_millis([1, 1000, 20_000][self.rng.below(3)]);
+        for host in self.hosts.clone() {
+            let longest = Duration::from_millis(100 << self.rng.below(7));
+            let pause = self.rng.duration_below(longest);
+            let course = Return { outage: Outage::Restart, leaves: self.rng.below(2) == 0, pause };
+            let at = self.world.now() + self.rng.duration_below(within);
+            if self.rng.below(one_of) == 0 {
+                self.world.plan(at, Deed::Return(host, course));
+            }
+        }
     }
 }

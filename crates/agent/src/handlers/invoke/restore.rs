@@ -1,7 +1,8 @@
 //! Takes over the events and scripts that an earlier agent has left to its handlers.
 //!
-//! Decides which handler gets them, and what happens to an event whose script may have been interrupted. Invariant: each
-//! event goes on waiting, runs, or is named in the log.
+//! Decides which handler gets them, and what happens to an event whose script may have been interrupted. Serf and
+//! release 0.1.0 do not know the file: if one of them has run later events meanwhile, the old ones must not follow those.
+//! Invariant: each event goes on waiting, runs, or is named in the log.
 
 use super::Invoker;
 use super::lane::Waiting;
@@ -9,7 +10,7 @@ use super::run::Run;
 use crate::cx::Cx;
 use crate::escape;
 use crate::handlers::handler::Handler;
-use crate::handlers::kept::{Kept, Script};
+use crate::handlers::kept::{self, Kept, Script};
 use crate::io::Process;
 use crate::limits::HANDLER_INTERRUPTIONS;
 use std::collections::BTreeMap;
@@ -20,13 +21,14 @@ impl Invoker {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
     /// each handler gets the events that waited for it, before later ones.
     pub(crate) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
-        let Kept { handlers, events, is_damaged } = Kept::parse(file);
+        let Kept { handlers, events, is_damaged, heard } = Kept::parse(file);
+        let is_overtaken = heard.is_some_and(|heard| heard < last_event(cx));
         if is_damaged {
             let text = "the events file was damaged: events that waited for handlers may be missing";
             cx.log(Level::Warn, "agent", text);
         }
         let places = self.places(&handlers);
-        let mut unanswered = Vec::new();
+        let (mut unanswered, mut overtaken) = (Vec::new(), Vec::new());
         let mut unwanted: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         let (mut last, mut count) = (None, 0);
         for ((old, lane), pending) in events {
@@ -42,6 +44,7 @@ impl Invoker {
                     self.take_over((place, before), event, process, cx);
                 }
                 _ if event.job.is_query() => unanswered.push(title),
+                _ if is_overtaken => overtaken.push(title),
                 (_, Some(place), _) => {
                     count += 1;
                     self.push(place, event, cx);
@@ -55,6 +58,14 @@ impl Invoker {
         }
         if !unanswered.is_empty() {
             let text = format!("nobody waits any more for the answers to: {}", unanswered.join(", "));
+            cx.log(Level::Warn, "agent", &text);
+        }
+        if !overtaken.is_empty() {
+            overtaken.dedup();
+            let events = overtaken.join(", ");
+            let text = format!(
+                "an older agent has run later events meanwhile, so these do not run any more: {events}"
+            );
             cx.log(Level::Warn, "agent", &text);
         }
         for (lane, events) in unwanted {
@@ -156,8 +167,21 @@ impl Invoker {
         self.keeper.replace(cx);
     }
 
+    /// Says in the events file how far this agent has come, if it leaves anything to the next one.
+    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+        if self.lanes.iter().any(|lane| lane.first().is_some()) {
+            self.keeper.done(last_event(cx), kept::END);
+            self.keeper.hand_over(None, cx);
+        }
+    }
+
     /// Handles a failure to write the events file.
     pub(crate) fn on_keep_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
         self.keeper.on_failed(why, cx);
     }
+}
+
+/// Lamport time of the last event that the node has heard of, in this life or by its snapshot.
+fn last_event(cx: &Cx<'_>) -> u64 {
+    cx.node.stats().event_time.saturating_sub(1)
 }

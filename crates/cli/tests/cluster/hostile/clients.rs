@@ -288,7 +288,7 @@ fn clients_that_say_half_are_answered_or_waited_for(runtime: Runtime) {
         .collect();
     serves(&agent);
     // What was asked before a client has closed its side is answered, and then the agent closes too.
-    let query = Query { name: "q".into(), timeout: 100_000_000, ..Query::default() };
+    let query = Query { name: "q".into(), timeout: 60_000_000_000, ..Query::default() };
     let mut connection = dial(&agent);
     connection.write_all(&bytes(&[hello(), Request::Members, Request::Query(query)])).expect("it listens");
     connection.shutdown(Shutdown::Write).expect("a side can be closed");

@@ -151,7 +151,9 @@ impl Keeper {
         for member in ["alive: peer ", "alive: keeper "] {
             assert!(snapshot.contains(member), "{snapshot}");
         }
-        assert!(snapshot.ends_with('\n') && !snapshot.contains('#'), "{snapshot}");
+        let of_absence = |line: &str| line.starts_with("# until: ") || line.starts_with("# restarts: ");
+        let is_whole = snapshot.lines().all(|line| of_absence(line) || !line.contains('#'));
+        assert!(snapshot.ends_with('\n') && is_whole, "{snapshot}");
         let mut files: Vec<_> = std::fs::read_dir(disk).expect("it is a folder").flatten().collect();
         // There is no events file where none could be made at the start.
         files.retain(|file| file.file_name() != "filler" && file.file_name() != "snapshot.events");

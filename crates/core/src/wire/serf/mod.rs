@@ -37,6 +37,7 @@ pub use payloads::{
     encode_meta,
 };
 pub use refusal::{Refusal, StreamRefusal};
+pub(crate) use serf_messages::decode_with_rest;
 pub use serf_messages::{decode_serf, encode_serf};
 pub use stream::{Side, StreamReader};
 

@@ -94,9 +94,14 @@ records! {
 
 /// Decodes the content of a user message, or a user state.
 pub fn decode_serf(bytes: &[u8]) -> Result<SerfMessage<'_>, DecodeError> {
+    decode_with_rest(bytes).map(|(message, _)| message)
+}
+
+/// Does the same, and returns the bytes behind the message too.
+pub(crate) fn decode_with_rest(bytes: &[u8]) -> Result<(SerfMessage<'_>, &[u8]), DecodeError> {
     let (&number, body) = bytes.split_first().ok_or(DecodeError::new("Serf message", Fault::Empty))?;
     let mut reader = Reader::new(body);
-    Ok(match number {
+    let message = match number {
         kind::LEAVE => SerfMessage::Leave(reader.record("leave intent")?),
         kind::JOIN => SerfMessage::Join(reader.record("join intent")?),
         kind::PUSH_PULL => SerfMessage::PushPull(reader.record("Serf state")?),
@@ -110,7 +115,8 @@ pub fn decode_serf(bytes: &[u8]) -> Result<SerfMessage<'_>, DecodeError> {
         }
         kind::FETCH => SerfMessage::Fetch(reader.record("fetch")?),
         other => return Err(DecodeError::new("Serf message", Fault::Kind(other))),
-    })
+    };
+    Ok((message, reader.rest()))
 }
 
 /// Appends a Serf message.
@@ -131,8 +137,8 @@ pub fn encode_serf(message: &SerfMessage<'_>, out: &mut Vec<u8>) {
             out.extend_from_slice(relay.inner);
         }
         // An empty message is legal and means nothing (gossip.md 13.1). A node that understands only this dialect
-        // cannot use an offer.
-        SerfMessage::Offer(_) => {}
+        // cannot use these.
+        SerfMessage::Offer(_) | SerfMessage::Absent(_) | SerfMessage::Noted(_) => {}
         SerfMessage::Fetch(fetch) => put(kind::FETCH, fetch, out),
     }
 }

@@ -1,0 +1,162 @@
+//! Hosts with a real systemd: containers that see the programs of this host, and have all else to themselves.
+
+use crate::support::{Folder, Printed, Program, available, exists, run, wait_until};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// Docker mounts the control groups for reading only, and systemd makes some of its own.
+const BOOT: &str = "for groups in /sys/fs/cgroup /sys/fs/cgroup/*; do
+    mount -o remount,rw,bind $groups 2>/dev/null || mount -o remount,rw $groups
+done
+exec /usr/lib/systemd/systemd --unit=\"$0\"";
+
+pub(crate) fn docker(words: &[&str]) -> Printed {
+    run(Command::new("docker").args(words))
+}
+
+/// What a docker command that must succeed prints.
+pub(crate) fn docker_says(words: &[&str]) -> String {
+    let printed = docker(words);
+    assert_eq!(printed.status, Some(0), "docker {}: {}", words.join(" "), printed.stderr);
+    printed.stdout.trim_end().to_owned()
+}
+
+pub(crate) fn has_docker() -> bool {
+    let daemon = || docker(&["version", "--format={{.Server.Version}}"]).status == Some(0);
+    available("Docker (a daemon that answers `docker version`)", exists("docker") && daemon())
+}
+
+/// Booted hosts need Docker and systemd; both are said when absent.
+pub(crate) fn can_boot() -> bool {
+    let systemd = Path::new("/usr/lib/systemd/systemd").exists();
+    has_docker() && available("systemd (Debian's package `systemd`)", systemd)
+}
+
+/// A file of the package, for a host where the program is `/villein`.
+pub(crate) fn packaged(name: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist").join(name);
+    fs::read_to_string(path).expect("it is there").replace("/usr/bin/villein", "/villein")
+}
+
+/// A host with systemd and the package's unit. It is gone after the test.
+pub(crate) struct Host {
+    pub(crate) name: String,
+    /// What is copied to it.
+    pub(crate) folder: Folder,
+}
+
+impl Host {
+    /// Boots one without a network and without services, if that is possible here.
+    pub(crate) fn boot(test: &str) -> Option<Host> {
+        let host = can_boot().then(|| Host::new(test, "basic.target", &["--network=none"], &[]))?;
+        host.switch_on();
+        Some(host)
+    }
+
+    /// Makes one that boots into this target. `flags` are Docker's, and `files` are paths with their contents.
+    pub(crate) fn new(test: &str, target: &str, flags: &[&str], files: &[(String, String)]) -> Host {
+        let host = Host { name: format!("villein-{}-{test}", std::process::id()), folder: Folder::new(test) };
+        host.make_image(files);
+        let program = format!("--volume={}:/villein:ro", Program::Villein.path());
+        let usual = [
+            "create",
+            "--name",
+            &host.name,
+            "--cgroupns=private",
+            "--cap-add=SYS_ADMIN",
+            "--security-opt=seccomp=unconfined",
+            "--security-opt=apparmor=unconfined",
+            "--tmpfs=/run",
+            "--tmpfs=/tmp:exec",
+            "--env=container=docker",
+            "--volume=/usr:/usr:ro",
+            &program,
+        ];
+        docker_says(&[&usual, flags, &[&host.name, "/bin/sh", "-c", BOOT, target]].concat());
+        host
+    }
+
+    /// Boots it, and waits for the end of that.
+    pub(crate) fn switch_on(&self) {
+        docker_says(&["start", &self.name]);
+        let is_up = || self.run("systemctl is-system-running").stdout == "running\n";
+        wait_until("systemd has booted", is_up, || {
+            format!("{:?}", self.run("systemctl --failed; journalctl -n 30"))
+        });
+    }
+
+    /// Has systemd shut it down, and waits for the end of that.
+    pub(crate) fn shut_down(&self) {
+        self.run("systemctl poweroff");
+        let is_on = || docker_says(&["container", "inspect", "--format={{.State.Running}}", &self.name]);
+        wait_until("it is off", || is_on() == "false", is_on);
+    }
+
+    /// An image of empty folders, the names of root and of the package's user, the unit, and these files.
+    fn make_image(&self, files: &[(String, String)]) {
+        let root = self.folder.path("root");
+        for folder in ["usr", "dev", "proc", "sys", "run", "tmp", "var", "etc/villein"] {
+            fs::create_dir_all(root.join(folder)).expect("there is room");
+        }
+        for name in ["bin", "sbin", "lib", "lib64"] {
+            std::os::unix::fs::symlink(format!("usr/{name}"), root.join(name)).expect("there is room");
+        }
+        let unit = packaged("villein.service");
+        let usual = [
+            (
+                "etc/passwd",
+                "root:x:0:0:root:/:/bin/sh\nvillein:x:999:999::/var/lib/villein:/usr/sbin/nologin\n",
+            ),
+            ("etc/group", "root:x:0:\nvillein:x:999:\n"),
+            ("etc/machine-id", ""),
+            ("etc/systemd/system/villein.service", &unit),
+        ];
+        for (file, text) in usual.into_iter().chain(files.iter().map(|(file, text)| (&**file, &**text))) {
+            let path = root.join(file.trim_start_matches('/'));
+            fs::create_dir_all(path.parent().expect("it lies in the root")).expect("there is room");
+            fs::write(path, text).expect("there is room");
+        }
+        let mut import = Command::new("sh");
+        import.args(["-c", "tar -C \"$0\" -c . | docker import - \"$1\""]).arg(&root).arg(&self.name);
+        let made = run(&mut import);
+        assert_eq!(made.status, Some(0), "{}", made.stderr);
+    }
+
+    pub(crate) fn run(&self, script: &str) -> Printed {
+        docker(&["exec", &self.name, "sh", "-c", script])
+    }
+
+    /// Writes a file there.
+    pub(crate) fn put(&self, path: &str, text: &str) {
+        let file = self.folder.path("file");
+        fs::write(&file, text).expect("there is room");
+        docker_says(&["cp", &file.display().to_string(), &format!("{}:{path}", self.name)]);
+    }
+
+    pub(crate) fn configure(&self, text: &str) {
+        self.put("/etc/villein/agent.json", text);
+    }
+
+    /// What systemd knows of the service.
+    pub(crate) fn setting(&self, name: &str) -> String {
+        self.run(&format!("systemctl show --value --property={name} villein")).stdout.trim_end().to_owned()
+    }
+
+    /// What an operator sees of the service.
+    pub(crate) fn status(&self) -> String {
+        self.run("systemctl status --no-pager --full villein").stdout
+    }
+
+    pub(crate) fn wait_for(&self, name: &str, value: &str) {
+        wait_until(&format!("{name} is {value}"), || self.setting(name) == value, || self.status());
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        // What was not made cannot be removed, and need not be.
+        let _ = docker(&["rm", "--force", "--volumes", &self.name]);
+        let _ = docker(&["image", "rm", "--force", &self.name]);
+    }
+}

@@ -1,0 +1,310 @@
+//! Members that go and come back: their agents are restarted, or their hosts shut down (native.md 11).
+//!
+//! Such a member says so itself ([`departure`](super::departure)), and then leaves or fails by Serf's rules, which is
+//! all that older nodes see. This file keeps what it said, and sets its [`Phase`], which decides what the application
+//! sees. Of all words about one member the latest counts, by Lamport time; at equal times an absence counts more than a
+//! plain leave. States carry these words to nodes that missed them. An absence ends with a later join or a later leave
+//! message. Each node decides for itself when a member is overdue. The invariant: a member that is expected has a deadline.
+
+use super::entry::{Memory, Phase};
+use super::intents::{By, Said};
+use super::members::MemberSnapshot;
+use super::{Due, Serf};
+use crate::cx::Cx;
+use crate::limits;
+use crate::member::{Absence, Status};
+use crate::note::Note;
+use crate::snapshot::Details;
+use crate::swim::{Extent, Swim, send_to_native};
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use crate::wire::message::{Absent, Absentees, Cause, JoinIntent, Message, SerfMessage};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use xxhash_rust::xxh64::xxh64;
+
+/// Probe intervals after a restart in which no failure shows. The new agent needs them to hear and refute what was said of
+/// the old one.
+const RETURN: u32 = 2;
+
+/// The last word about each member that has one. It is kept as long as the member, so that no older word counts again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Absences {
+    words: BTreeMap<Text, Word>,
+    /// Members by the time at which their next step is due.
+    due: BTreeSet<(Instant, Text)>,
+    /// Whether this node has heard of the absence of its earlier process.
+    has_returned: bool,
+    /// End of the time in which words that were sent while this node was down may still be on their way.
+    pub(super) late_until: Instant,
+}
+
+/// The reason for which a member has gone.
+#[derive(Clone, Debug)]
+pub(super) struct Word {
+    ltime: u64,
+    cause: Cause,
+    /// Time by which the member is to be back.
+    pub(super) until: Instant,
+    /// Time of the next step: a [knock](super::knocking), or the end of the wait.
+    due: Option<Instant>,
+    /// Numbers of the last knocks in a row that met silence, and that the member answered.
+    pub(super) silent: u32,
+    pub(super) answered: u32,
+}
+
+impl Absences {
+    pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Word> {
+        self.words.get_mut(name)
+    }
+
+    pub(super) fn forget(&mut self, name: &[u8]) {
+        self.plan(name, None);
+        self.words.remove(name);
+    }
+
+    fn put(&mut self, name: &[u8], (ltime, cause): (u64, Cause), until: Instant) {
+        self.plan(name, None);
+        self.words.insert(name.into(), Word { ltime, cause, until, due: None, silent: 0, answered: 0 });
+    }
+
+    /// Sets the time of a member's next step, which is never after its time is over.
+    fn plan(&mut self, name: &[u8], at: Option<Instant>) {
+        let Some(word) = self.words.get_mut(name) else { return };
+        let at = at.map(|at| at.min(word.until));
+        if let Some(before) = std::mem::replace(&mut word.due, at) {
+            self.due.remove(&(before, name.into()));
+        }
+        self.due.extend(at.map(|at| (at, name.into())));
+    }
+}
+
+impl Serf {
+    /// State of the member with this name, if it has said that it comes back and is not back yet.
+    pub(crate) fn absence(&self, name: &[u8]) -> Option<Absence> {
+        let (_, entry) = self.members.entry(name)?;
+        match (entry.phase, entry.status, self.absences.words.get(name)?.cause) {
+            (Phase::Restarting, ..) => Some(Absence::Restarting),
+            (Phase::Going, ..) | (Phase::Away, Status::Left, _) => Some(Absence::Away),
+            (Phase::Overdue, Status::Failed, Cause::Restart) => Some(Absence::NotRestarted),
+            (Phase::Overdue, Status::Failed, _) => Some(Absence::NotBack),
+            _ => None,
+        }
+    }
+
+    /// Handles the word of a member itself, and confirms it.
+    pub(super) fn on_absent(&mut self, absent: &Absent<'_>, from: SocketAddr, cx: &mut Cx<'_>) {
+        if !self.settings.knows_absences || absent.cause == Cause::Leave || *absent.node == *self.home.name {
+            return;
+        }
+        if let Err(note) = self.members.clock.witness(absent.ltime) {
+            return cx.note(note);
+        }
+        self.changing(absent.node, cx, |serf, cx| serf.hear_absent(absent, Phase::Going, cx));
+        let noted = JoinIntent { ltime: absent.ltime, node: &self.home.name };
+        send_to_native(from, &Message::Serf(SerfMessage::Noted(noted)), cx);
+    }
+
+    /// Takes the words behind a state whose member clock shows `clock`. They must be taken before its intents.
+    pub(super) fn merge_absentees(&mut self, Absentees(all): &Absentees<'_>, clock: u64, cx: &mut Cx<'_>) {
+        if !self.settings.knows_absences {
+            return;
+        }
+        for absent in all.iter().filter(|absent| absent.ltime < clock) {
+            if *absent.node != *self.home.name {
+                self.changing(absent.node, cx, |serf, cx| {
+                    // Without its absence the member would have failed, until the intents of this state are merged.
+                    if absent.cause == Cause::Leave && serf.members.phase(absent.node).is_open() {
+                        let said = Said { ltime: absent.ltime, by: By::Message };
+                        drop(serf.members.leave_intent(absent.node, said, None, cx.now));
+                    }
+                    serf.hear_absent(absent, Phase::Away, cx);
+                    // The nodes of the same state did not have the member. From now on its word decides.
+                    if serf.awaits(absent.node) && serf.members.phase(absent.node).is_open() {
+                        serf.members.vanish(absent.node, cx.now);
+                    }
+                });
+            } else if absent.cause != Cause::Leave && self.leaving.is_here() {
+                self.announce_return(absent.ltime, cx);
+            }
+        }
+    }
+
+    /// Whether this node has heard that its earlier process announced an absence.
+    pub(super) fn has_returned(&self) -> bool {
+        self.absences.has_returned
+    }
+
+    /// Ends the absence that an earlier process of this node announced at `ltime`. The join is two steps later, so that it
+    /// counts also for nodes that get it from a state.
+    fn announce_return(&mut self, ltime: u64, cx: &mut Cx<'_>) {
+        self.absences.has_returned = true;
+        let next = ltime + 1;
+        let is_told = self.members.entry(&self.home.name).is_some_and(|(_, own)| own.ltime > next);
+        if !is_told && self.members.clock.witness(next).is_ok() {
+            self.announce(cx);
+        }
+    }
+
+    /// Takes a word if it is the latest one. `shutdown` is the phase in which a shutdown begins.
+    pub(super) fn hear_absent(&mut self, absent: &Absent<'_>, shutdown: Phase, cx: &mut Cx<'_>) {
+        let Absent { ltime, node, cause, within_ms } = *absent;
+        let Some((_, entry)) = self.members.entry(node) else { return };
+        let rank = |ltime, cause| (ltime, cause != Cause::Leave);
+        let known = self.absences.words.get(node);
+        if entry.has_joined_after(ltime)
+            || known.is_some_and(|known| rank(known.ltime, known.cause) >= rank(ltime, cause))
+        {
+            return;
+        }
+        let within = Duration::from_millis(within_ms);
+        let (phase, within) = match cause {
+            Cause::Leave => (Phase::None, Duration::ZERO),
+            _ if within.is_zero() => (Phase::Overdue, within),
+            Cause::Restart => (Phase::Restarting, within.min(limits::RESTART)),
+            Cause::Shutdown => (if entry.plain.is_here() { shutdown } else { Phase::Away }, within),
+        };
+        self.members.set_phase(node, phase, cx.now);
+        self.expect(node, (ltime, cause), within, cx);
+        match phase {
+            _ if *node == *self.home.name => {}
+            Phase::Restarting => cx.note(Note::MemberRestarts { name: node.into() }),
+            Phase::Going | Phase::Away => cx.note(Note::MemberShutsDown { name: node.into(), within }),
+            Phase::None | Phase::Overdue | Phase::Returning | Phase::Back => {}
+        }
+    }
+
+    /// Keeps the word of a member whose phase is set, and waits so long for it if it is expected.
+    pub(super) fn expect(&mut self, name: &[u8], word: (u64, Cause), within: Duration, cx: &mut Cx<'_>) {
+        self.absences.put(name, word, cx.now + within);
+        match self.members.phase(name) {
+            _ if *name == *self.home.name => {}
+            Phase::Restarting => {
+                let pause = self.knock_pause();
+                self.plan_step(name, cx.now + self.settings.probe_interval + cx.rng.duration_below(pause));
+            }
+            Phase::Going | Phase::Away => self.plan_step(name, Instant::NEVER),
+            Phase::None | Phase::Overdue | Phase::Returning | Phase::Back => {}
+        }
+    }
+
+    /// Handles a leave message about a member. Returns whether it has ended an absence.
+    pub(super) fn end_absence(&mut self, name: &[u8], ltime: u64, now: Instant) -> bool {
+        let Some((identity, entry)) = self.members.entry(name) else { return false };
+        let can_be_absent = self.settings.knows_absences && identity.versions().know_absences();
+        let is_latest = self.absences.words.get(name).map_or(can_be_absent, |known| known.ltime < ltime);
+        if !is_latest || entry.has_joined_after(ltime) {
+            return false;
+        }
+        let was_open = entry.phase.is_open();
+        self.absences.put(name, (ltime, Cause::Leave), now);
+        self.members.set_phase(name, Phase::None, now);
+        was_open
+    }
+
+    /// Decides whether a new leave message shows at once. A node that has just been restarted may get it before the word
+    /// that it belongs to, so there the member stays alive until it is gone.
+    pub(super) fn weigh_leave(&mut self, name: &[u8], now: Instant) {
+        if !self.members.phase(name).is_open() && *name != *self.home.name {
+            let phase = if now < self.absences.late_until { Phase::Back } else { Phase::None };
+            self.members.set_phase(name, phase, now);
+        }
+    }
+
+    /// Ends the absence of a member that is here and has said so since. A program that knows no absences cannot be the
+    /// one that announced it.
+    pub(super) fn notice_return(&mut self, name: &[u8], now: Instant) {
+        let Some(word) = self.absences.words.get(name) else { return };
+        let Some((identity, entry)) = self.members.entry(name) else { return };
+        let is_here = entry.plain.is_here() && entry.memory == Memory::Found;
+        let is_another = entry.has_joined_after(word.ltime) || !identity.versions().know_absences();
+        if !(entry.phase.is_open() && is_here && is_another) {
+            return;
+        }
+        if entry.phase == Phase::Restarting {
+            let word = (word.ltime, word.cause);
+            self.members.set_phase(name, Phase::Returning, now);
+            self.absences.put(name, word, now + self.settings.probe_interval.saturating_mul(RETURN));
+            self.plan_step(name, Instant::NEVER);
+        } else {
+            self.members.set_phase(name, Phase::Back, now);
+            self.absences.plan(name, None);
+        }
+    }
+
+    /// Has the snapshot say whether this member is absent.
+    pub(super) fn keep_absence(&mut self, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
+        let name = seen.identity.name();
+        let Some(word) = self.absences.words.get(name) else { return };
+        let is_kept = self.members.phase(name) == Phase::Restarting
+            || (self.members.phase(name).is_open() && !seen.status.is_here());
+        let left = word.until.since(cx.now).as_millis().div_ceil(1000) as u64;
+        let kept = is_kept.then(|| Details {
+            until: if cx.date > 0 { cx.date.saturating_add(left) } else { 0 },
+            announced: word.ltime,
+            is_shutdown: word.cause == Cause::Shutdown,
+            ..Details::default()
+        });
+        self.snapshot.on_absence(seen, kept, cx);
+    }
+
+    /// The words that a state of this extent carries: open absences, and leaves, which may end the absences that a
+    /// reader still knows.
+    pub(super) fn absentees(&self, extent: &Extent, now: Instant) -> Absentees<'_> {
+        let told =
+            self.absences.words.iter().filter(|(name, _)| extent.holds(name)).filter_map(|(name, word)| {
+                let phase = self.members.phase(name);
+                let has_left = word.cause == Cause::Leave && self.members.plain(name) == Status::Left;
+                let left = if phase.is_expected() { word.until.since(now).as_millis().max(1) } else { 0 };
+                let within_ms = u64::try_from(left).unwrap_or(u64::MAX);
+                (phase.is_open() || has_left).then_some(Absent {
+                    ltime: word.ltime,
+                    node: name,
+                    cause: word.cause,
+                    within_ms,
+                })
+            });
+        Absentees(told.collect())
+    }
+
+    /// Fingerprints of the open absences, by name. With them a comparison finds a word that one side has missed.
+    pub(super) fn absence_fingerprints(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        let open = self.absences.words.iter().filter(|(name, _)| self.members.phase(name).is_open());
+        open.map(|(name, word)| (name.as_bytes(), xxh64(name, !word.ltime)))
+    }
+
+    /// Sets the time of the next step for a member that is expected.
+    pub(super) fn plan_step(&mut self, name: &[u8], at: Instant) {
+        self.absences.plan(name, Some(at));
+        self.await_steps();
+    }
+
+    fn await_steps(&mut self) {
+        if let Some((at, _)) = self.absences.due.first() {
+            self.timers.set(Due::Absence, *at);
+        }
+    }
+
+    /// Takes the steps that are due.
+    pub(super) fn on_absence_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        while let Some((_, name)) = self.absences.due.first().filter(|(at, _)| *at <= cx.now).cloned() {
+            if self.absences.words[&name].until <= cx.now {
+                self.on_overdue(&name, cx);
+            } else {
+                self.knock(&name, swim, cx);
+            }
+        }
+        self.await_steps();
+    }
+
+    /// Stops waiting for a member.
+    pub(super) fn on_overdue(&mut self, name: &[u8], cx: &mut Cx<'_>) {
+        self.absences.plan(name, None);
+        let phase = match self.members.phase(name) {
+            Phase::Returning => Phase::Back,
+            phase if phase.is_expected() => Phase::Overdue,
+            phase => phase,
+        };
+        self.changing(name, cx, |serf, cx| serf.members.set_phase(name, phase, cx.now));
+    }
+}
