@@ -1,0 +1,206 @@
+//! A site as the manual sets it up: booted hosts on a network of their own, with the package's units and examples.
+
+use crate::booted::{Host, docker, docker_says, packaged};
+use crate::support::{Folder, wait_until};
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+
+const RECIPE: &str = include_str!("../../../../docs/recipes/rolling-deployment.md");
+
+/// Settings of all hosts, beside those of the package. Each host writes down the member events that it hears.
+const CLUSTER: &str = r#"{"retry_join": ["FIRST"], "retry_interval": "1s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",
+    "event_handlers": ["member-join,member-leave,member-failed,member-update=sh /heard /var/heard"]}"#;
+const HEARD: &str = "cut -f1 | sed \"s/^/$SERF_EVENT /\" >>\"$1\"\n";
+
+const WEB: &str =
+    r#"{"tags": {"role": "web", "port": "8000"}, "exec": {"allow": ["/usr/local/bin/deploy *"]}}"#;
+
+/// A service that systemd takes for started before it listens.
+const SHOP: &str = "[Service]
+ExecStart=/bin/sh -c 'sleep $$(cat /shop/start); exec busybox httpd -f -p 8000 -h /shop'
+";
+
+const NGINX: &str = "user root;\npid /run/nginx.pid;\nevents {}\nhttp {\naccess_log off;\ninclude /etc/nginx/conf.d/*.conf;\n}\n";
+
+/// What HAProxy has before the agent writes its file.
+const HAPROXY: &str = "defaults\n    mode http\nfrontend web\n    bind :80\n";
+
+/// Paths with their contents.
+pub(crate) type Files = Vec<(String, String)>;
+
+pub(crate) fn files<const N: usize>(all: [(&str, &str); N]) -> Files {
+    all.map(|(path, text)| (path.to_owned(), text.to_owned())).into()
+}
+
+/// Files that have these units start at each boot.
+pub(crate) fn enabled(units: &str) -> (String, String) {
+    (
+        format!("etc/systemd/system/multi-user.target.d/{}.conf", units.replace(' ', "+")),
+        format!("[Unit]\nWants={units}\n"),
+    )
+}
+
+/// Files of a web server.
+pub(crate) fn web_server() -> Files {
+    let mut all = files([
+        ("etc/villein/web.json", WEB),
+        ("etc/systemd/system/shop.service", SHOP),
+        ("shop/health", "shop\n"),
+        ("shop/start", "0\n"),
+    ]);
+    all.push(enabled("shop.service"));
+    all
+}
+
+/// Files of the host with both balancers, the targets of the monitoring, and DNS.
+pub(crate) fn balancer() -> Files {
+    let examples = ["haproxy.json", "haproxy.cfg.j2", "nginx.json", "nginx-web.conf.j2", "prometheus.json"];
+    let example = |name| {
+        (
+            format!("etc/villein/{name}"),
+            packaged(&format!("examples/{name}")).replace("listen 80;", "listen 81;"),
+        )
+    };
+    let mut all = files([
+        ("etc/villein/dns.json", r#"{"dns_addr": "0.0.0.0:53"}"#),
+        ("etc/haproxy/haproxy.cfg", HAPROXY),
+        ("etc/nginx/nginx.conf", NGINX),
+        ("etc/passwd", "root:x:0:0::/:/bin/sh\nvillein:x:999:999::/:/bin/sh\nhaproxy:x:998:998::/:/bin/sh\n"),
+        ("etc/group", "root:x:0:\nvillein:x:999:\nhaproxy:x:998:\n"),
+    ]);
+    let folders =
+        ["etc/nginx/conf.d", "etc/prometheus", "var/lib/haproxy/dev", "var/lib/nginx", "var/log/nginx"];
+    all.extend(folders.map(|folder| (format!("{folder}/log"), String::new())));
+    all.extend(examples.map(example));
+    all.push(enabled("haproxy.service nginx.service"));
+    all
+}
+
+/// The manual's command line that deploys a release.
+pub(crate) fn deployment() -> &'static str {
+    let line = RECIPE.lines().find(|line| line.starts_with("# villein exec "));
+    &line.expect("the recipe has the command")[2..]
+}
+
+/// The hosts, and their network. All is gone after the test.
+pub(crate) struct Site {
+    hosts: Vec<(&'static str, Host)>,
+    network: Network,
+    /// What the hosts have in `/usr/local`.
+    _local: Folder,
+}
+
+struct Network {
+    name: String,
+    number: u32,
+}
+
+impl Network {
+    /// Makes one that leads nowhere else.
+    fn new() -> Network {
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let made = MADE.fetch_add(1, Ordering::Relaxed);
+        let name = format!("villein-{}-{made}", std::process::id());
+        // Another run may have the first choice.
+        let is_free = |number: &u32| {
+            let subnet = format!("--subnet=10.77.{number}.0/24");
+            docker(&["network", "create", "--internal", &subnet, &name]).status == Some(0)
+        };
+        let number = (0..250).find(is_free).expect("Docker makes networks");
+        Network { name, number }
+    }
+
+    fn address(&self, place: usize) -> String {
+        format!("10.77.{}.{}", self.number, 10 + place)
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        let _ = docker(&["network", "rm", &self.name]);
+    }
+}
+
+impl Site {
+    /// Boots hosts with these names and files; all join the first one. `flags` are Docker's.
+    pub(crate) fn boot(test: &str, flags: &[&str], wanted: Vec<(&'static str, Files)>) -> Site {
+        let (network, local) = (Network::new(), Folder::new("local"));
+        std::fs::create_dir(local.path("bin")).expect("there is room");
+        let script = RECIPE.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
+        local.script("bin/deploy", script.expect("the recipe has the script"));
+        local.script("bin/apt-get", "true");
+        local.script("bin/villein", "exec /villein \"$@\"");
+        let usual = [
+            ("etc/villein/agent.json", &*packaged("agent.json")),
+            ("etc/villein/hosts.json", &packaged("examples/hosts.json")),
+            ("etc/villein/cluster.json", CLUSTER),
+            ("etc/systemd/system/villein-drain.service", &packaged("villein-drain.service")),
+            ("heard", HEARD),
+            ("postinst", &packaged("debian/postinst")),
+        ];
+        let make = |(place, (name, own)): (usize, (&'static str, Files))| {
+            let all =
+                files(usual).into_iter().chain([enabled("villein.service villein-drain.service")]).chain(own);
+            let all: Files =
+                all.map(|(path, text)| (path, text.replace("FIRST", &network.address(0)))).collect();
+            let own = [
+                format!("--hostname={name}"),
+                format!("--network={}", network.name),
+                format!("--ip={}", network.address(place)),
+                format!("--volume={}:/usr/local:ro", local.root().display()),
+                "--cap-add=NET_ADMIN".to_owned(),
+            ];
+            let flags: Vec<&str> = own.iter().map(String::as_str).chain(flags.iter().copied()).collect();
+            (name, Host::new(&format!("{test}-{name}"), "multi-user.target", &flags, &all))
+        };
+        let hosts = wanted.into_iter().enumerate().map(make).collect();
+        let site = Site { hosts, network, _local: local };
+        site.hosts.iter().for_each(|(_, host)| host.switch_on());
+        site
+    }
+
+    pub(crate) fn host(&self, name: &str) -> &Host {
+        let found = self.hosts.iter().find(|(known, _)| *known == name);
+        &found.unwrap_or_else(|| panic!("there is no host {name}")).1
+    }
+
+    /// Address of the first host.
+    pub(crate) fn address(&self) -> IpAddr {
+        self.network.address(0).parse().expect("it is an address")
+    }
+
+    /// Runs a script that must succeed, and returns what it prints.
+    pub(crate) fn on(&self, name: &str, script: &str) -> String {
+        let done = self.host(name).run(script);
+        assert_eq!(done.status, Some(0), "{script} on {name}: {done:?}");
+        done.stdout
+    }
+
+    /// Runs a script on these hosts at the same time.
+    pub(crate) fn on_all(&self, names: &[&str], script: &str) {
+        thread::scope(|scope| names.iter().for_each(|name| drop(scope.spawn(|| self.on(name, script)))));
+    }
+
+    /// Runs a script until it succeeds.
+    pub(crate) fn until(&self, name: &str, script: &str) {
+        let state = || self.host(name).run("villein members; journalctl -n 40 -u villein").stdout;
+        wait_until(&format!("{script} on {name}"), || self.host(name).run(script).status == Some(0), state);
+    }
+
+    /// Ends a host without a word, and without a last packet.
+    pub(crate) fn cut_power(&self, name: &str) {
+        self.on(name, "ip link set eth0 down");
+        docker_says(&["kill", &self.host(name).name]);
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            for (name, host) in &self.hosts {
+                eprintln!("--- {name}:\n{}", host.run("journalctl -n 60 -o short-precise -u villein").stdout);
+            }
+        }
+    }
+}
