@@ -138,6 +138,14 @@ pub enum Command {
     /// Keep in the snapshot what the driver says of tags that were set by command; an empty text for none. Reply:
     /// [`Reply::Done`].
     RememberTags(Text),
+    /// Like [`Join`](Command::Join), for addresses that nobody has named just now: where a node of another cluster has taken
+    /// the place of one that answered before, it is left alone.
+    JoinSeeds {
+        /// Resolved addresses; each is tried.
+        addrs: Vec<SocketAddr>,
+        /// Whether user events from before the join are not delivered.
+        ignore_old: bool,
+    },
 }
 
 /// Reason for an absence of this node.

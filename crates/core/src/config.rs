@@ -175,6 +175,8 @@ pub struct Config {
     pub tombstone_timeout: Duration,
     /// Whether the members vote when two nodes claim one name.
     pub name_conflict_resolution: bool,
+    /// Time in a cluster after which this node keeps its name, however such a vote ends.
+    pub name_tenure: Duration,
     /// Whether traffic without a label is accepted although a label is set, because a program in front of this node has
     /// checked and removed it (gossip.md 4.3).
     pub skip_inbound_label_check: bool,
@@ -235,6 +237,7 @@ impl Config {
             reconnect_timeout: Duration::from_hours(24),
             tombstone_timeout: Duration::from_hours(24),
             name_conflict_resolution: true,
+            name_tenure: Duration::from_mins(1),
             skip_inbound_label_check: false,
             coordinates: true,
             reclaim_time: Duration::ZERO,

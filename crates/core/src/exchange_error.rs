@@ -32,6 +32,8 @@ pub enum ExchangeError {
     TooMany,
     /// The streams together already hold the largest allowed number of bytes.
     NoRoom,
+    /// A node of another cluster has the address. Holds its name.
+    Stranger(String),
 }
 
 /// End of the operating system's error text for a connection to a port at which nothing listens.
@@ -86,6 +88,7 @@ impl fmt::Display for ExchangeError {
             Self::ConnectTimedOut | Self::TimedOut => f.write_str("i/o timeout"),
             Self::Remote(why) => write!(f, "remote error: {why}"),
             Self::Versions { node, why } => write!(f, "Node '{node}' {why}"),
+            Self::Stranger(name) => write!(f, "{name} answers there, which is not of this cluster"),
             Self::TooMany => f.write_str("too many connections are under way"),
             Self::NoRoom => f.write_str("the connections under way hold too many bytes"),
         }

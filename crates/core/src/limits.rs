@@ -266,6 +266,9 @@ pub const SEEDS: usize = 64;
 /// Bytes of one join address in the snapshot; the longest domain name has 253.
 pub const SEED: usize = 512;
 
+/// Suspects of which a prober at an unknown address is told with each answer.
+pub const SUSPECTS_TOLD: usize = 3;
+
 /// Bytes of a snapshot line that a note about it shows.
 pub const ODDITY: usize = 128;
 

@@ -212,6 +212,10 @@ notes! {
     NameConflictWon { matching: usize, responses: usize } => Info, Serf, "majority in name conflict resolution [{matching} / {responses}]";
     /// The vote about the name was lost.
     NameConflictLost { matching: usize, responses: usize } => Warn, Serf, "minority in name conflict resolution, quitting [{matching} / {responses}]";
+    /// This node would have to give way to its rival, but has been in its cluster for too long.
+    NameKept { theirs: SocketAddr } => Err, Serf, "the node at {theirs} has this node's name too; this one stays, because it has been in its cluster for a while: rename or stop one of them";
+    /// A node of another cluster has an address that this node remembers.
+    Stranger { name: Text, addr: SocketAddr } => Warn, Serf, "{name} at {addr} is not of this cluster, and is left alone; 'villein join {addr}' would merge both";
     /// The vote about the name ended in a tie; 0 / 0 if no member voted.
     NameConflictUndecided { matching: usize, responses: usize } => Warn, Serf, "no majority in name conflict resolution [{matching} / {responses}], staying for now";
     /// The other node with this node's name is gone, or has changed its name.

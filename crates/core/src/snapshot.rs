@@ -12,6 +12,7 @@ pub(crate) use self::record::Record;
 
 use crate::limits;
 use crate::note::Note;
+use crate::serf::Answers;
 use crate::text::Text;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,6 +31,8 @@ pub struct Restored {
     /// Addresses that were joined, as they were typed, the latest last. They may be host names, which the caller must
     /// resolve.
     pub seeds: Vec<Text>,
+    /// Nodes that answered at the addresses that were joined, the latest last.
+    pub answered: Vec<(Text, SocketAddr)>,
     /// Why this node takes no work, in the words of the driver; empty if it does.
     pub drained: Text,
     /// Tags of this node that were set by command, in the words of the driver; empty if there are none.
@@ -102,7 +105,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 19] = [
+const KEYS: [&[u8]; 20] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -121,6 +124,7 @@ const KEYS: [&[u8]; 19] = [
     b"# shuts-down: ",
     b"# own-tags: ",
     b"# seed: ",
+    b"# answered: ",
     b"# drained: ",
 ];
 
@@ -176,6 +180,7 @@ impl From<Known> for Restored {
     fn from(known: Known) -> Restored {
         let mut restored = Restored {
             seeds: known.seeds,
+            answered: known.answered.iter().cloned().collect(),
             drained: known.drained,
             own_tags: known.own_tags,
             clock: known.clock,
@@ -219,6 +224,7 @@ struct Place {
 pub(crate) struct Known {
     members: BTreeMap<Text, Place>,
     seeds: Vec<Text>,
+    answered: Answers,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -245,6 +251,7 @@ impl Known {
             Record::ShutsDown(name, ltime) => self.absent(&name, plausible("member", ltime)?, true),
             Record::OwnTags(tags) => self.own_tags = tags,
             Record::NotAlive(name) => drop(self.members.remove(&name)),
+            Record::Answered(name, addr) => drop(self.answered.put(&name, addr)),
             Record::Seed(seed) => return self.put_seed(seed),
             Record::Clock(time) => self.clock = plausible("member", time)?,
             Record::EventClock(time) => self.event_clock = plausible("event", time)?,
@@ -284,6 +291,7 @@ impl Known {
             | Record::OwnTags(_)
             | Record::NotAlive(_)
             | Record::Seed(_)
+            | Record::Answered(..)
             | Record::Drained(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
@@ -337,6 +345,9 @@ impl Known {
         }
         for seed in &self.seeds {
             Record::Seed(seed.clone()).write(out);
+        }
+        for (name, addr) in self.answered.iter() {
+            Record::Answered(name.clone(), *addr).write(out);
         }
         if !self.drained.is_empty() {
             Record::Drained(self.drained.clone()).write(out);
@@ -402,6 +413,7 @@ impl From<&Restored> for Known {
         Known {
             members: members.collect(),
             seeds: restored.seeds.clone(),
+            answered: restored.answered[..].into(),
             drained: restored.drained.clone(),
             own_tags: restored.own_tags.clone(),
             clock: restored.clock,

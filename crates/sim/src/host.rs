@@ -163,9 +163,11 @@ pub(crate) fn at(addr: SocketAddr) -> Option<HostId> {
     (ten == 10 && addr.port() == PORT && number > 0).then(|| HostId(number - 1))
 }
 
-/// The agent's defaults for a node of this name on this host.
+/// The agent's defaults for a node of this name on this host. Only its name is never safe from a vote: the rules about
+/// agreement assume that one node of each name is left.
 pub(crate) fn config(host: HostId, name: &str) -> Config {
-    Config::new(name.into(), WireAddr::from_ip(addr(host).ip()), PORT)
+    let config = Config::new(name.into(), WireAddr::from_ip(addr(host).ip()), PORT);
+    Config { name_tenure: std::time::Duration::MAX, ..config }
 }
 
 #[cfg(test)]

@@ -12,8 +12,12 @@ use crate::io::Outbox;
 use crate::limits;
 use crate::member::{Event, MemberEventKind};
 use crate::text::Text;
-use crate::time::{Instant, earlier};
+use crate::time::{Duration, Instant, earlier};
 use std::collections::BTreeMap;
+
+/// Longest wait for the failure of a member whose address a new one has. Handlers that keep lists of addresses must hear of
+/// the failure first.
+const SUCCESSION: Duration = Duration::from_secs(10);
 
 /// The last stage before the application.
 #[derive(Clone, Debug)]
@@ -81,7 +85,10 @@ impl Delivery {
         if self.user_window.deadline.is_some_and(|at| at <= now) {
             self.flush_users(u64::MAX, out);
         }
-        if self.member_window.deadline.is_some_and(|at| at <= now) {
+        let Window { first: Some(first), deadline: Some(due) } = self.member_window else { return };
+        if due <= now && now < first + SUCCESSION && self.members.has_heir(members) {
+            self.member_window.deadline = Some(first + SUCCESSION);
+        } else if due <= now {
             self.flush_members(members, out);
         }
     }

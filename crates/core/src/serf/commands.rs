@@ -51,7 +51,10 @@ impl Serf {
     ) -> Outcome {
         Ok(match command {
             Command::Join { addrs, ignore_old } => {
-                begun(self.join(id, addrs, ignore_old, swim, notices, cx)?)
+                begun(self.join(id, (addrs, false), ignore_old, swim, notices, cx)?)
+            }
+            Command::JoinSeeds { addrs, ignore_old } => {
+                begun(self.join(id, (addrs, true), ignore_old, swim, notices, cx)?)
             }
             Command::AnnounceAbsence(outage) => begun(self.announce_absence(id, outage, cx)),
             Command::Leave => begun(self.leave(id, swim, notices, cx)?),

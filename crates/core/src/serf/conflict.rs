@@ -4,7 +4,8 @@
 //! with Serf's agent, there is no vote if the other address is silent, because this node has moved from there. A vote
 //! without answers or with a tie stops no node at once, and only one vote runs at a time. After such a vote, the
 //! claimants check in turn whether the other one is still there. The one that finds the other gives way. The invariant:
-//! no two turns come at the same time, so one of two claimants stays.
+//! no two turns come at the same time, so one of two claimants stays. A node that has been in its cluster for a while never
+//! gives way: it has work to do, and its rival may be of another cluster that was joined by mistake.
 
 use super::asking::Client;
 use super::{Due, Serf};
@@ -15,6 +16,7 @@ use crate::note::Note;
 use crate::scale::query_timeout;
 use crate::swim::Swim;
 use crate::text::Text;
+use crate::time::Instant;
 use crate::wire::message::ConflictRecord;
 use crate::wire::serf::{decode_conflict, encode_conflict};
 use std::cmp::Ordering;
@@ -46,6 +48,15 @@ pub(super) struct Rival {
     is_first: bool,
     /// This node is asking right now whether the rival is there.
     is_asked: bool,
+}
+
+/// How firmly this node has its name.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tenure {
+    /// Time at which this node met its first member.
+    pub(super) since: Option<Instant>,
+    /// A rival to which this node has not given way. Another vote would change nothing.
+    against: Option<SocketAddr>,
 }
 
 impl Rival {
@@ -119,6 +130,9 @@ impl Serf {
             let ours = swim.table().get(known).identity.socket_addr();
             return cx.note(Note::NameConflict { name: name.clone(), ours, theirs });
         }
+        if self.tenure.against == Some(theirs) {
+            return;
+        }
         let resolution = self.settings.name_conflict_resolution;
         cx.note(Note::OwnNameConflict { theirs, resolution });
         if !resolution {
@@ -183,7 +197,13 @@ impl Serf {
 
     fn lose_name(&mut self, votes: Votes, cx: &mut Cx<'_>) {
         let Votes { matching, responses } = votes;
-        self.rival = Rival::default();
+        let rival = std::mem::take(&mut self.rival).at;
+        let is_established =
+            self.tenure.since.is_some_and(|since| cx.now.since(since) >= self.settings.name_tenure);
+        if let Some(theirs) = rival.filter(|_| is_established) {
+            self.tenure.against = rival;
+            return cx.note(Note::NameKept { theirs });
+        }
         cx.note(Note::NameConflictLost { matching, responses });
         self.deliver_all(cx);
         self.delivery.deliver(Event::NameLost { matching, responses }, cx.now, cx.out);

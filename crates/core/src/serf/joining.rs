@@ -86,11 +86,11 @@ impl Serf {
         self.beginning.is_new() && self.joining.ignores_old()
     }
 
-    /// Begins a join, by contacting each address.
+    /// Begins a join, by contacting each address. At those that `are_seeds`, strangers are left alone.
     pub(super) fn join(
         &mut self,
         id: CommandId,
-        addrs: Vec<SocketAddr>,
+        (addrs, are_seeds): (Vec<SocketAddr>, bool),
         ignore_old: bool,
         swim: &mut Swim,
         notices: &mut Vec<Notice>,
@@ -108,7 +108,11 @@ impl Serf {
         }
         let number = self.joining.begin(id, &addrs, ignore_old);
         for to in addrs {
-            swim.exchange(to, Purpose::Join(number), notices, cx);
+            if are_seeds {
+                self.approach(to, Purpose::Join(number), swim, notices, cx);
+            } else {
+                swim.exchange(to, Purpose::Join(number), notices, cx);
+            }
         }
         Ok(())
     }
@@ -121,6 +125,9 @@ impl Serf {
         result: Result<(), ExchangeError>,
         cx: &mut Cx<'_>,
     ) {
+        if result.is_ok() {
+            self.on_answered(to, cx);
+        }
         let Some(Joined { command, contacted, failures }) = self.joining.end_one(number, to, result) else {
             return;
         };
@@ -154,7 +161,7 @@ impl Serf {
         let member = self.members.failed().nth(chosen).expect("the choice is below the length");
         let addr = member.socket_addr();
         cx.note(Note::Reconnecting { name: member.name().into(), addr });
-        swim.exchange(addr, Purpose::Reconnect, notices, cx);
+        self.approach(addr, Purpose::Reconnect, swim, notices, cx);
     }
 }
 

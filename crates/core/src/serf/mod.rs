@@ -7,6 +7,7 @@
 mod absence;
 mod addressed;
 mod answering;
+mod approach;
 mod asking;
 mod beginning;
 mod clock;
@@ -40,6 +41,8 @@ mod snapshot_writer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::approach::Answers;
+use self::conflict::Tenure;
 use crate::Stats;
 use crate::broadcast::{SerfQueue, Spoken, Token};
 use crate::config::Config;
@@ -148,6 +151,7 @@ struct Settings {
     reconnect_interval: Duration,
     timeouts: Timeouts,
     name_conflict_resolution: bool,
+    name_tenure: Duration,
     keyring_file: bool,
 }
 
@@ -181,6 +185,7 @@ impl Settings {
                 intents: INTENT_TIMEOUT,
             },
             name_conflict_resolution: config.name_conflict_resolution,
+            name_tenure: config.name_tenure,
             keyring_file: config.keyring_file,
         }
     }
@@ -213,6 +218,9 @@ pub(crate) struct Serf {
     unkept: UnsavedKeyrings,
     beginning: Beginning,
     joining: Joining,
+    /// Nodes that have answered at the addresses that were joined, and strangers that the log has named.
+    answered: Answers,
+    strangers: Answers,
     leaving: Leaving,
     absences: Absences,
     /// The absence that this node has announced.
@@ -227,6 +235,7 @@ pub(crate) struct Serf {
     timers: Timers<Due>,
     /// The other node with this node's name, while the conflict is undecided.
     rival: Rival,
+    tenure: Tenure,
     /// Time of the last measurement of the queues.
     queues_measured: Instant,
     /// Memory for encoding messages.
@@ -260,6 +269,9 @@ impl Serf {
             unkept: UnsavedKeyrings::default(),
             beginning: Beginning::new(config.replay, &restored),
             joining: Joining::new(),
+            answered: restored.answered[..].into(),
+            strangers: Answers::default(),
+            tenure: Tenure::default(),
             leaving: Leaving::new(),
             absences: Absences::default(),
             departure: None,
@@ -365,6 +377,7 @@ impl Serf {
                     swim.renew(notices, cx);
                 }
             }
+            Notice::Peeked { purpose, to, nodes } => self.on_peeked((to, purpose), &nodes, swim, notices, cx),
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
             Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, notices, cx),
             Notice::User(body) => self.on_message(None, &body, cx),

@@ -87,6 +87,18 @@ impl MemberNews {
         }
     }
 
+    /// Whether a member that the application does not know yet has the address of another one that is still here.
+    pub(super) fn has_heir(&self, members: &Members) -> bool {
+        let new = self.known.iter().filter(|(_, known)| !known.status.is_here());
+        let mut seen: BTreeMap<SocketAddr, bool> =
+            new.map(|(identity, _)| (identity.socket_addr(), false)).collect();
+        let mut here = members.entries().filter(|(_, entry)| entry.status.is_here());
+        !seen.is_empty()
+            && here.any(|(identity, _)| {
+                seen.get_mut(&identity.socket_addr()).is_some_and(|was| std::mem::replace(was, true))
+            })
+    }
+
     /// Reports all differences to the application.
     pub(super) fn tell(&mut self, members: &Members, out: &mut Outbox) {
         let MemberNews { known, .. } = std::mem::take(self);
@@ -259,7 +271,8 @@ mod tests {
     /// The member events of the next delivery.
     fn deliver(serf: &mut Serf, cx: &mut Cx<'_>) -> Vec<(MemberEventKind, Vec<Member>)> {
         cx.out.clear();
-        cx.now = cx.now + Duration::from_secs(3);
+        // That is longer than the heir of an address waits.
+        cx.now = cx.now + Duration::from_secs(10);
         serf.delivery.on_tick(&serf.members, cx.now, cx.out);
         assert_eq!(serf.delivery.deadline(), None);
         let told = |action| match action {

@@ -42,6 +42,9 @@ impl Serf {
             self.reaped(&seen, cx);
         }
         self.note_if_new(node, cx.now);
+        if *name != *self.home.name {
+            self.tenure.since.get_or_insert(cx.now);
+        }
         let was_restarted = self.members.phase(name) == Phase::Restarting && !self.awaits(name);
         if !self.changing(name, cx, |serf, cx| serf.members.appear(node.clone(), cx.now)) {
             return cx.note(Note::MembersFull { name: name.into() });

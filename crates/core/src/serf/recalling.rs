@@ -89,7 +89,7 @@ impl Serf {
     pub(super) fn on_missed(&mut self, name: &Text, why: &ExchangeError, is_back: bool, cx: &mut Cx<'_>) {
         let patience = if why.is_refusal() || why.is_broken_off() {
             limits::RESTART
-        } else if is_back {
+        } else if is_back || matches!(why, ExchangeError::Stranger(_)) {
             Duration::ZERO
         } else {
             LONELY

@@ -143,7 +143,7 @@ impl Serf {
             if is_each_said {
                 cx.note(Note::Rejoining { name, addr });
             }
-            swim.exchange(addr, Purpose::Rejoin, notices, cx);
+            self.approach(addr, Purpose::Rejoin, swim, notices, cx);
         }
     }
 

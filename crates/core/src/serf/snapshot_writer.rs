@@ -196,6 +196,11 @@ impl SnapshotWriter {
         }
     }
 
+    /// Records who has answered at an address that was joined.
+    pub(super) fn on_answered(&mut self, name: Text, addr: SocketAddr, cx: &mut Cx<'_>) {
+        self.record(Record::Answered(name, addr), cx);
+    }
+
     /// Records why this node takes no work, or that it does.
     pub(super) fn on_drained(&mut self, why: Text, cx: &mut Cx<'_>) {
         if self.known.drained != why {

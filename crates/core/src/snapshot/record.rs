@@ -37,6 +37,8 @@ pub(crate) enum Record {
     OwnTags(Text),
     /// This address was joined, as it was typed.
     Seed(Text),
+    /// This node answered at an address that was joined.
+    Answered(Text, SocketAddr),
     /// Why this node takes no work; empty if it does.
     Drained(Text),
     /// Last member time that was seen.
@@ -107,6 +109,7 @@ impl Record {
             b"shuts-down: " => time().map(|(name, ltime)| Record::ShutsDown(name, ltime))?,
             b"own-tags: " => Record::OwnTags(unescaped(value)),
             b"not-alive: " => Record::NotAlive(checked_name(unescaped(value))?),
+            b"answered: " => escaped_member().map(|(name, addr)| Record::Answered(name, addr))?,
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
             _ => return None,
@@ -130,6 +133,10 @@ impl Record {
             }
             Record::Away(name, addr) => {
                 write_comment("away", name, out);
+                writeln!(out, " {addr}")
+            }
+            Record::Answered(name, addr) => {
+                write_comment("answered", name, out);
                 writeln!(out, " {addr}")
             }
             Record::Tags(name, meta) => {

@@ -7,11 +7,9 @@
 //! bounded.
 
 use super::merge::Origin;
-use super::rules::State;
 use super::verify::verify;
 use super::{Extent, Notice, Swim, Timer};
 use crate::broadcast::Letter;
-use crate::config::Profile;
 use crate::crypto::Key;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
@@ -19,13 +17,12 @@ use crate::io::{StreamEvent, StreamId};
 use crate::limits;
 use crate::metric::{Metric, milliseconds};
 use crate::note::Note;
-use crate::scale;
 use crate::text::Text;
-use crate::time::{Duration, Instant};
+use crate::time::Instant;
 use crate::wire::message::{Ack, Difference, EventSums, Ping, PushNode, PushPull, StreamMessage};
 use crate::wire::serf::{Side, StreamReader, StreamRefusal};
 use crate::wire::serf::{encode_push_pull, encode_stream_ack, encode_stream_err, encode_stream_ping};
-use crate::wire::{Dialect, Peer, native};
+use crate::wire::{Dialect, native};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -48,7 +45,7 @@ pub(super) struct Streams {
     /// Number of open streams that peers opened.
     accepted: usize,
     /// Exchanges that wait until a stream may be opened.
-    waiting: VecDeque<(SocketAddr, Purpose)>,
+    waiting: VecDeque<(SocketAddr, Role)>,
     /// Number of streams that this node has opened since its start.
     dialed_ever: u64,
 }
@@ -79,6 +76,8 @@ pub(super) enum Role {
     Telling(Extent),
     /// This node exchanges states. Without a purpose, this is the periodic exchange.
     PushPull(Option<Purpose>),
+    /// This node asks for the peer's nodes and tells nothing, to see whether it wants an exchange.
+    Peek(Purpose),
     /// This node sends a message for the layer above.
     Letter(Box<[u8]>),
     /// This node pings the peer: for a probe or a test, or as a [knock](Swim::knock) of the layer above.
@@ -122,10 +121,32 @@ impl Swim {
         notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) {
+        self.dial_in_turn(to, (purpose, Role::PushPull(Some(purpose))), notices, cx);
+    }
+
+    /// Asks the node at this address whom it knows, with an empty state. Neither side learns anything else. It ends in
+    /// [`Notice::Peeked`], or in [`Notice::ExchangeDone`] with an error.
+    pub(crate) fn peek(
+        &mut self,
+        to: SocketAddr,
+        purpose: Purpose,
+        notices: &mut Vec<Notice>,
+        cx: &mut Cx<'_>,
+    ) {
+        self.dial_in_turn(to, (purpose, Role::Peek(purpose)), notices, cx);
+    }
+
+    fn dial_in_turn(
+        &mut self,
+        to: SocketAddr,
+        (purpose, role): (Purpose, Role),
+        notices: &mut Vec<Notice>,
+        cx: &mut Cx<'_>,
+    ) {
         if self.streams.has_room() {
-            self.dial_push_pull(to, Some(purpose), cx);
+            self.dial_for_state(to, role, cx);
         } else if self.streams.waiting.len() < limits::WAITING_EXCHANGES {
-            self.streams.waiting.push_back((to, purpose));
+            self.streams.waiting.push_back((to, role));
         } else {
             notices.push(Notice::ExchangeDone { purpose, to, result: Err(ExchangeError::TooMany) });
         }
@@ -179,7 +200,7 @@ impl Swim {
         // Result of the exchange, if it is over.
         let mut over = None;
         match &stream.role {
-            Role::Ping { .. } | Role::Hearing | Role::Letter(_) => {}
+            Role::Ping { .. } | Role::Hearing | Role::Letter(_) | Role::Peek(_) => {}
             Role::PushPull(purpose) => self.write_state(id, None, purpose.is_some(), user_state, cx),
             Role::Comparing { .. } => self.write_summary(id, user_state, cx),
             Role::Telling(extent) => {
@@ -265,58 +286,6 @@ impl Swim {
         }
     }
 
-    /// Exchanges states with a random live node (gossip.md 11.1).
-    pub(super) fn on_push_pull_due(&mut self, cx: &mut Cx<'_>) {
-        self.timers.set(Timer::PushPull, cx.now + self.push_pull_interval());
-        let Some(Peer { addr: with, dialect }) = self.random_peer(cx) else { return };
-        match dialect {
-            Dialect::Native if self.is_confirmed(cx) => {}
-            Dialect::Native => self.compare_with(with, cx),
-            Dialect::Serf if self.streams.has_room() => self.dial_push_pull(with, None, cx),
-            Dialect::Serf => cx.note(Note::PushPullFailed { with, why: ExchangeError::TooMany }),
-        }
-    }
-
-    /// A random other node that is alive.
-    pub(super) fn random_peer(&mut self, cx: &mut Cx<'_>) -> Option<Peer> {
-        let me = &self.name;
-        self.table.choose(1, cx.rng, &mut self.chosen, |entry| {
-            entry.state == State::Alive && entry.identity.name() != me.as_bytes()
-        });
-        self.chosen.first().map(|idx| self.peer(&self.table.get(*idx).identity))
-    }
-
-    /// Compares knowledge with a node that speaks the native dialect.
-    pub(super) fn compare_with(&mut self, with: SocketAddr, cx: &mut Cx<'_>) {
-        if !self.streams.has_room() {
-            return cx.note(Note::PushPullFailed { with, why: ExchangeError::TooMany });
-        }
-        cx.note(Note::PushPullStarted { with });
-        let groups = self.groups();
-        self.dial(with, Role::Comparing { groups }, cx.now + self.profile.tcp_timeout, cx);
-    }
-
-    /// Makes this node ask another one soon after a join. When many nodes join at the same time, the first node that is
-    /// asked knows few of them yet, and gossip alone misses some. A comparison costs little, so it comes as soon as new
-    /// messages have had time to arrive. A whole state is exchanged within one interval.
-    fn ask_another_soon(&mut self, cx: &mut Cx<'_>) {
-        let Profile { push_pull_interval, gossip_interval, .. } = self.profile;
-        if push_pull_interval.is_zero() {
-            return;
-        }
-        let wait = if self.table.is_prompt() {
-            let patience = gossip_interval.saturating_mul(2);
-            patience.saturating_add(cx.rng.duration_below(patience))
-        } else {
-            cx.rng.duration_below(push_pull_interval)
-        };
-        self.timers.set(Timer::PushPull, cx.now + wait);
-    }
-
-    pub(super) fn push_pull_interval(&self) -> Duration {
-        scale::push_pull_interval(self.profile.push_pull_interval, self.table.len())
-    }
-
     /// Ends a stream that took too long.
     pub(super) fn on_stream_due(&mut self, id: StreamId, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
         if self.calls.has(id) {
@@ -329,12 +298,12 @@ impl Swim {
         self.finish(id, Err(error), notices, cx);
     }
 
-    fn dial_push_pull(&mut self, to: SocketAddr, purpose: Option<Purpose>, cx: &mut Cx<'_>) {
+    pub(super) fn dial_for_state(&mut self, to: SocketAddr, role: Role, cx: &mut Cx<'_>) {
         cx.note(Note::PushPullStarted { with: to });
-        self.dial(to, Role::PushPull(purpose), cx.now + self.profile.tcp_timeout, cx);
+        self.dial(to, role, cx.now + self.profile.tcp_timeout, cx);
     }
 
-    fn dial(&mut self, peer: SocketAddr, role: Role, deadline: Instant, cx: &mut Cx<'_>) {
+    pub(super) fn dial(&mut self, peer: SocketAddr, role: Role, deadline: Instant, cx: &mut Cx<'_>) {
         let id = self.next_stream();
         let reader = StreamReader::new(Side::Dialed);
         self.streams.open.insert(id, Stream { peer, reader, role, opened: cx.now, heard: None });
@@ -378,6 +347,11 @@ impl Swim {
             Role::PushPull(_) => notices.push(Notice::StateWanted { stream: id, extent: Extent::Whole }),
             Role::Comparing { groups } => {
                 notices.push(Notice::StateWanted { stream: id, extent: Extent::Summary { groups: *groups } });
+            }
+            Role::Peek(_) => {
+                write(id, cx, |plain| {
+                    encode_push_pull(false, std::iter::empty::<PushNode<'_>>(), &[], plain);
+                });
             }
             Role::Letter(body) => {
                 let letter = StreamMessage::User(body);
@@ -455,6 +429,14 @@ impl Swim {
             (Ok(StreamMessage::PushPull(theirs)), Role::PushPull(_)) => {
                 self.take_state(&theirs, Origin::Asked(stream.peer), notices, cx)
             }
+            (Ok(StreamMessage::PushPull(theirs)), Role::Peek(purpose)) => {
+                notices.push(Notice::Peeked {
+                    purpose: *purpose,
+                    to: stream.peer,
+                    nodes: self.places(&theirs),
+                });
+                Ok(())
+            }
             (Ok(StreamMessage::Call(_)), Role::Accepted) => {
                 self.streams.accepted -= 1;
                 return self.take_call(id, stream.peer, stream.reader, cx);
@@ -472,7 +454,7 @@ impl Swim {
             (Ok(StreamMessage::Ack(ack)), Role::Ping { sequence, .. }) if ack.seq == *sequence => Ok(()),
             (
                 Ok(StreamMessage::Err(text)),
-                Role::PushPull(_) | Role::Comparing { .. } | Role::Ping { .. },
+                Role::PushPull(_) | Role::Peek(_) | Role::Comparing { .. } | Role::Ping { .. },
             ) => Err(ExchangeError::Remote(Text::from(text).to_string())),
             (Ok(_), _) => Err(ExchangeError::Malformed("unexpected message".into())),
             (Err(error), _) => Err(ExchangeError::Malformed(error.to_string())),
@@ -543,7 +525,7 @@ impl Swim {
                 Role::Comparing { .. },
                 Err(ExchangeError::Closed | ExchangeError::CutOff | ExchangeError::Broken(_)),
             ) => {
-                self.dial_push_pull(peer, None, cx);
+                self.dial_for_state(peer, Role::PushPull(None), cx);
             }
             (Role::PushPull(None) | Role::Comparing { .. } | Role::Telling(_), result) => {
                 if let Err(why) = result {
@@ -551,7 +533,8 @@ impl Swim {
                 }
             }
             (Role::Letter(_), Err(why)) => cx.note(Note::LetterLost { to: peer, why }),
-            (Role::Letter(_), Ok(())) => {}
+            (Role::Letter(_) | Role::Peek(_), Ok(())) => {}
+            (Role::Peek(purpose), result) => notices.push(Notice::ExchangeDone { purpose, to: peer, result }),
             (Role::Ping { node, is_knock: true, .. }, result) => {
                 notices.push(Notice::Knocked { node, result });
             }
@@ -560,8 +543,8 @@ impl Swim {
             }
         }
         while self.streams.has_room() {
-            let Some((to, purpose)) = self.streams.waiting.pop_front() else { return };
-            self.dial_push_pull(to, Some(purpose), cx);
+            let Some((to, role)) = self.streams.waiting.pop_front() else { return };
+            self.dial_for_state(to, role, cx);
         }
     }
 }

@@ -15,7 +15,9 @@ use crate::limits;
 use crate::member::{Versions, WireAddr, is_plain_name};
 use crate::metric::Metric;
 use crate::note::Note;
+use crate::text::Text;
 use crate::time::{Duration, Instant};
+use crate::wire::message::PushPull;
 use crate::wire::message::{Accusation, Alive, Message, PushNode};
 use std::net::SocketAddr;
 
@@ -183,6 +185,15 @@ impl Swim {
                 _ => cx.note(Note::AliveRefused { node: name.into(), why: "its state is unknown" }),
             }
         }
+    }
+
+    /// Names and addresses of the nodes in a peer's table.
+    pub(super) fn places(&self, theirs: &PushPull<'_>) -> Vec<(Text, SocketAddr)> {
+        let place = |node: &PushNode<'_>| {
+            let port = if node.port == 0 { self.port } else { node.port };
+            Some((node.name.into(), SocketAddr::new(WireAddr::from_bytes(node.addr)?.ip(), port)))
+        };
+        theirs.nodes.iter().filter(|node| node.name.len() <= limits::NAME).filter_map(place).collect()
     }
 
     /// Whether a peer's entry says nothing new: the node is there, unchanged, at the known incarnation or an earlier

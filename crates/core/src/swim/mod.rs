@@ -25,6 +25,7 @@ mod rounds;
 mod rules;
 mod strangers;
 mod suspicion;
+mod syncing;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -108,6 +109,8 @@ pub(crate) enum Notice {
         /// Part of the state that is needed.
         extent: Extent,
     },
+    /// The node at this address knows these nodes. The exchange has not been made.
+    Peeked { purpose: Purpose, to: SocketAddr, nodes: Vec<(Text, SocketAddr)> },
     /// State from a peer's layer above. The nodes of that peer have already been merged.
     RemoteState {
         /// The encoded state; not empty.

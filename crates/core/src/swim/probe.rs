@@ -11,6 +11,7 @@ use super::table::{Entry, MemberIdx};
 use super::{Notice, Swim, Timer};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
+use crate::limits;
 use crate::member::WireAddr;
 use crate::metric::{Metric, milliseconds};
 use crate::note::Note;
@@ -274,7 +275,25 @@ impl Swim {
         }
         let ack = Ack { seq: ping.seq, payload: locates.then_some(&self.scratch[..]), view: cx.view };
         self.send(answer_to(from, &ping.source), &Message::Ack(ack), cx);
+        self.tell_of_suspects(from, cx);
         self.probe_while_awake(cx);
+    }
+
+    /// Tells a prober at an unknown address who is suspected. It may be one of them, behind a router that lets only answers
+    /// in, and has no other way to hear that it must refute.
+    fn tell_of_suspects(&self, prober: Peer, cx: &mut Cx<'_>) {
+        if self.suspicions.is_empty()
+            || !self.checks_suspects()
+            || self.table.iter().any(|(_, entry)| entry.identity.socket_addr() == prober.addr)
+        {
+            return;
+        }
+        for (idx, suspicion) in self.suspicions.iter().take(limits::SUSPECTS_TOLD) {
+            let Entry { identity, incarnation, .. } = self.table.get(*idx);
+            let claim =
+                Accusation { incarnation: *incarnation, node: identity.name(), from: suspicion.accuser() };
+            self.send(prober, &Message::Suspect(claim), cx);
+        }
     }
 
     /// Whether a ping is for this node, and not for an earlier node at the same address.

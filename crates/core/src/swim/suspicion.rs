@@ -55,6 +55,11 @@ impl Suspicion {
         Suspicion { started: now, min, max, wanted, quorum, accusers: vec![from], check: None }
     }
 
+    /// The first accuser.
+    pub(super) fn accuser(&self) -> &[u8] {
+        &self.accusers[0]
+    }
+
     /// Counts a further accuser. Returns `false` if that changes nothing.
     pub(super) fn confirm(&mut self, from: &[u8]) -> bool {
         if self.confirmations() >= self.quorum

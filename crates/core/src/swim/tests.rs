@@ -307,6 +307,7 @@ fn describe_notice(swim: &Swim, told: &Notice) -> String {
         Notice::Updated(idx) => format!("updated {}", name(*idx)),
         Notice::Conflict { node, addr, port, .. } => format!("conflict {node} {}:{port}", addr.ip()),
         Notice::RemoteState { state, join } => format!("state {} {join}", state.escape_ascii()),
+        Notice::Peeked { to, nodes, .. } => format!("peeked {to} {}", nodes.len()),
         Notice::User(body) => format!("user {}", body.escape_ascii()),
         Notice::ExchangeDone { purpose, result, .. } => format!("{purpose:?} {result:?}"),
         Notice::OldKey { .. } => unreachable!("these nodes have no keys"),

@@ -41,6 +41,7 @@ mod news_goes_on_at_once;
 mod nobody_runs_events_from_before_its_time;
 mod old_events_are_not_delivered_again;
 mod settings_have_their_effect;
+mod two_clusters_stay_two;
 mod what_a_node_does_is_measured;
 mod what_a_node_knew_it_knows_after_a_restart;
 mod what_fits_into_no_packet_is_refused;

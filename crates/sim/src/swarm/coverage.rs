@@ -11,7 +11,8 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 
 /// Notes that cannot appear in any world of a swarm, with the reasons.
-const BEYOND: [(&str, &[&str]); 4] = [
+const BEYOND: [(&str, &[&str]); 5] = [
+    ("each world is one cluster, in which votes decide about names", &["Stranger", "NameKept"]),
     (
         "small worlds fill no table and no queue",
         &[
