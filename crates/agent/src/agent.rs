@@ -195,10 +195,7 @@ impl Agent {
         if self.lifecycle.is_done() {
             return;
         }
-        if self.log.is_long() {
-            self.log.forget(self.rpc.unread());
-        }
-        self.log.end_bursts(self.clock, out);
+        self.tend_log(out);
         self.begin_interval();
         if !matches!(input, Input::SendFailed { .. }) {
             with_cx!(self, out, |cx| self.reach.look(cx));
@@ -244,6 +241,8 @@ impl Agent {
             Input::EventsRead(file) => with_cx!(self, out, |cx| self.invoker.restore(file, cx)),
             Input::KeepFailed { why } => with_cx!(self, out, |cx| self.invoker.on_keep_failed(why, cx)),
             Input::Refused { by } => self.tell_node(node_io::Input::Refused { by }, out),
+            Input::Listening { addr, is_open, line } => self.on_listening(addr, is_open, line, out),
+            Input::AddressBack => self.counters.lost_address = None,
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
             Input::StoreFailed { why } => self.tell_node(node_io::Input::StoreFailed { why }, out),
             Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
@@ -449,7 +448,25 @@ impl Agent {
         self.tell_node(node_io::Input::Stream { id, event }, out);
     }
 
+    fn tend_log(&mut self, out: &mut Outbox) {
+        if self.log.is_long() {
+            self.log.forget(self.rpc.unread());
+        }
+        self.log.end_bursts(self.clock, out);
+    }
+
+    fn on_listening(&mut self, addr: String, is_open: bool, line: String, out: &mut Outbox) {
+        let level = if is_open { Level::Info } else { Level::Warn };
+        with_cx!(self, out, |cx| cx.log(level, "agent", &crate::escape::line(line.as_bytes())));
+        if is_open {
+            self.counters.unopened.remove(&addr);
+        } else {
+            self.counters.unopened.insert(addr, line);
+        }
+    }
+
     fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, out: &mut Outbox) {
+        self.counters.lost_address = now.is_none().then_some(lost);
         if let Some(now) = now {
             self.config.node.addr = self.config.node.addr.with_ip(now);
             if let Some(discovery) = &mut self.discovery {

@@ -41,6 +41,14 @@ pub(crate) struct Counters {
     pub(crate) stuck: Vec<String>,
     /// Voters that have been asked about leases and have not answered, each with the time since then.
     pub(crate) silent_voters: BTreeMap<Text, Instant>,
+    /// Why the last attempt of `retry_join` reached no node.
+    pub(crate) join_failure: Option<String>,
+    /// Address at which a node answered the last join, if no member announces it.
+    pub(crate) joined_astray: Option<std::net::SocketAddr>,
+    /// Address of this agent that its host no longer has.
+    pub(crate) lost_address: Option<std::net::IpAddr>,
+    /// Why the agent does not listen at an address for HTTP or DNS, by the address.
+    pub(crate) unopened: BTreeMap<String, String>,
 }
 
 /// Counters of one handler, for `stats`.

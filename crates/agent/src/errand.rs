@@ -186,6 +186,8 @@ pub(crate) enum Purpose {
     Start,
     /// `retry_join` of the configuration; it is retried in the background.
     Retry,
+    /// An attempt between the first ones of `retry_join`, for hosts that start together. Only its success is told.
+    Early,
     /// A check of seeds that may be cut off from this node. Only addresses without a live member are contacted. Unless
     /// the node is alone, only a random part of these is.
     Healing {

@@ -352,6 +352,17 @@ pub enum Input<'a> {
     /// [Remarks](crate::judge) about the settings, a line each. If there are any, they follow
     /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
     Remarks(Vec<String>),
+    /// A port for HTTP or DNS is taken, or the agent has got it after all.
+    Listening {
+        /// The address, as the settings name it.
+        addr: String,
+        /// Whether the agent listens there now.
+        is_open: bool,
+        /// The same in words.
+        line: String,
+    },
+    /// The host has the address again that it had [lost](Input::AddressLost).
+    AddressBack,
 }
 
 /// Number of the last bytes of a child's output that are kept, for the log (agent.md 7).

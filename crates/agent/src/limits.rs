@@ -167,6 +167,12 @@ pub const JOINS: usize = 64;
 /// With the default of 30 s this is every 5 to 10 minutes.
 pub const HEALING_PATIENCE: u32 = 20;
 
+/// Pause after the first attempt of `retry_join`. It doubles until `retry_interval` is over.
+pub const FIRST_RETRY: Duration = Duration::from_secs(1);
+
+/// Time after which the addresses in `retry_join` no longer wait for its names.
+pub const SLOW_LOOKUP: Duration = Duration::from_millis(500);
+
 /// Addresses that are contacted in one such check. Each node that answers names all others that it knows, so a name
 /// with hundreds of addresses need not be contacted hundreds of times. If these addresses are dead, the next check
 /// tries others.

@@ -117,7 +117,7 @@ fn results_are_logged() {
             ChildStatus::Exited(3),
             b"before\n\x1b[0m\n",
             "[DEBUG] agent: Event 'user' script output: before\n\\x1b[0m\n\
-             [ERR] agent: Error invoking script 'x.sh': exit status 3: \\x1b[0m",
+             [ERR] agent: Error invoking script 'x.sh': exit status 3: before | \\x1b[0m",
         ),
         (
             ChildStatus::Signaled(9),
@@ -299,7 +299,7 @@ fn a_script_that_runs_out_of_time_is_asked_to_end_and_then_killed() {
         lab.child_exits(id, ChildStatus::Exited(0), b"");
         lab.killed.clear();
     }
-    let line = "[ERR] agent: Error invoking script 'x.sh': timed out after 5s: still working";
+    let line = "[ERR] agent: Error invoking script 'x.sh': timed out after 5s: working | still working";
     assert_eq!(printed_lines(&lab, mark, "Error"), [line, line]);
     lab.pass(HANDLER_GRACE + HANDLER_GRACE);
     assert_eq!(lab.killed, [], "who has ended is left alone");

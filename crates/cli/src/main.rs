@@ -4,6 +4,9 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    if villein_host::IS_STATIC {
+        villein_rpc::system::resolve_with(villein_host::resolve::lookup);
+    }
     let line: Vec<OsString> = std::env::args_os().collect();
     ExitCode::from(villein_cli::run(&line))
 }

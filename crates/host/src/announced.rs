@@ -8,12 +8,13 @@
 //!    balancer, on `lo`).
 //! 2. Does the default route use its interface?
 //! 3. Is it an IPv4 address?
-//! 4. Does its interface lead out of the machine? A network card comes first, then a tunnel. A bridge that only
-//!    connects the containers or virtual machines of this host comes last, because it has the same address on every
-//!    host.
+//! 4. Does its interface have a network card? A tunnel comes later.
 //! 5. Is its prefix shorter than /32 or /128? An address with such a prefix that is alone on its interface belongs to a
 //!    tunnel, or to a cloud.
 //! 6. Which network is the smallest?
+//!
+//! A bridge that only connects the containers or virtual machines of this host has the same address on every host, and is
+//! chosen only if the default route or the way to a seed leads through it.
 
 use crate::interface::{InterfaceAddr, is_link_local};
 use std::fs;
@@ -51,29 +52,45 @@ impl Network {
         let folder = Path::new(INTERFACES);
         let (cards, others): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|name| has_card(folder, name, LAYERS));
-        let is_bridge = |name: &String| folder.join(name).join("bridge").exists();
-        let inner_bridges = others.into_iter().filter(is_bridge).collect();
-        Network { addrs, default_route: default_route_of(&table), cards, inner_bridges }
+        let is_inner = |name: &String| folder.join(name).join("bridge").exists() && !has_tunnel(folder, name);
+        let inner_bridges = others.into_iter().filter(is_inner).collect();
+        let of_ipv6 = || default_route_of_ipv6(&fs::read_to_string("/proc/net/ipv6_route").ok()?);
+        Network { addrs, default_route: default_route_of(&table).or_else(of_ipv6), cards, inner_bridges }
     }
 
     /// Chooses the address that others are told; `None` if there is no private one. IPv6 is allowed only if the agent
     /// listens on it (`ipv6`).
     pub fn announced(&self, ipv6: bool) -> Option<IpAddr> {
-        let usable =
-            self.addrs.iter().filter(|addr| addr.up && is_private(addr.ip) && (ipv6 || addr.ip.is_ipv4()));
+        let leads_out =
+            |name: &String| !self.inner_bridges.contains(name) || self.default_route.as_ref() == Some(name);
+        self.best(|addr| leads_out(&addr.name) && (ipv6 || addr.ip.is_ipv4()))
+    }
+
+    /// Chooses the address for an agent that listens in both families and prefers IPv4, which more hosts have.
+    pub(crate) fn announced_in_any_family(&self) -> Option<IpAddr> {
+        self.announced(false).or_else(|| self.announced(true))
+    }
+
+    /// Chooses the address of the interface and the family of `source`, which this host sends from. That one itself may be
+    /// temporary or shared.
+    pub(crate) fn announced_beside(&self, source: IpAddr) -> Option<IpAddr> {
+        let way = self.addrs.iter().find(|addr| addr.ip == source && is_private(source))?;
+        self.best(|addr| addr.name == way.name && addr.ip.is_ipv4() == source.is_ipv4())
+    }
+
+    /// Number of private addresses.
+    pub(crate) fn choices(&self) -> usize {
+        self.global().filter(|ip| is_private(*ip)).count()
+    }
+
+    fn best(&self, counts: impl Fn(&InterfaceAddr) -> bool) -> Option<IpAddr> {
+        let usable = self.addrs.iter().filter(|addr| addr.up && is_private(addr.ip) && counts(addr));
         let rank = |addr: &&InterfaceAddr| {
-            let leads_out = if self.cards.contains(&addr.name) {
-                0
-            } else if self.inner_bridges.contains(&addr.name) {
-                2
-            } else {
-                1
-            };
             (
                 is_additional(addr, &self.addrs),
                 self.default_route.as_ref() != Some(&addr.name),
                 addr.ip.is_ipv6(),
-                leads_out,
+                !self.cards.contains(&addr.name),
                 addr.is_alone(),
                 128 - addr.prefix,
             )
@@ -119,6 +136,27 @@ fn has_card(folder: &Path, name: &str, layers: u32) -> bool {
     let Ok(entries) = fs::read_dir(&interface) else { return false };
     let mut names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     names.any(|name| name.strip_prefix("lower_").is_some_and(|lower| has_card(folder, lower, layers)))
+}
+
+/// Whether this bridge has a port that carries frames to other hosts.
+fn has_tunnel(folder: &Path, name: &str) -> bool {
+    let Ok(ports) = fs::read_dir(folder.join(name).join("brif")) else { return false };
+    ports.flatten().any(|port| {
+        let about = fs::read_to_string(folder.join(port.file_name()).join("uevent")).unwrap_or_default();
+        about.lines().any(|line| matches!(line, "DEVTYPE=vxlan" | "DEVTYPE=geneve" | "DEVTYPE=gretap"))
+    })
+}
+
+/// Finds the interface of the default route of IPv6. The columns are: destination and source, each with its prefix,
+/// gateway, metric, two counters, flags, interface. The route through `lo` only rejects.
+fn default_route_of_ipv6(table: &str) -> Option<String> {
+    let routes = table.lines().filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, "00", _, _, _, metric, _, _, _, name] if name != "lo" => {
+            Some((u32::from_str_radix(metric, 16).ok()?, name))
+        }
+        _ => None,
+    });
+    routes.min_by_key(|route| route.0).map(|(_, name)| name.to_owned())
 }
 
 /// Finds the interface of the default route in the kernel's table, whose columns are: interface, destination, gateway,
@@ -205,18 +243,21 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_every_host_has_is_the_last_choice() {
+    fn an_address_that_every_host_has_is_not_announced() {
         let with = |addrs: &[&str], cards: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             let network = network("eth0", &[&["eth0 203.0.113.7/32"], addrs].concat());
             Network { cards: names(cards), inner_bridges: names(&["docker0", "virbr0"]), ..network }
         };
-        let cases: [(&[&str], &[&str], &str); 4] = [
+        let cases: [(&[&str], &[&str], &str); 3] = [
             (&["docker0 172.17.0.1/16", "enp7s0 10.0.0.2/32"], &["eth0", "enp7s0"], "10.0.0.2"),
             (&["virbr0 192.168.122.1/24", "eth1 10.0.0.2/16"], &["eth0", "eth1"], "10.0.0.2"),
             (&["docker0 172.17.0.1/16", "wg0 10.8.0.2/32"], &["eth0"], "10.8.0.2"),
-            (&["docker0 172.17.0.1/16"], &["eth0"], "172.17.0.1"),
         ];
+        let alone = with(&["docker0 172.17.0.1/16"], &["eth0"]);
+        assert_eq!(announced(&alone, true), None);
+        let way = IpAddr::from([172, 17, 0, 1]);
+        assert_eq!(alone.announced_beside(way), Some(way), "the seeds are containers");
         for (addrs, cards, expected) in cases {
             assert_eq!(announced(&with(addrs, cards), false).as_deref(), Some(expected), "{addrs:?}");
         }

@@ -6,7 +6,7 @@ use crate::limits;
 use crate::listener::{Listener, UNIX};
 use crate::{address::HostPort, resolve::lookup};
 use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::RcvBufForce;
+use nix::sys::socket::sockopt::{RcvBufForce, TcpMaxSeg};
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket as Raw, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -112,7 +112,13 @@ fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), String> {
 
 /// Listens for gossip on TCP and UDP. Port 0 means any port that is free for both.
 pub fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
-    both(SocketAddr::new(ip, port)).map_err(|Refused { transport, addr, error }| {
+    let listeners = both(SocketAddr::new(ip, port)).inspect(|listeners| {
+        // The listener tells its size to each peer, so it holds in both directions. Without it most paths work as well.
+        if !ip.is_loopback() {
+            let _ = setsockopt(&listeners.tcp, TcpMaxSeg, &limits::SEGMENT);
+        }
+    });
+    listeners.map_err(|Refused { transport, addr, error }| {
         let (lower, port, why) = (transport.to_lowercase(), addr.port(), os_words(&error));
         format!(
             "Failed to start {transport} listener on \"{ip}\" port {port}: listen {lower} {addr}: bind: {why}"

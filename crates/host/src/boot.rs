@@ -8,6 +8,7 @@ use crate::console::Console;
 use crate::driver::Driver;
 use crate::events;
 use crate::inbox::{Sender, inbox};
+use crate::late::Late;
 use crate::listener::Listener;
 use crate::machine;
 use crate::moves::{self, Told};
@@ -112,6 +113,10 @@ impl Route {
         Ok(Route { socket, ipv6: bound.local_addr()?.is_ipv6() })
     }
 
+    pub(crate) fn is_for(self, socket: Socket) -> bool {
+        self.socket == socket
+    }
+
     /// Turns the address `to` into the form that this socket needs. `None` if another socket sends such datagrams:
     /// discovery has one socket for each address family, the others have one for both.
     pub fn takes(self, socket: Socket, to: SocketAddr) -> Option<SocketAddr> {
@@ -165,7 +170,17 @@ impl Boot {
     /// Has the agent follow its host to another address. Where the kernel does not tell about addresses, as in some
     /// sandboxes, the agent stays where it was.
     pub fn watch_address(&self, told: Told) {
-        let _ = moves::watch(told, self.inbox.clone());
+        let _ = moves::watch(told, self.late(), None);
+    }
+
+    /// The same for an agent that listens on a private address alone, at this port.
+    pub(crate) fn watch_private_address(&self, told: Told, port: u16) {
+        let _ = moves::watch(told, self.late(), Some(port));
+    }
+
+    /// Way for sockets that are opened after the start.
+    pub(crate) fn late(&self) -> Late {
+        Late { sockets: self.driver.late_sockets(), inbox: self.inbox.clone() }
     }
 }
 

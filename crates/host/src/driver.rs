@@ -6,6 +6,7 @@
 //!
 //! Invariant: [`turn`](Driver::turn) never waits.
 
+use crate::boot::Sockets;
 use crate::child::Children;
 use crate::clock::Clock;
 use crate::console::Console;
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
+use std::sync::mpsc;
 #[cfg(any(test, feature = "conformance"))]
 use std::sync::{
     Arc,
@@ -51,6 +53,10 @@ pub trait Net {
     fn close(&mut self, conn: Conn);
     /// Drops the connection and all bytes that are not written yet.
     fn abort(&mut self, conn: Conn);
+    /// Reads these sockets too; those for gossip replace the earlier ones. Returns the descriptors of all sockets.
+    fn listen(&mut self, _: Sockets) -> io::Result<Vec<RawFd>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// How a turn ended.
@@ -73,6 +79,8 @@ pub struct Driver {
     outbox: Outbox,
     surroundings: Surroundings,
     started: bool,
+    /// Sockets that were opened after the start, and the way for more.
+    late: (mpsc::Sender<Sockets>, mpsc::Receiver<Sockets>),
     /// Deadline of the agent after the last turn.
     deadline: Option<Virtual>,
     next_overflow: Virtual,
@@ -130,6 +138,7 @@ impl Driver {
             outbox: Outbox::new(),
             surroundings: Surroundings::default(),
             started: false,
+            late: mpsc::channel(),
             deadline: None,
             next_overflow: Virtual::ORIGIN,
             #[cfg(any(test, feature = "conformance"))]
@@ -140,6 +149,24 @@ impl Driver {
     /// Names sockets of which no child may have a copy when the agent has ended.
     pub fn withhold(&mut self, descriptors: Vec<RawFd>) {
         self.machine.children.withhold(descriptors);
+    }
+
+    /// Way for sockets that are opened after the start.
+    pub(crate) fn late_sockets(&self) -> mpsc::Sender<Sockets> {
+        self.late.0.clone()
+    }
+
+    /// Has the sockets read that were opened since the last call.
+    fn listen(&mut self, net: &mut impl Net) {
+        while let Ok(sockets) = self.late.1.try_recv() {
+            let port = sockets.tcp.first().map_or(Port::Gossip, |(port, _)| *port);
+            match net.listen(sockets) {
+                Ok(descriptors) => self.withhold(descriptors),
+                Err(error) => {
+                    self.machine.answers.push_back(Arrival::AcceptFailed { port, why: os_words(&error) });
+                }
+            }
+        }
     }
 
     /// Names the surroundings of the agent. Must be called before the first turn.
@@ -172,6 +199,9 @@ impl Driver {
                 break;
             }
             let Some(arrival) = self.machine.answers.pop_front().or_else(|| self.inbox.take()) else { break };
+            if matches!(arrival, Arrival::AddressLost { .. } | Arrival::Listening { .. }) {
+                self.listen(net);
+            }
             ended = self.take(arrival, net);
         }
         let now = self.clock.now();
@@ -294,6 +324,10 @@ impl Driver {
             Arrival::Remarks(lines) => self.give(Input::Remarks(lines), net),
             Arrival::Refused(by) => self.give(Input::Refused { by }, net),
             Arrival::AddressLost { lost, now } => self.give(Input::AddressLost { lost, now }, net),
+            Arrival::AddressBack => self.give(Input::AddressBack, net),
+            Arrival::Listening { addr, is_open, line } => {
+                self.give(Input::Listening { addr, is_open, line }, net)
+            }
             Arrival::Signal(signal) => self.give(Input::Signal(signal), net),
             Arrival::OutputClosed => Some(OUTPUT_CLOSED_STATUS),
         }

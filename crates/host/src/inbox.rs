@@ -114,6 +114,17 @@ pub enum Arrival {
     ConfigRead(Result<Vec<ConfigFile>, String>),
     /// Remarks about the configuration that was read last.
     Remarks(Vec<String>),
+    /// A port for HTTP or DNS is taken, or is open after all.
+    Listening {
+        /// The address, as the settings name it.
+        addr: String,
+        /// Whether it is open now.
+        is_open: bool,
+        /// The same in words.
+        line: String,
+    },
+    /// The host has the address again that it had lost.
+    AddressBack,
     /// A sink could not be reached.
     SinkFailed {
         /// The sink.

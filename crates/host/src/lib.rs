@@ -13,6 +13,7 @@
 //! println!("this is {}, {:?}", machine::host_name(), machine::machine());
 //! ```
 
+mod accounts;
 pub mod address;
 pub mod announced;
 mod attributes;
@@ -30,8 +31,10 @@ pub mod driver;
 pub mod event_loop;
 pub mod events;
 pub mod files;
+mod hosts;
 pub mod inbox;
 pub mod interface;
+mod late;
 pub mod limits;
 mod links;
 pub mod listener;
@@ -48,6 +51,7 @@ mod process;
 mod program;
 pub mod recorder;
 pub mod resolve;
+mod routes;
 pub mod serve;
 mod service;
 mod shell;
@@ -59,6 +63,9 @@ mod surroundings;
 mod users;
 mod worker;
 mod zone;
+
+/// Whether the C library is linked into this program. It cannot look up hosts, users and groups then.
+pub const IS_STATIC: bool = cfg!(target_feature = "crt-static");
 
 #[cfg(feature = "conformance")]
 pub use links::checks::connections;

@@ -124,6 +124,19 @@ pub const SERVICE_LOOKUP: Duration = Duration::from_secs(10);
 /// started before the host has its address.
 pub const NETWORK_PATIENCE: Duration = Duration::from_secs(10);
 
+/// Time for which an agent that starts waits while the system checks a new IPv6 address. That takes two seconds.
+pub const ADDRESS_CHECK: Duration = Duration::from_secs(5);
+
+/// Time for which an agent that chooses its address waits for the names of its seeds.
+pub const SEED_LOOKUP: Duration = Duration::from_secs(2);
+
+/// Pause between two attempts to listen on a port that is taken.
+pub const PORT_RETRY: Duration = Duration::from_secs(1);
+
+/// Largest TCP segment between agents. With its headers it fits into the 1,280 bytes that every path of IPv6 carries, so
+/// long events arrive also where larger packets vanish without a word.
+pub const SEGMENT: u32 = 1220;
+
 /// Pause between two checks whether the network is there.
 pub const NETWORK_POLL: Duration = Duration::from_millis(200);
 

@@ -6,7 +6,7 @@
 
 use crate::os_words;
 use nix::sys::stat::{Mode, umask};
-use nix::unistd::{Gid, Group, chown};
+use nix::unistd::chown;
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -90,9 +90,9 @@ impl Listener {
         let listener = bound.map_err(|error| failed("listen on", &error))?;
         let file = SocketFile { path: path.to_owned(), identity: identity(path) };
         listener.set_nonblocking(true).map_err(|error| failed("listen on", &error))?;
-        if let Ok(Some(Group { gid, .. })) = Group::from_name(GROUP) {
+        if let Some(gid) = crate::accounts::group_named(GROUP) {
             // Only root, or a member of the group, can do that. Otherwise the socket is for the agent's own group.
-            let _ = chown(path, None, Some(Gid::from_raw(gid.as_raw())));
+            let _ = chown(path, None, Some(gid));
         }
         Ok(Listener::Unix(listener, file))
     }

@@ -68,7 +68,7 @@ fn shared_name(arch: &str) -> &str {
 /// Name of the user who runs this process, or its number if it has no name.
 pub fn user_name() -> String {
     let user = nix::unistd::getuid();
-    let named = nix::unistd::User::from_uid(user).ok().flatten();
+    let named = crate::accounts::user_numbered(user).ok().flatten();
     named.map_or_else(|| format!("user {user}"), |named| named.name)
 }
 

@@ -3,10 +3,13 @@
 //! An agent that listens on all addresses goes on working when its host gets another one, as DHCP may do; only the others
 //! do not know where. The kernel reports changed addresses on a netlink socket, so nothing is polled. Decides which
 //! address is the new one: one of the same interface, because an address of another one (a bridge of containers, a
-//! tunnel) may lead nowhere. Invariant: nothing is reported while the host has the address that others are told.
+//! tunnel) may lead nowhere. An agent that listens on a private address alone gets new sockets; one that has found none takes
+//! the first that comes. Invariant: nothing is reported while the host has the address that others are told.
 
 use crate::announced::Network;
-use crate::inbox::{Arrival, Sender};
+use crate::bind::gossip;
+use crate::inbox::Arrival;
+use crate::late::Late;
 use crate::limits;
 use crate::worker::thread_named;
 use nix::errno::Errno;
@@ -27,7 +30,7 @@ const ADDRESS_NEWS: u32 = 0x10 | 0x100;
 pub struct Told {
     /// The address.
     pub ip: IpAddr,
-    /// Whether no setting names it and the agent listens on all addresses, so that another one may take its place.
+    /// Whether no setting names it, so that another one may take its place.
     pub is_chosen: bool,
     /// Whether the agent listens on IPv6 too.
     pub ipv6: bool,
@@ -35,8 +38,12 @@ pub struct Told {
 
 /// Watches this host's addresses, and puts [`Arrival::AddressLost`] into the inbox when the host loses the one that
 /// others are told. An address that the host does not have (behind NAT) is not watched.
-pub(crate) fn watch(told: Told, inbox: Sender) -> io::Result<()> {
-    let Some(interface) = interface_of(told.ip, &Network::of_machine()) else { return Ok(()) };
+/// `own_port` is the port of an agent that listens on this address alone, and may choose another one.
+pub(crate) fn watch(told: Told, late: Late, own_port: Option<u16>) -> io::Result<()> {
+    let interface = interface_of(told.ip, &Network::of_machine());
+    if interface.is_none() && own_port.is_none() {
+        return Ok(());
+    }
     let news = socket(
         AddressFamily::Netlink,
         SockType::Raw,
@@ -44,28 +51,46 @@ pub(crate) fn watch(told: Told, inbox: Sender) -> io::Result<()> {
         SockProtocol::NetlinkRoute,
     )?;
     bind(news.as_raw_fd(), &NetlinkAddr::new(0, ADDRESS_NEWS))?;
-    thread_named("addresses").spawn(move || follow(told, &interface, &news, &inbox))?;
+    thread_named("addresses").spawn(move || follow((told, interface), &news, &late, own_port))?;
     Ok(())
 }
 
-fn follow(mut told: Told, interface: &str, news: &OwnedFd, inbox: &Sender) {
-    let mut is_lost = false;
+fn follow(
+    (mut told, mut interface): (Told, Option<String>),
+    news: &OwnedFd,
+    late: &Late,
+    own_port: Option<u16>,
+) {
+    // The first look is at once, because an address may have come since it was chosen.
+    let (mut is_lost, mut pause) = (false, Some(Duration::ZERO));
     loop {
-        wait(news, is_lost.then_some(limits::ADDRESS_REMINDER));
+        wait(news, pause);
         // A new address often comes right after the old one is gone.
         while wait(news, Some(limits::ADDRESS_SETTLED)) {}
         let network = Network::of_machine();
-        is_lost = interface_of(told.ip, &network).is_none();
-        if !is_lost {
-            continue;
-        }
-        let now = successor(&told, interface, network);
-        if inbox.put_blocking(Arrival::AddressLost { lost: told.ip, now }).is_err() {
-            return;
-        }
+        let (lost, is_there) = (told.ip, interface_of(told.ip, &network).is_some());
+        let next = match &interface {
+            _ if is_there => None,
+            Some(interface) => successor(&told, interface, network.clone()),
+            None => network.announced_in_any_family(),
+        };
+        // A new IPv6 address cannot be used at once. The kernel tells when it can.
+        let listens = |ip: &IpAddr| {
+            own_port.is_none_or(|port| gossip(*ip, port).map(|new| late.gossip_on(new)).is_ok())
+        };
+        let now = next.filter(listens);
+        let was_lost = std::mem::replace(&mut is_lost, !is_there && now.is_none() && interface.is_some());
+        pause = is_lost.then_some(limits::ADDRESS_REMINDER);
         if let Some(now) = now {
-            told.ip = now;
-            is_lost = false;
+            (told.ip, interface) = (now, interface_of(now, &network));
+        }
+        let arrival = match (is_lost || now.is_some(), was_lost) {
+            (true, _) => Arrival::AddressLost { lost, now },
+            (false, true) => Arrival::AddressBack,
+            (false, false) => continue,
+        };
+        if late.inbox.put_blocking(arrival).is_err() {
+            return;
         }
     }
 }

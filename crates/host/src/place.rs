@@ -3,13 +3,14 @@
 //! Decides where the agent listens and which address others are told; [`crate::bind`] opens the sockets. [`hindrances`]
 //! checks whether an agent could start here. Invariant: nothing here takes a port that a running agent has.
 
-use crate::address::{Bind, HostPort, in_brackets, parse_advertise};
+use crate::address::{Bind, GOSSIP_PORT, HostPort, in_brackets, parse_advertise};
 use crate::announced::Network;
-use crate::bind;
-use crate::interface::Interface;
+use crate::bind::{self, Listeners};
+use crate::interface::{Interface, is_link_local};
 use crate::limits;
 use crate::listener::{UNIX, check_place};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use crate::routes;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
@@ -34,6 +35,11 @@ pub struct Place {
     pub advertise: Option<SocketAddr>,
     /// Whether the agent chooses where it listens, but must not listen on a public address.
     private: bool,
+    /// Whether `0.0.0.0` means IPv6 too, as it does for Serf's agent.
+    dual_stack: bool,
+    /// Addresses to join, which show the network of the cluster.
+    seeds: Vec<Text>,
+    has_key: bool,
 }
 
 /// Address that others are told.
@@ -64,11 +70,42 @@ impl Place {
             }
             bind = narrowed;
         }
-        let advertise = file.advertise.as_ref().map(|text| parse_advertise(&text.to_string())).transpose();
+        let advertise = file.advertise.as_ref().map(|text| advertised(text, bind)).transpose();
         let advertise = advertise.map_err(|why| format!("Invalid advertise address: {why}"))?;
+        let dual_stack = !private || advertise.is_some_and(|addr| addr.is_ipv6());
         // An operator who names an interface, or an address for others, has chosen where the agent can be reached.
         let private = private && interface.is_none() && advertise.is_none();
-        Ok(Place { interface, mdns_interface, bind, advertise, private })
+        let seeds = [&file.retry_join[..], &file.start_join].concat();
+        let has_key = file.encrypt_key.is_some() || file.keyring_file.is_some();
+        Ok(Place { interface, mdns_interface, bind, advertise, private, dual_stack, seeds, has_key })
+    }
+
+    /// Whether the agent listens on a private address of its own choice.
+    pub(crate) fn is_private(&self) -> bool {
+        self.private
+    }
+
+    /// Opens the sockets for gossip. `Err` is the reason.
+    pub(crate) fn listen(&self) -> Result<Listeners, String> {
+        let Bind { ip, port, .. } = self.bind;
+        if ip == Ipv4Addr::UNSPECIFIED && self.dual_stack {
+            // A machine without IPv6 refuses this, and other troubles are told for the address that was meant.
+            return bind::gossip(Ipv6Addr::UNSPECIFIED.into(), port).or_else(|_| bind::gossip(ip, port));
+        }
+        let until = Instant::now() + limits::ADDRESS_CHECK;
+        while is_being_checked(ip) && Instant::now() < until {
+            thread::sleep(limits::NETWORK_POLL);
+        }
+        bind::gossip(ip, port)
+    }
+
+    /// Chooses among the private addresses of this machine.
+    fn choose(&self, network: &Network) -> Option<IpAddr> {
+        let usual =
+            if self.bind.ip.is_ipv6() { network.announced(true) } else { network.announced_in_any_family() };
+        let is_open = network.choices() > usize::from(usual.is_some()) && (self.private || usual.is_none());
+        let sources = if is_open { routes::sources_towards(&self.seeds) } else { Vec::new() };
+        sources.into_iter().find_map(|source| network.announced_beside(source)).or(usual)
     }
 
     /// Finds the address that others are told. An agent that `is_without_members` and must not listen on a public address can do
@@ -89,7 +126,7 @@ impl Place {
             return Ok(Advertised { addr: WireAddr::from_ip(ip), port: None, warning: None });
         }
         let mut network = Network::of_machine();
-        let is_lonely = self.private && network.announced(false).is_none() && is_without_members();
+        let is_lonely = self.private && network.announced(true).is_none() && is_without_members();
         if is_lonely {
             let until = Instant::now() + limits::NETWORK_PATIENCE;
             while !network.is_connected() && Instant::now() < until {
@@ -97,9 +134,10 @@ impl Place {
                 network = Network::of_machine();
             }
         }
-        match network.announced(ip.is_ipv6()) {
+        let key = if self.has_key { "" } else { ", and an \"encrypt_key\"" };
+        match self.choose(&network) {
             Some(chosen) => {
-                if self.private && network.has_public_v4() {
+                if self.private {
                     self.bind = Bind { ip: chosen, host_is_empty: false, ..self.bind };
                 }
                 Ok(Advertised { addr: long(chosen), port: None, warning: None })
@@ -107,19 +145,17 @@ impl Place {
             None if is_lonely => {
                 let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
                 self.bind = Bind { ip: loopback, host_is_empty: false, ..self.bind };
-                let warning = "this host has no private address, so the agent listens on 127.0.0.1 alone, where no other \
-                               host reaches it; for a cluster, set \"interface\" or \"bind\", and an \"encrypt_key\"";
-                Ok(Advertised {
-                    addr: WireAddr::from_ip(loopback),
-                    port: None,
-                    warning: Some(warning.to_owned()),
-                })
+                let warning = format!(
+                    "this host has no private address, so the agent listens on 127.0.0.1 alone, where no other host reaches \
+                     it, until one comes; for a cluster on public addresses, set \"interface\" or \"bind\"{key}"
+                );
+                Ok(Advertised { addr: WireAddr::from_ip(loopback), port: None, warning: Some(warning) })
             }
             None => {
                 let remedy = if self.private {
-                    "set \"interface\" or \"bind\", and an \"encrypt_key\""
+                    format!("set \"interface\" or \"bind\"{key}")
                 } else {
-                    "give one with -bind or -advertise"
+                    "give one with -bind or -advertise".to_owned()
                 };
                 Err(format!("No private IP address found, and explicit IP not provided ({remedy})"))
             }
@@ -150,10 +186,11 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
     let mut found = Vec::new();
     let named = |name: &Option<Text>| name.as_ref().map(|name| Interface::named(name.to_string().trim()));
     let (interface, mdns_interface) = (named(&file.interface), named(&file.mdns_interface));
-    let advertise = file.advertise.as_ref().map(|text| parse_advertise(&text.to_string()));
     let bind = listening(file).and_then(|(bind, _)| {
         if bind.ip.is_unspecified() { Ok(bind) } else { is_here(bind.ip).map(|()| bind) }
     });
+    let anywhere = Bind { ip: Ipv4Addr::UNSPECIFIED.into(), port: GOSSIP_PORT, host_is_empty: false };
+    let advertise = file.advertise.as_ref().map(|text| advertised(text, bind.clone().unwrap_or(anywhere)));
     let rpc_addr = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     let can_listen = |text: &str| {
         if let Some(path) = text.strip_prefix(UNIX) {
@@ -194,6 +231,56 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
     found
 }
 
+/// Warning about an address at which other hosts will hardly reach this agent, with its key.
+pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
+    let host = |text: &Text| HostPort::parse(&text.to_string()).ok().filter(|named| named.host != PRIVATE);
+    let resolved = |text: &Option<Text>| host(text.as_ref()?)?.resolve().ok()?;
+    let (key, text) =
+        if file.advertise.is_some() { ("advertise", &file.advertise) } else { ("bind", &file.bind) };
+    let ip = resolved(text)?;
+    let bound =
+        file.advertise.as_ref().and_then(|_| resolved(&file.bind)).filter(|bound| !bound.is_unspecified());
+    if let Some(bound) = bound.filter(|bound| bound.is_ipv4() != ip.is_ipv4() && !bound.is_loopback()) {
+        let why = format!("others are told {ip}, but the agent listens on {bound} alone: leave \"bind\" out");
+        return Some((key, why));
+    }
+    // Who writes a loopback address and joins by name is trying a cluster out on one host.
+    let is_literal = host(text.as_ref()?)?.host.parse::<IpAddr>().is_ok();
+    let is_elsewhere = |seed: HostPort| match seed.host.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_loopback(),
+        Err(_) => !is_literal && seed.host != "localhost",
+    };
+    let seeds = file.retry_join.iter().chain(&file.start_join);
+    // An address may have the name of its node before it.
+    let places = seeds.map(|seed| Text::from(seed.rsplit(|byte| *byte == b'/').next().unwrap_or_default()));
+    let has_others = places.filter_map(|place| host(&place)).any(is_elsewhere);
+    let why = format!(
+        "others are told {ip}, where no other host reaches this one: name an address of its network, or the \"interface\""
+    );
+    (has_others && (ip.is_loopback() || (ip.is_ipv6() && is_link_local(ip)))).then_some((key, why))
+}
+
+/// Address that others are told by the setting `advertise`. Without a port it has that of `bind`.
+fn advertised(text: &Text, bind: Bind) -> Result<SocketAddr, String> {
+    let text = text.to_string();
+    let mut addr = parse_advertise(&text)?;
+    if addr.ip().is_unspecified() {
+        return Err(format!("address {text}: no host can be reached there: name an address of this one"));
+    }
+    if HostPort::parse(&text)?.port.is_none() && bind.port != 0 {
+        addr.set_port(bind.port);
+    }
+    Ok(addr)
+}
+
+/// Whether this is a new IPv6 address, which nobody may use until the system has checked that no other host has it.
+fn is_being_checked(ip: IpAddr) -> bool {
+    ip.is_ipv6()
+        && !is_link_local(ip)
+        && bind::is_here(ip).is_err()
+        && crate::interface::all().iter().any(|addr| addr.ip == ip)
+}
+
 /// Gossip address from the settings, and whether only private addresses are meant.
 fn listening(file: &File) -> Result<(Bind, bool), String> {
     let text = file.bind.as_ref().map(Text::to_string).unwrap_or_default();
@@ -212,7 +299,8 @@ fn listening(file: &File) -> Result<(Bind, bool), String> {
 }
 
 fn is_here(ip: IpAddr) -> Result<(), String> {
-    bind::is_here(ip).map_err(|_| format!("this machine does not have the address {ip}"))
+    let is_here = bind::is_here(ip).is_ok() || is_being_checked(ip);
+    is_here.then_some(()).ok_or_else(|| format!("this machine does not have the address {ip}"))
 }
 
 /// Puts an address that was chosen from those of the machine into the long form (16 bytes), which every Serf agent
@@ -248,6 +336,29 @@ mod tests {
         let expected = ("0.0.0.0:7946".to_owned(), addr([192, 0, 2, 9]), Some(7));
         assert_eq!(told("", "192.0.2.9:7"), expected);
         assert_eq!(told("private", "192.0.2.9:7"), expected, "who says what others are told wants others");
+    }
+
+    #[test]
+    fn mistakes_in_advertise_are_told() {
+        let told = |bind: &str, advertise: &str| {
+            advertised(&advertise.into(), Bind::parse(bind).expect("an address")).map(|addr| addr.to_string())
+        };
+        assert_eq!(told(":7999", "10.0.0.1").as_deref(), Ok("10.0.0.1:7999"));
+        assert_eq!(told(":7999", "10.0.0.1:7").as_deref(), Ok("10.0.0.1:7"));
+        assert_eq!(told("", "fd00::1").as_deref(), Ok("[fd00::1]:7946"));
+        assert!(told("", "0.0.0.0").is_err_and(|why| why.contains("no host can be reached there")));
+        let doubted = |bind: &str, advertise: Option<&str>, seed: &str| {
+            let advertise = advertise.map(Text::from);
+            let file = File { bind: text(bind), advertise, retry_join: vec![seed.into()], ..File::default() };
+            doubts(&file).map(|(key, _)| key)
+        };
+        assert_eq!(doubted("127.0.1.1", None, "10.0.0.2"), Some("bind"));
+        assert_eq!(doubted("private", Some("fe80::1"), "10.0.0.2"), Some("advertise"));
+        assert_eq!(doubted("127.0.1.1", None, "127.0.0.2:7"), None);
+        assert_eq!(doubted("127.0.1.1", Some("10.0.0.1"), "10.0.0.2"), None);
+        assert_eq!(doubted("10.0.0.1", Some("fd00::1"), "10.0.0.2"), Some("advertise"));
+        assert_eq!(doubted("localhost", None, "web1"), Some("bind"));
+        assert_eq!(doubted("private", None, "10.0.0.2"), None);
     }
 
     #[test]

@@ -9,9 +9,9 @@ use crate::orphans::Waited;
 use crate::os_words;
 use crate::shell::{feed, outliving};
 use crate::worker::thread_named;
-use nix::unistd::{Gid, Pid, Uid, User, fchown, getgrouplist, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Pid, Uid, fchown, setgid, setgroups, setuid};
 use std::collections::VecDeque;
-use std::ffi::{CString, OsStr};
+use std::ffi::OsStr;
 use std::io::{self, PipeReader, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
@@ -141,14 +141,14 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
 /// Has a command run for this user, with all of the user's groups.
 fn run_as(command: &mut Command, name: &[u8]) -> io::Result<Uid> {
     let shown = String::from_utf8_lossy(name);
-    let user = User::from_name(&shown)?;
+    let user = crate::accounts::user_named(&shown)?;
     let user = user.ok_or_else(|| io::Error::other(format!("this host has no user {shown}")))?;
     command
         .env("HOME", &user.dir)
         .env("SHELL", &user.shell)
         .env("USER", &user.name)
         .env("LOGNAME", &user.name);
-    let groups = getgrouplist(&CString::new(name)?, user.gid)?;
+    let groups = crate::accounts::groups_of(&user)?;
     if Uid::effective() != user.uid {
         become_user(command, user.uid, user.gid, groups);
     }
@@ -206,7 +206,8 @@ mod tests {
         }
         let script = "id -u; id -G; echo $HOME $USER >/dev/stdout; cat /etc/shadow";
         let (output, errors, _) = run(&["sh", "-c", script], Some("nobody"), b"").expect("it starts");
-        let user = User::from_name("nobody").expect("users can be read").expect("every system has it");
+        let user =
+            crate::accounts::user_named("nobody").expect("users can be read").expect("every system has it");
         let home = user.dir.display();
         assert_eq!(output, format!("{}\n{}\n{home} nobody\n", user.uid, user.gid));
         assert!(errors.contains("denied"), "{errors}");

@@ -157,6 +157,9 @@ fn ask_absolute(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
 }
 
 fn ask(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    if crate::IS_STATIC {
+        return crate::hosts::lookup(host, port);
+    }
     let answer = (host, port).to_socket_addrs().map_err(|error| reason(&error));
     match answer.map(Vec::from_iter) {
         Ok(addrs) if addrs.is_empty() => Err(format!("lookup {host}: no such host")),

@@ -22,9 +22,11 @@ use crate::os_words;
 use crate::port::Port;
 use async_executor::{LocalExecutor, Task};
 use futures_lite::future;
+use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
@@ -38,25 +40,17 @@ const IN_A_ROW: usize = 64;
 pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
     let Boot { driver, inbox, sockets } = boot;
     let executor = Rc::new(LocalExecutor::new());
-    let Sockets { udp, tcp, memberships } = sockets;
     let links = Rc::new(Links::new(executor.clone(), inbox.clone()));
-    let mut verbs = Verbs::<L> { readers: Vec::new(), udp: Vec::new(), memberships, links };
-    for (role, socket) in udp {
-        let (route, socket) = (Route::new(role, &socket)?, Rc::new(Datagrams::new(role, socket)?));
-        let watch = L::watch(socket.clone())?;
-        let reader = read_datagrams::<L>(role, socket.clone(), watch, inbox.clone());
-        verbs.readers.push(executor.spawn(reader));
-        verbs.udp.push((route, socket));
-    }
-    let listeners = tcp.len() as u64;
-    for ((port, listener), first) in tcp.into_iter().zip(0..) {
-        // Several listeners may have one protocol, and no two of its connections one number.
-        let numbers = (first..).step_by(listeners as usize);
-        let listener = Rc::new(listener);
-        let watch = L::watch(listener.clone())?;
-        let links = Rc::downgrade(&verbs.links);
-        verbs.readers.push(executor.spawn(accept(port, (listener, watch), numbers, links, inbox.clone())));
-    }
+    let mut verbs = Verbs::<L> {
+        executor: Rc::downgrade(&executor),
+        inbox,
+        accepted: Rc::default(),
+        readers: Vec::new(),
+        udp: Vec::new(),
+        memberships: Vec::new(),
+        links,
+    };
+    verbs.listen(sockets)?;
     // As a task of its own, it runs in the same pass as the tasks that wake it.
     let driving = executor.spawn(async move { drive(driver, &mut verbs).await });
     Ok(executor.run(driving).await)
@@ -208,10 +202,20 @@ async fn accept_one<L: EventLoop>(
     }
 }
 
+/// Task that reads a socket on one of the agent's addresses.
+struct Reader {
+    task: Task<()>,
+    descriptor: RawFd,
+    is_for_gossip: bool,
+}
+
 /// Network operations of the driver.
 struct Verbs<L: EventLoop> {
-    /// Tasks that read the sockets on the agent's addresses.
-    readers: Vec<Task<()>>,
+    executor: Weak<LocalExecutor<'static>>,
+    inbox: Sender,
+    /// Number for the next connection. Several listeners may have one protocol, and no two of its connections one number.
+    accepted: Rc<Cell<u64>>,
+    readers: Vec<Reader>,
     udp: Vec<(Route, Rc<Datagrams>)>,
     memberships: Vec<Membership>,
     links: Rc<Links<L>>,
@@ -222,7 +226,7 @@ impl<L: EventLoop> Verbs<L> {
     /// from listening on the same address.
     async fn close_sockets(&mut self) {
         for reader in self.readers.drain(..) {
-            reader.cancel().await;
+            reader.task.cancel().await;
         }
         self.udp.clear();
         self.memberships.clear();
@@ -262,5 +266,31 @@ impl<L: EventLoop> Net for Verbs<L> {
 
     fn abort(&mut self, conn: Conn) {
         self.links.abort(conn);
+    }
+
+    fn listen(&mut self, Sockets { udp, tcp, memberships }: Sockets) -> io::Result<Vec<RawFd>> {
+        let executor = self.executor.upgrade().expect("the executor runs this");
+        if udp.iter().any(|(role, _)| *role == Socket::Gossip) {
+            self.readers.retain(|reader| !reader.is_for_gossip);
+            self.udp.retain(|(route, _)| !route.is_for(Socket::Gossip));
+        }
+        self.memberships.extend(memberships);
+        for (role, socket) in udp {
+            let (descriptor, route) = (socket.as_raw_fd(), Route::new(role, &socket)?);
+            let socket = Rc::new(Datagrams::new(role, socket)?);
+            let watch = L::watch(socket.clone())?;
+            let task = executor.spawn(read_datagrams::<L>(role, socket.clone(), watch, self.inbox.clone()));
+            self.readers.push(Reader { task, descriptor, is_for_gossip: role == Socket::Gossip });
+            self.udp.push((route, socket));
+        }
+        for (port, listener) in tcp {
+            let (descriptor, listener, accepted) =
+                (listener.as_raw_fd(), Rc::new(listener), self.accepted.clone());
+            let numbers = std::iter::repeat_with(move || accepted.replace(accepted.get() + 1));
+            let (watch, links) = (L::watch(listener.clone())?, Rc::downgrade(&self.links));
+            let task = executor.spawn(accept(port, (listener, watch), numbers, links, self.inbox.clone()));
+            self.readers.push(Reader { task, descriptor, is_for_gossip: port == Port::Gossip });
+        }
+        Ok(self.readers.iter().map(|reader| reader.descriptor).collect())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The system's resolver, which is used for all other names, cannot look up such records. So the query is sent from
 //! here: over UDP, and over TCP if the answer does not fit, to one server after the other as in resolv.conf(5). The
-//! hosts in the answer are names again, which the caller looks up.
+//! hosts in the answer are names again, which the caller looks up. The static program asks for [addresses] here too.
 //!
 //! Invariant: a lookup takes no longer than [`limits::SERVICE_LOOKUP`], whatever the servers do, and only an answer to
 //! the query that was sent is used.
@@ -10,7 +10,9 @@
 use crate::files;
 use crate::limits;
 use simple_dns::rdata::{RData, SRV};
-use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, TYPE, header_buffer};
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE, header_buffer,
+};
 use std::cmp::Reverse;
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -94,13 +96,44 @@ pub(crate) struct Provider {
 /// Returns the hosts of a service, ordered by priority and weight, never an empty list. `Err` is for instance
 /// `lookup NAME: no such host`. May take long.
 pub(crate) fn providers(name: &str, servers: &Servers) -> Result<Vec<Provider>, String> {
+    search(name, servers, |meaning, until| ask_all(meaning, &PROVIDERS, servers, until))
+}
+
+/// Returns the addresses of a host in the same way, those of IPv4 first.
+pub(crate) fn addresses(name: &str, servers: &Servers) -> Result<Vec<IpAddr>, String> {
+    search(name, servers, |meaning, until| {
+        let of = |kind, until| ask_all(meaning, &Wanted { kind, take: addresses_in }, servers, until);
+        let mut found = of(TYPE::A, share(until, 2))?;
+        match of(TYPE::AAAA, until) {
+            Ok(more) => found.extend(more),
+            Err(failure) if found.is_empty() => return Err(failure),
+            Err(_) => {}
+        }
+        Ok(found)
+    })
+}
+
+/// A kind of record, and how the answers become a result.
+struct Wanted<T> {
+    kind: TYPE,
+    take: fn(Vec<ResourceRecord<'_>>) -> Vec<T>,
+}
+
+const PROVIDERS: Wanted<Provider> = Wanted { kind: TYPE::SRV, take: providers_in };
+
+/// Asks about each full name that `name` may stand for, until there is a result.
+fn search<T>(
+    name: &str,
+    servers: &Servers,
+    ask: impl Fn(&Name<'_>, Instant) -> Result<Vec<T>, (SocketAddr, io::Error)>,
+) -> Result<Vec<T>, String> {
     let deadline = Instant::now() + limits::SERVICE_LOOKUP;
     let meanings = servers.meanings(name);
     let mut failure = None;
     for (at, meaning) in meanings.iter().enumerate() {
         let Ok(meaning) = Name::new(meaning) else { continue };
         // A name for which no server answers must leave time for the others.
-        match ask_all(&meaning, servers, share(deadline, meanings.len() - at)) {
+        match ask(&meaning, share(deadline, meanings.len() - at)) {
             Ok(found) if !found.is_empty() => return Ok(found),
             Ok(_) => {}
             // If the servers fail for one domain, the next domain may still have the service.
@@ -123,17 +156,18 @@ fn share(deadline: Instant, attempts: usize) -> Instant {
 }
 
 /// Asks the servers until one of them answers; the answer may be an empty list. `Err` is the last failure.
-fn ask_all(
+fn ask_all<T>(
     name: &Name<'_>,
+    wanted: &Wanted<T>,
     servers: &Servers,
     deadline: Instant,
-) -> Result<Vec<Provider>, (SocketAddr, io::Error)> {
+) -> Result<Vec<T>, (SocketAddr, io::Error)> {
     let mut failure = None;
     let tries = (0..limits::SERVICE_TRIES).flat_map(|_| &servers.addrs);
     for (at, server) in tries.enumerate() {
         // The time is divided so that each server is asked at least once.
         let until = share(deadline, servers.addrs.len().saturating_sub(at));
-        match ask(name, *server, until) {
+        match ask(name, wanted, *server, until) {
             Ok(found) => return Ok(found),
             Err(error) => failure = Some((*server, error)),
         }
@@ -141,13 +175,13 @@ fn ask_all(
     Err(failure.expect("there is a server, and it is tried"))
 }
 
-fn ask(name: &Name<'_>, server: SocketAddr, deadline: Instant) -> io::Result<Vec<Provider>> {
+fn ask<T>(name: &Name<'_>, wanted: &Wanted<T>, server: SocketAddr, deadline: Instant) -> io::Result<Vec<T>> {
     let patience = || deadline.min(Instant::now() + limits::SERVICE_PATIENCE);
     let until = patience();
     let id = random_id()?;
     let mut packet = Packet::new_query(id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let (qtype, qclass) = (QTYPE::TYPE(TYPE::SRV), QCLASS::CLASS(CLASS::IN));
+    let (qtype, qclass) = (QTYPE::TYPE(wanted.kind), QCLASS::CLASS(CLASS::IN));
     packet.questions.push(Question::new(name.clone(), qtype, qclass, false));
     let query = packet.build_bytes_vec().map_err(io::Error::other)?;
 
@@ -167,12 +201,12 @@ fn ask(name: &Name<'_>, server: SocketAddr, deadline: Instant) -> io::Result<Vec
         if header_buffer::has_flags(bytes, PacketFlag::TRUNCATION).unwrap_or(false) {
             break;
         }
-        if let Some(found) = read(bytes, name) {
+        if let Some(found) = read(bytes, name, wanted) {
             return found;
         }
     }
     let bytes = ask_tcp(&query, server, patience())?;
-    let found = if is_answer(&bytes, id) { read(&bytes, name) } else { None };
+    let found = if is_answer(&bytes, id) { read(&bytes, name, wanted) } else { None };
     found.unwrap_or_else(|| Err(io::Error::other("server misbehaving")))
 }
 
@@ -221,9 +255,9 @@ fn is_answer(bytes: &[u8], id: u16) -> bool {
 }
 
 /// Parses a server's answer about `name`; `None` if it is about something else.
-fn read(bytes: &[u8], name: &Name<'_>) -> Option<io::Result<Vec<Provider>>> {
+fn read<T>(bytes: &[u8], name: &Name<'_>, wanted: &Wanted<T>) -> Option<io::Result<Vec<T>>> {
     let packet = Packet::parse(bytes).ok()?;
-    let is_about = |question: &Question<'_>| question.qname == *name && question.qtype == TYPE::SRV.into();
+    let is_about = |question: &Question<'_>| question.qname == *name && question.qtype == wanted.kind.into();
     if !packet.questions.iter().any(is_about) {
         return None;
     }
@@ -233,8 +267,21 @@ fn read(bytes: &[u8], name: &Name<'_>) -> Option<io::Result<Vec<Provider>>> {
         RCODE::NameError => return Some(Ok(Vec::new())),
         _ => return Some(Err(io::Error::other("server misbehaving"))),
     }
-    let mut records: Vec<(u16, Reverse<u16>, Provider)> = packet
-        .answers
+    Some(Ok((wanted.take)(packet.answers)))
+}
+
+/// The server has followed aliases, so the addresses count whatever their names are.
+fn addresses_in(answers: Vec<ResourceRecord<'_>>) -> Vec<IpAddr> {
+    let address = |answer: ResourceRecord<'_>| match answer.rdata {
+        RData::A(record) => Some(Ipv4Addr::from(record.address).into()),
+        RData::AAAA(record) => Some(Ipv6Addr::from(record.address).into()),
+        _ => None,
+    };
+    answers.into_iter().filter_map(address).collect()
+}
+
+fn providers_in(answers: Vec<ResourceRecord<'_>>) -> Vec<Provider> {
+    let mut records: Vec<(u16, Reverse<u16>, Provider)> = answers
         .into_iter()
         .filter_map(|answer| match answer.rdata {
             RData::SRV(SRV { priority, weight, port, target }) => {
@@ -246,13 +293,12 @@ fn read(bytes: &[u8], name: &Name<'_>) -> Option<io::Result<Vec<Provider>>> {
         .filter(|(_, _, provider)| !provider.host.is_empty())
         .collect();
     records.sort_unstable();
-    Some(Ok(records.into_iter().map(|(_, _, provider)| provider).collect()))
+    records.into_iter().map(|(_, _, provider)| provider).collect()
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use simple_dns::ResourceRecord;
     use std::net::TcpListener;
     use std::thread;
 
@@ -417,7 +463,7 @@ pub(crate) mod tests {
         let name = Name::new("_serf._tcp.example.test").expect("a name");
         let soon = Instant::now() + Duration::from_millis(20);
         for deadline in [Instant::now(), soon] {
-            let (server, error) = ask_all(&name, &servers, deadline).expect_err("nobody answers");
+            let (server, error) = ask_all(&name, &PROVIDERS, &servers, deadline).expect_err("nobody answers");
             assert_eq!(server, servers.addrs[0]);
             assert!(matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock), "{error}");
         }

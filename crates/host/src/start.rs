@@ -2,7 +2,8 @@
 //!
 //! Decides the order of the start and the messages when it fails. `plan` checks everything that can be checked without
 //! other programs noticing it; `rehearsal` has it checked for `validate`. The meaning of settings is decided in
-//! [`villein_agent::config::settings`]. Invariant: nothing is announced to others before every socket and file is open.
+//! [`villein_agent::config::settings`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
+//! all files are open.
 
 mod plan;
 mod rehearsal;
@@ -15,9 +16,10 @@ pub use self::rehearsal::{FileFindings, Rehearsal, rehearse};
 pub use self::remarks::command_flaw;
 pub use self::warnings::exposed;
 use crate::bind::{self, Clients, Listeners};
-use crate::boot::{self, Boot, Sockets};
+use crate::boot::{self, Boot, Port, Sockets};
 use crate::events::Known;
 use crate::files::{self, ConfigRead};
+use crate::late::Taken;
 use crate::listener::{Listener, UNIX};
 use crate::machine;
 use crate::moves::Told;
@@ -31,6 +33,7 @@ use crate::snapshot::Snapshot;
 use crate::surroundings;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::path::Path;
 use villein_agent::config::decode::decode;
 use villein_agent::config::settings::{self as check, Merged};
@@ -92,6 +95,7 @@ struct Opened {
     dns: Option<(Listeners, String)>,
     gossip: Listeners,
     multicast: multicast::Opened,
+    taken: Vec<Taken>,
 }
 
 impl Opened {
@@ -214,15 +218,22 @@ fn start_with<L>(
     let recording = recording.map(|(file, _)| (file, Recipe::new(&sources, found.clone())));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
     let config = Config::of(sources, found).map_err(creating)?;
+    let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
     let sockets = opened.sockets();
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
     let mut boot = Boot::new(config, sockets, kept, io::stdout()).map_err(failed)?;
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
-    // An agent that listens on one address cannot listen on another one.
-    let is_chosen = place.advertise.is_none() && place.bind.ip.is_unspecified();
-    boot.watch_address(Told { ip: told.addr.ip(), is_chosen, ipv6: place.bind.ip.is_ipv6() });
+    taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
+    follow_address(&boot, &place, (told.addr.ip(), port));
     Ok((event_loop, boot))
+}
+
+/// Has the agent follow its host from this address to another one, as far as the settings allow that.
+fn follow_address(boot: &Boot, place: &Place, (ip, port): (IpAddr, u16)) {
+    let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
+    let told = Told { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
+    if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
 }
 
 /// Reads the configuration files of these sources. Also returns warnings and remarks about them, for the log.
@@ -300,7 +311,7 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
 }
 
 /// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
-/// (agent.md 20.2).
+/// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
 fn open(file: &File, place: &Place, families: Option<&[Family]>) -> Result<Opened, String> {
     let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
@@ -310,16 +321,24 @@ fn open(file: &File, place: &Place, families: Option<&[Family]>) -> Result<Opene
     let rpc_socket = rpc_socket.transpose()?;
     // Several files may name the same address.
     let http_addrs: BTreeSet<&Text> = file.http_addr.iter().collect();
-    let http = http_addrs.into_iter().map(|text| {
-        bind::clients(&text.to_string())
-            .map_err(|why| format!("Cannot answer HTTP on '{text}': {why} (see http_addr)"))
-    });
-    let http = http.collect::<Result<Vec<Clients>, String>>()?;
-    let dns = file.dns_addr.as_ref().map(|text| bind::dns(&text.to_string())).transpose()?;
-    let gossip = bind::gossip(place.bind.ip, place.bind.port).map_err(|why| format!("{FAILED}: {why}"))?;
+    let (mut http, mut dns, mut taken) = (Vec::new(), None, Vec::new());
+    for text in http_addrs.into_iter().map(Text::to_string) {
+        let failed = |why| format!("Cannot answer HTTP on '{text}': {why} (see http_addr)");
+        match bind::clients(&text).map_err(failed) {
+            Ok(clients) => http.push(clients),
+            Err(why) => taken.push(Taken::of(Port::Http, &text, why)?),
+        }
+    }
+    if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
+        match bind::dns(&text) {
+            Ok(opened) => dns = Some(opened),
+            Err(why) => taken.push(Taken::of(Port::Dns, &text, why)?),
+        }
+    }
+    let gossip = place.listen().map_err(|why| format!("{FAILED}: {why}"))?;
     let multicast = match families {
         Some(families) => multicast::open(place.discovery().as_ref(), families)?,
         None => multicast::Opened::default(),
     };
-    Ok(Opened { rpc, rpc_socket, http, dns, gossip, multicast })
+    Ok(Opened { rpc, rpc_socket, http, dns, gossip, multicast, taken })
 }

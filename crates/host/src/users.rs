@@ -4,12 +4,12 @@
 //! waits for this thread, and the agent has a limit of its own. Invariant: each question gets one answer, unless a
 //! database never does.
 
+use crate::accounts;
 use crate::inbox::{Arrival, ConnArrival, Sender};
 use crate::limits;
 use crate::listener::GROUP;
 use crate::worker::Worker;
-use nix::unistd::{Group, Uid, User, getgrouplist};
-use std::ffi::CString;
+use nix::unistd::Uid;
 use std::thread;
 use villein_agent::io::Conn;
 
@@ -58,11 +58,10 @@ fn nobody() -> ConnArrival {
 
 /// What the databases say of a user; `None` if they know none with this number.
 fn account(user: u32) -> Option<ConnArrival> {
-    let user = User::from_uid(Uid::from_raw(user)).ok()??;
+    let user = accounts::user_numbered(Uid::from_raw(user)).ok()??;
     let in_group = || {
-        let group = Group::from_name(GROUP).ok()??;
-        let groups = getgrouplist(&CString::new(user.name.as_bytes()).ok()?, user.gid).ok()?;
-        Some(groups.contains(&group.gid))
+        let group = accounts::group_named(GROUP)?;
+        Some(accounts::groups_of(&user).ok()?.contains(&group))
     };
     Some(ConnArrival::Identified { in_group: in_group().unwrap_or(false), name: user.name })
 }

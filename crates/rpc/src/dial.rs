@@ -127,6 +127,11 @@ fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
     if let Some(addr) = literal(host, port) {
         return Ok(vec![addr]);
     }
+    if let Some(lookup) = crate::system::own_resolver() {
+        let cause = |why: String| why.rsplit(": ").next().unwrap_or_default().to_owned();
+        return lookup(host, port)
+            .map_err(|why| ConnectError::Lookup { host: host.to_owned(), cause: cause(why) });
+    }
     match (host, port).to_socket_addrs() {
         Ok(addrs) => Ok(addrs.collect()),
         Err(error) => {

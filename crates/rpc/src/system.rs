@@ -14,6 +14,21 @@ const SERVICES: &str = "/etc/services";
 /// File with the IPv6 addresses of this machine's interfaces.
 const IPV6_ADDRESSES: &str = "/proc/net/if_inet6";
 
+/// Function that returns the addresses of a host, with this port.
+pub type Resolver = fn(&str, u16) -> Result<Vec<SocketAddr>, String>;
+
+static RESOLVER: std::sync::OnceLock<Resolver> = std::sync::OnceLock::new();
+
+/// Has all clients of this process look up hosts with this function, and not with the C library, as a static program
+/// must. Only the first call counts.
+pub fn resolve_with(resolver: Resolver) {
+    RESOLVER.get_or_init(|| resolver);
+}
+
+pub(crate) fn own_resolver() -> Option<Resolver> {
+    RESOLVER.get().copied()
+}
+
 /// Error text of the system without its number and with a small first letter, such as `connection refused` or `address
 /// already in use`.
 pub fn os_words(error: &io::Error) -> String {

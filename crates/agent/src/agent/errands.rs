@@ -200,7 +200,7 @@ impl Agent {
         if ended.result.is_ok() {
             self.company.on_joined(ended.missed);
         }
-        if ended.purpose == Purpose::Retry {
+        if ended.purpose == Purpose::Retry || (ended.purpose == Purpose::Early && ended.result.is_ok()) {
             self.company.on_tried();
         }
         with_cx!(self, out, |cx| {
@@ -210,7 +210,7 @@ impl Agent {
             }
             match ended.purpose {
                 Purpose::Start => self.lifecycle.on_start_join(ended.result, cx),
-                Purpose::Retry => {
+                Purpose::Retry | Purpose::Early => {
                     if self.seeds.on_retried(&ended, cx) {
                         self.lifecycle.fail(cx);
                     }

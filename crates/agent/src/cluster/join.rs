@@ -91,8 +91,7 @@ impl Joins {
 
     /// Whether another join may start. The agent's own joins always may, because they run one at a time.
     fn has_place(&self, purpose: Purpose) -> bool {
-        let is_own = |purpose| matches!(purpose, Purpose::Start | Purpose::Retry | Purpose::Healing { .. });
-        is_own(purpose) || self.running.values().filter(|join| !is_own(join.purpose)).count() < JOINS
+        purpose.is_own() || self.running.values().filter(|join| !join.purpose.is_own()).count() < JOINS
     }
 
     /// Handles the answer to a lookup.
@@ -136,7 +135,12 @@ impl Joins {
         let addrs: Vec<SocketAddr> =
             join.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten().copied().collect();
         let ignore_old = !join.replay;
-        cx.command(Waiter::Join(number), Command::Join { addrs, ignore_old });
+        let command = if join.purpose.is_own() {
+            Command::JoinSeeds { addrs, ignore_old }
+        } else {
+            Command::Join { addrs, ignore_old }
+        };
+        cx.command(Waiter::Join(number), command);
     }
 
     /// Handles the node's reply.
@@ -150,7 +154,11 @@ impl Joins {
                 let (reached, bullets) = join.outcome(failures);
                 ended.missed = !bullets.is_empty();
                 ended.reached = reached;
-                ended.result = if *contacted > 0 || bullets.is_empty() {
+                // An agent that leaves strangers alone has a cluster, and needs no other.
+                let met_stranger =
+                    failures.iter().any(|(_, error)| matches!(error, ExchangeError::Stranger(_)));
+                join.observe(failures, bullets.first().filter(|_| *contacted == 0), cx);
+                ended.result = if *contacted > 0 || bullets.is_empty() || met_stranger {
                     join.log_failures(failures, cx);
                     Ok(*contacted)
                 } else {
@@ -167,7 +175,7 @@ impl Joins {
                 ended.result = Err("the node gave no answer to the join".to_owned());
             }
         }
-        if join.purpose.is_quiet() {
+        if matches!(join.purpose, Purpose::Healing { .. }) {
             let brought = cx.node.live_nodes().saturating_sub(join.live_before);
             if brought > 0 && !ended.reached.is_empty() {
                 let members = if brought == 1 { "live member" } else { "live members" };
@@ -182,7 +190,12 @@ impl Joins {
 impl Purpose {
     /// Whether the join is repeated in the background for ever, so that only its changes are worth logging.
     fn is_quiet(self) -> bool {
-        matches!(self, Purpose::Healing { .. })
+        matches!(self, Purpose::Healing { .. } | Purpose::Early)
+    }
+
+    /// Whether the agent joins its seeds by itself.
+    fn is_own(self) -> bool {
+        !matches!(self, Purpose::Rpc(_) | Purpose::Discovery)
     }
 }
 
@@ -214,6 +227,25 @@ impl Join {
                 position += 1;
                 distance < HEALING_CONTACTS
             });
+        }
+    }
+
+    /// Keeps for `doctor` why no node answered, or at which address one answered that announces another.
+    fn observe(&self, failures: &[(SocketAddr, ExchangeError)], failure: Option<&String>, cx: &mut Cx<'_>) {
+        if matches!(self.purpose, Purpose::Retry | Purpose::Early) {
+            cx.counters.join_failure = failure.cloned();
+        }
+        let tried = self.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten();
+        let mut answered: BTreeSet<SocketAddr> =
+            tried.copied().filter(|addr| !addr.ip().is_loopback()).collect();
+        for (addr, _) in failures {
+            answered.remove(addr);
+        }
+        if !answered.is_empty() {
+            for member in cx.node.members() {
+                answered.remove(&member.socket_addr());
+            }
+            cx.counters.joined_astray = answered.pop_first();
         }
     }
 

@@ -1,7 +1,7 @@
 //! Seeds: addresses that lead to the cluster. They are joined until that succeeds, and checked for ever after
 //! (agent.md 8.2, 20.3 and 20.4).
 //!
-//! Until its first success, the retry join works as in Serf. After that, the seeds are looked up again from time to
+//! Until its first success, the retry join works as in Serf, with a few quiet attempts during its first pause. After that, the seeds are looked up again from time to
 //! time, and those that are not live members are contacted. Addresses that were joined in other ways or before a
 //! restart are checked like this from the start. So separated parts of a cluster find each other again, and a seed with
 //! a new address is found. A node that sees no other member checks as often as it would retry; other nodes check
@@ -9,10 +9,11 @@
 //!
 //! Invariant: only the retry join can end the agent; healing logs nothing at INFO unless it found members.
 
+use crate::cluster::address::Target;
 use crate::cx::Cx;
 use crate::errand::{Ended, Purpose};
 use crate::errand::{Errand, Waiter};
-use crate::limits::HEALING_PATIENCE;
+use crate::limits::{FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 use villein_core::command::Command;
 use villein_core::gotext;
 use villein_core::limits::{SEED, SEEDS};
@@ -36,6 +37,18 @@ struct Retry {
     attempts: u32,
     /// Time of the next attempt; `None` while one runs.
     at: Option<Instant>,
+    /// Time of the next [early](Purpose::Early) attempt, and the pause after it.
+    early: Option<Instant>,
+    pause: Duration,
+}
+
+impl Retry {
+    /// Plans an early attempt, if it comes before the next regular one.
+    fn hurry(&mut self, now: Instant) {
+        let early = now + self.pause;
+        self.early = (self.attempts == 1 && self.at.is_some_and(|at| early < at)).then_some(early);
+        self.pause = self.pause.saturating_mul(2);
+    }
 }
 
 /// State of the checks for seeds that may be cut off.
@@ -61,7 +74,10 @@ impl Seeds {
     /// Starts the retry join, if there is one, and the checks of the other seeds. Call it when the agent runs.
     pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
         if !cx.config.retry_join.is_empty() {
-            self.retry = Some(Retry { attempts: 0, at: Some(cx.clock.now) });
+            let now = cx.clock.now;
+            let are_mixed = (1..cx.config.retry_join.len()).contains(&addresses(cx).count());
+            let early = are_mixed.then_some(now + SLOW_LOOKUP);
+            self.retry = Some(Retry { attempts: 0, at: Some(now), early, pause: FIRST_RETRY });
         }
         self.wait(cx);
         self.on_tick(cx);
@@ -83,6 +99,15 @@ impl Seeds {
             let texts = texts(&cx.config.retry_join).collect();
             cx.errand(Errand::Join { purpose: Purpose::Retry, texts, replay });
         }
+        if let Some(retry) = &mut self.retry
+            && retry.early.take_if(|at| *at <= cx.clock.now).is_some()
+        {
+            // While the first attempt waits for a name server, the addresses need none.
+            let is_waiting = retry.attempts == 0;
+            let texts =
+                if is_waiting { addresses(cx).collect() } else { texts(&cx.config.retry_join).collect() };
+            cx.errand(Errand::Join { purpose: Purpose::Early, texts, replay: cx.config.replay_on_join });
+        }
         let Healing::Waits(at) = &mut self.healing else { return };
         let soon = cx.clock.now + cx.config.retry_interval;
         if *at > soon && !cx.node.others_live() {
@@ -99,8 +124,8 @@ impl Seeds {
             Healing::Waits(at) => Some(at),
             Healing::Off | Healing::Runs => None,
         };
-        let retry = self.retry.as_ref().and_then(|retry| retry.at);
-        [retry, healing].into_iter().flatten().min()
+        let retries = self.retry.iter().flat_map(|retry| [retry.at, retry.early]);
+        retries.chain([healing]).flatten().min()
     }
 
     /// Handles the outcome of an attempt of the retry join. Returns whether no attempt is left.
@@ -113,6 +138,12 @@ impl Seeds {
                 self.wait(cx);
                 false
             }
+            Err(_) if ended.purpose == Purpose::Early => {
+                if retry.attempts > 0 && retry.early.is_none() {
+                    retry.hurry(cx.clock.now);
+                }
+                false
+            }
             Err(_) if cx.config.retry_max > 0 && retry.attempts >= cx.config.retry_max && !ended.refused => {
                 cx.log(Level::Err, "agent", "maximum retry join attempts made, exiting");
                 self.retry = None;
@@ -122,6 +153,7 @@ impl Seeds {
                 retry.attempts = retry.attempts.saturating_add((!ended.refused).into());
                 let interval = cx.config.retry_interval;
                 retry.at = Some(cx.clock.now + interval);
+                retry.hurry(cx.clock.now);
                 let interval = gotext::duration(interval);
                 cx.log(Level::Warn, "agent", &format!("Join failed: {why}, retrying in {interval}"));
                 false
@@ -188,6 +220,13 @@ impl Seeds {
         };
         self.healing = Healing::Waits(cx.clock.now + wait);
     }
+}
+
+/// Texts of `retry_join` that need no lookup.
+fn addresses<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Text> + use<'a> {
+    let config = cx.config;
+    texts(&config.retry_join)
+        .filter(|text| matches!(Target::parse(text, config.bind_port), Ok(Target::Address(_))))
 }
 
 fn texts(configured: &[String]) -> impl Iterator<Item = Text> {

@@ -87,6 +87,10 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
 
 /// Findings of a test. `got` are the packets that arrived at this agent.
 pub(super) fn of_test(test: &Test, got: &Got, cx: &Cx<'_>) -> Vec<Finding> {
+    if cx.counters.lost_address.is_some() {
+        // That explains every fault, and is a finding of its own.
+        return Vec::new();
+    }
     let Some(answer) = &test.answer else {
         // An agent that is cut off reaches nobody, and has said so.
         return if cx.doubt.is_some() { Vec::new() } else { vec![unanswered(test, cx)] };
@@ -126,8 +130,10 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
     let odd_address = answer.got.from.filter(|seen| {
         let ip = seen.ip().to_canonical();
         let is_elsewhere = ip != here.ip().to_canonical() && !ip.is_loopback();
-        // Some networks translate ports, and what arrives shows that the announced one is right.
-        is_elsewhere || is_closed(&back) && seen.port() != here.port()
+        // Hosts send from any of their addresses and networks translate them, which does no harm while the announced one is
+        // reached.
+        let is_unreached = matches!(back, Some(Kind::Closed | Kind::Udp | Kind::Tcp(_)));
+        is_elsewhere && is_unreached || is_closed(&back) && seen.port() != here.port()
     });
     let address = odd_address.map(|seen| Fault { way: Way::Back, kind: Kind::Address { seen } });
     let fault = |way, kind: Option<Kind>| kind.map(|kind| Fault { way, kind });
@@ -154,6 +160,13 @@ fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
     if why.contains("refused") {
         let what = format!("no agent listens at {addr}: the connection is refused");
         return bad(what, "start the agent there, or look why it has ended".to_owned());
+    }
+    if why.ends_with("network is unreachable") {
+        let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
+        let what = format!(
+            "is announced at {addr}, and this host has no {family} address or route that leads there"
+        );
+        return bad(what, "give this host one, or let all hosts announce addresses of one family".to_owned());
     }
     if why.contains("decrypt") || cx.node.strangers().any(|host| host == ip.to_canonical()) {
         return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
@@ -183,7 +196,9 @@ pub(super) fn folded(findings: &[Finding], tested: usize, own: &Text, here: Sock
         };
         let is_like = |other: &&Finding| other.fault.as_ref().is_some_and(|other| other.is_like(fault));
         let alike: Vec<&Finding> = findings.iter().filter(is_like).collect();
-        if alike.len() < 2 || 2 * alike.len() <= tested {
+        // What does not arrive at some others is stopped there, if it arrives at the rest.
+        let is_theirs = fault.way == Way::Out && alike.len() < tested;
+        if alike.len() < 2 || 2 * alike.len() <= tested || is_theirs {
             left.push(finding.clone());
         } else if !left.iter().any(|known| known.about == *own && is_like(&known)) {
             let names: Vec<String> =

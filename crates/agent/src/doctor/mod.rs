@@ -11,6 +11,7 @@
 mod duties;
 mod fault;
 mod findings;
+mod network;
 mod own;
 mod settings;
 mod test;

@@ -16,13 +16,7 @@ pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
     let about = |weight, what: String, remedy: &str| Finding::new(weight, &local.name, &what, remedy);
     let noted = |note: &str| cx.counters.notes.get(note).copied().unwrap_or(0);
     let mut found = super::duties::of_host(cx);
-    if let Some((_, why)) = cx.doubt {
-        found.push(about(
-            Weight::Bad,
-            why.to_owned(),
-            "look at the network of this host, at what it is to join, and at its key and label, which must be those of the others",
-        ));
-    }
+    found.extend(super::network::findings(cx));
     let (alive, failed) = (cx.node.live_nodes(), cx.node.stats().failed);
     if cx.doubt.is_none() && failed > alive {
         let what = format!("{failed} members count as failed, and {alive} as alive");

@@ -5,13 +5,13 @@
 
 use super::file::Followed;
 use super::record::Record;
-use super::refusal::explained;
 use super::round::{Answer, Change, End, Plan, Round, Wish};
 use super::rule::FileRule;
 use super::schedule::{Schedule, Urgency};
 use crate::cluster::company::Doubt;
 use crate::cx::Cx;
 use crate::handlers::command::Command;
+use crate::handlers::refusal::explained;
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
 use std::path::PathBuf;

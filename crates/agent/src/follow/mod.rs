@@ -16,7 +16,6 @@ mod hosts;
 pub mod listing;
 mod prometheus;
 mod record;
-mod refusal;
 pub mod round;
 pub mod rule;
 mod schedule;

@@ -10,9 +10,13 @@ use std::net::SocketAddr;
 /// no member can pretend to be another target.
 const RESERVED: [&str; 3] = ["name", "job", "instance"];
 
-/// Writes all members with this port.
+/// Writes the members with this port. A failed one whose address a live one has is left out, or the figures of the live one
+/// would count for it.
 pub(super) fn render(members: &[Host], port: u16) -> Contents {
-    let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port)).collect();
+    let is = |host: &Host, status: &str| *host.member.status == *status.as_bytes();
+    let taken: BTreeSet<_> = members.iter().filter(|host| is(host, "alive")).map(Host::ip).collect();
+    let measured = members.iter().filter(|host| !(is(host, "failed") && taken.contains(&host.ip())));
+    let groups: Vec<Value> = measured.filter_map(|host| group(host, port)).collect();
     Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
 }
 

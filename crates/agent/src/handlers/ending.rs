@@ -84,7 +84,7 @@ pub fn reason(status: &ChildStatus, output: &[u8]) -> Result<(), String> {
 }
 
 /// Last line of a failed script's output, which usually gives the reason.
-pub(crate) fn last_line(output: &[u8]) -> Option<&[u8]> {
+fn last_line(output: &[u8]) -> Option<&[u8]> {
     output.rsplit(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).find(|line| !line.is_empty())
 }
 

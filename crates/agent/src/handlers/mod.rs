@@ -7,5 +7,6 @@ pub mod ending;
 pub mod handler;
 pub(crate) mod invoke;
 pub mod kept;
+pub(crate) mod refusal;
 pub(crate) mod script;
 pub mod shebang;

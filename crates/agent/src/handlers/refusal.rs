@@ -1,4 +1,4 @@
-//! Finds the reason in the output of a program that has refused a file.
+//! Finds the reason in the output of a program that has refused a file, or failed as a handler.
 //!
 //! Programs such as `haproxy -c` and `nginx -t` name the fault first, and end with a line that only says that there was
 //! one. Invariant: the result is one line of bounded length.
@@ -14,7 +14,7 @@ const ASIDES: [&str; 6] =
     ["errors found", "error(s) found", "test failed", "[notice]", "[warn", "for details"];
 
 /// Adds the reason in `output` to the way in which the program has ended.
-pub(super) fn explained(ending: String, output: &[u8]) -> String {
+pub(crate) fn explained(ending: String, output: &[u8]) -> String {
     let (most, width) = REFUSAL_LINES;
     let has = |line: &str, words: &[&str]| words.iter().any(|word| line.to_ascii_lowercase().contains(word));
     let output = String::from_utf8_lossy(output);

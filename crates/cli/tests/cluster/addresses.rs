@@ -217,7 +217,7 @@ fn the_packaged_agent_starts_on_every_host_and_on_no_public_address() {
     let (public, private) = ("eth0 203.0.113.7/24", "eth1 10.0.0.11/24");
     // Addresses, the operator's own file, where it listens, what others are told, and whether there is a warning.
     let cases: [(&str, &[&str], Option<&str>, &str, &str, bool); 7] = [
-        ("private", &[private], None, "0.0.0.0", "10.0.0.11", false),
+        ("private", &[private], None, "10.0.0.11", "10.0.0.11", false),
         ("public", &[public], None, "127.0.0.1", "127.0.0.1", true),
         ("both", &[public, private], None, "10.0.0.11", "10.0.0.11", false),
         ("offline", &[], None, "127.0.0.1", "127.0.0.1", true),

@@ -183,6 +183,12 @@ fn balancers_and_monitoring_follow_the_hosts() {
     assert!(folder.read("nodes.json").contains("\"127.0.1.11:9100\""), "a failed host can raise an alarm");
     let moved = Web::new(&net, "web3", "127.0.1.13");
     served(&["web2", "web3"]);
+    // The balancers avoid a dead server before its member has failed.
+    wait_until(
+        "web1 is gone",
+        || !folder.read("haproxy.cfg").contains("web1"),
+        || folder.read("haproxy.cfg"),
+    );
 
     // A template that is wrong, and a file that the balancer refuses, change nothing.
     let line = 1 + HAPROXY.lines().position(|line| line.contains("host.addr")).expect("it names servers");

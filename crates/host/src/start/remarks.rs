@@ -3,9 +3,10 @@
 //! The start, a reload and `validate` all ask here. Invariant: nothing is run or changed, and no host name is looked up.
 
 use super::runnable;
+use crate::accounts::{user_named, user_numbered};
 use crate::address::{GOSSIP_PORT, HostPort};
 use crate::{bind, machine};
-use nix::unistd::{Uid, User};
+use nix::unistd::Uid;
 use std::net::IpAddr;
 use villein_agent::config::File;
 use villein_agent::config::decode::{Problem, decode};
@@ -71,13 +72,13 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
 
 fn user(name: &Text) -> Option<Flaw> {
     let name = name.to_string();
-    if User::from_name(&name).ok()?.is_some() {
+    if user_named(&name).ok()?.is_some() {
         return None;
     }
     let first = name.split(':').next().unwrap_or_default().trim();
     let meant = match first.parse() {
-        Ok(number) => User::from_uid(Uid::from_raw(number)),
-        Err(_) => User::from_name(&first.to_lowercase()),
+        Ok(number) => user_numbered(Uid::from_raw(number)),
+        Err(_) => user_named(&first.to_lowercase()),
     };
     let remedy = match meant {
         Ok(Some(user)) => format!("write {}", user.name),

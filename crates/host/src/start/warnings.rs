@@ -48,7 +48,7 @@ pub(super) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<P
     warnings
 }
 
-/// Warnings about the files on this machine in which the agent keeps tags and keys.
+/// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
 pub(super) fn of_machine(file: &File) -> Vec<Problem> {
     let kept = [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
     let kept = kept.into_iter().filter_map(|(key, what, path)| {
@@ -57,7 +57,8 @@ pub(super) fn of_machine(file: &File) -> Vec<Problem> {
     });
     let exposed = file.keyring_file.as_deref().filter(|path| files::is_for_everybody(path));
     let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
-    kept.chain(exposed).collect()
+    let unreachable = crate::place::doubts(file).map(|(key, why)| about(key, why));
+    kept.chain(exposed).chain(unreachable).collect()
 }
 
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host

@@ -7,8 +7,9 @@ use crate::counters::Exit;
 use crate::cx::Cx;
 use crate::escape;
 use crate::handlers::answers::HandlerOutput;
-use crate::handlers::ending::{Enforced, Limit, failure, last_line};
+use crate::handlers::ending::{Enforced, Limit, failure};
 use crate::handlers::handler::Handler;
+use crate::handlers::refusal::explained;
 use crate::handlers::script::Asked;
 use crate::io::{ChildId, ChildStatus, Process};
 use crate::limits::{HANDLER_SLOW, HANDLER_STILL_RUNNING};
@@ -125,10 +126,7 @@ impl Run {
             cx.log(Level::Debug, "agent", &text);
         }
         if let Some(failure) = &mut failure {
-            if let Some(last) = last_line(end.output) {
-                failure.push_str(": ");
-                failure.push_str(&escape::line(last));
-            }
+            *failure = explained(std::mem::take(failure), end.output);
             cx.log(Level::Err, "agent", &format!("Error invoking script '{command}': {failure}"));
         }
         if end.output_total > end.output.len() as u64 {
