@@ -1,4 +1,3 @@
-scrape_configs:
   - job_name: hosts
     file_sd_configs:
       - files: [/etc/prometheus/villein.json]

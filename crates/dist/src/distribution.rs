@@ -2,7 +2,8 @@
 //!
 //! Decides what is in a distribution and what it must hold to. The program needs a glibc of release [`GLIBC`] or newer
 //! and no other library. It is not linked statically, because looking up a name loads what `nsswitch.conf` names, and
-//! that fits only the host's own glibc. Completions and manual pages come from the
+//! that fits only the host's own glibc. A second, static program is for hosts without one, and looks names up itself.
+//! Completions and manual pages come from the
 //! program's definition of the command line; the unit, the default configuration and the package's scripts are files
 //! of this crate. Invariants: two runs on the same sources make the same bytes; `SHA256SUMS` is there only if
 //! everything before it went well.
@@ -47,6 +48,7 @@ pub(crate) fn make() -> Result<(), String> {
     let dist = Tree::new(target.join("dist"))?;
     write(&made, &dist)?;
     check(&dist, &target)?;
+    dist.put("villein-static", build_static(&target, epoch)?, 0o755)?;
 
     let room = target.join("dist-work");
     let name = format!("villein-{}-x86_64-linux", made.version);
@@ -65,24 +67,43 @@ pub(crate) fn make() -> Result<(), String> {
     Ok(())
 }
 
-/// Builds the program, and holds it to what is promised.
-fn build(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
+/// Command that builds the program with this subcommand of cargo, and with more flags for the compiler.
+fn compiler(subcommand: &str, more: &[String], epoch: Epoch) -> Command {
     // Where it was built is nobody's business, and would make it differ from place to place.
     let mut flags = vec![format!("--remap-path-prefix={}=villein", crate::root().display())];
-    // A program that is stripped, and aborts on a panic, has no use for these tables: 1.4 MB. The compiler leaves most of
-    // them out, and the linker drops those of the standard library and what is made of it.
-    flags.push("-Cforce-unwind-tables=no".to_owned());
-    let script = target.join("without-unwind-tables.ld");
-    fs::write(&script, WITHOUT_UNWIND_TABLES).map_err(|error| format!("{}: {error}", script.display()))?;
-    flags.push(format!("-Clink-arg=-Wl,-T,{}", script.display()));
     let cargo_home =
         std::env::var("CARGO_HOME").or_else(|_| std::env::var("HOME").map(|home| home + "/.cargo"));
     flags.extend(cargo_home.ok().map(|home| format!("--remap-path-prefix={home}=cargo")));
+    flags.extend_from_slice(more);
     let mut cargo = tools::cargo();
-    cargo.args(["zigbuild", "--package=villein-cli", "--release", "--locked"]);
-    cargo.arg(format!("--target={TARGET}.{}.{}", GLIBC.0, GLIBC.1));
+    cargo.args([subcommand, "--package=villein-cli", "--release", "--locked"]);
     cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     cargo.env("SOURCE_DATE_EPOCH", epoch.0.to_string());
+    cargo
+}
+
+/// Flags that drop the tables for unwinding: 1.4 MB for which a program that is stripped, and aborts on a panic, has no use.
+/// The compiler leaves most of them out, and the linker drops those of the standard library and what is made of it. A static
+/// C library needs its own.
+fn without_unwind_tables(target: &Path) -> Result<[String; 2], String> {
+    let script = target.join("without-unwind-tables.ld");
+    fs::write(&script, WITHOUT_UNWIND_TABLES).map_err(|error| format!("{}: {error}", script.display()))?;
+    Ok(["-Cforce-unwind-tables=no".to_owned(), format!("-Clink-arg=-Wl,-T,{}", script.display())])
+}
+
+/// Builds the program that needs no library. It has a folder of its own, or each build would undo the other.
+fn build_static(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
+    let folder = target.join("static");
+    let mut cargo = compiler("build", &["-Ctarget-feature=+crt-static".to_owned()], epoch);
+    tools::show(cargo.arg(format!("--target={TARGET}")).arg("--target-dir").arg(&folder))?;
+    let path = folder.join(TARGET).join("release/villein");
+    fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Builds the program, and holds it to what is promised.
+fn build(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
+    let mut cargo = compiler("zigbuild", &without_unwind_tables(target)?, epoch);
+    cargo.arg(format!("--target={TARGET}.{}.{}", GLIBC.0, GLIBC.1));
     tools::show(cargo.env("PATH", zig::path(target)?))?;
     let path = target.join(TARGET).join("release/villein");
     let program = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -151,6 +172,9 @@ fn archive(made: &Made, folder: &Path, file: &Path, epoch: Epoch) -> Result<(), 
     // Operators put the keys of their cluster into it.
     tree.put("agent.json", snippet("agent.json")?, 0o640)?;
     tree.put("hardening.conf", snippet("hardening.conf")?, 0o644)?;
+    package::put_examples(&tree, "")?;
+    tree.put("hold-address", snippet("hold-address")?, 0o755)?;
+    tree.put("villein.init", snippet("villein.init")?, 0o755)?;
     tree.put("third-party.txt", &made.licences, 0o644)?;
     for (name, text) in &made.documents {
         tree.put(name, text, 0o644)?;
@@ -271,9 +295,15 @@ mod tests {
         let mut list = Command::new("tar");
         list.args(["--list", "--verbose", "--numeric-owner", "--full-time", "--file"]).arg(file);
         let list = tools::output(&mut list).expect("tar reads what it wrote");
-        for name in
-            ["villein", "agent.json", "man/villein-agent.1", "completions/_villein", "docs/compatibility.md"]
-        {
+        for name in [
+            "villein",
+            "agent.json",
+            "hold-address",
+            "examples/duties/address.json",
+            "man/villein-agent.1",
+            "completions/_villein",
+            "docs/compatibility.md",
+        ] {
             assert!(list.lines().any(|line| line.ends_with(&format!(" content/{name}"))), "{name}: {list}");
         }
         assert!(
@@ -303,6 +333,9 @@ mod tests {
             ("-rw-r--r--", "usr/lib/systemd/system/villein.service"),
             ("-rw-r--r--", "usr/lib/systemd/system/villein-drain.service"),
             ("-rwxr-xr-x", "usr/lib/villein/hold-address"),
+            ("-rwxr-xr-x", "etc/init.d/villein"),
+            ("-rw-r--r--", "usr/share/villein/examples/hosts.json"),
+            ("-rw-r--r--", "usr/share/doc/villein/examples/hosts.json"),
             ("-rw-r--r--", "usr/share/bash-completion/completions/villein"),
             ("-rw-r--r--", "usr/share/zsh/vendor-completions/_villein"),
             ("-rw-r--r--", "usr/share/fish/vendor_completions.d/villein.fish"),

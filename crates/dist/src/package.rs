@@ -44,6 +44,7 @@ fn fill(made: &Made, tree: &Tree, epoch: Epoch) -> Result<(), String> {
     tree.put("etc/villein/agent.json", snippet("agent.json")?, 0o640)?;
     tree.put("usr/lib/systemd/system/villein.service", &made.unit, 0o644)?;
     tree.put("usr/lib/systemd/system/villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
+    tree.put("etc/init.d/villein", snippet("villein.init")?, 0o755)?;
     tree.put("usr/lib/villein/hold-address", snippet("hold-address")?, 0o755)?;
     for (name, text) in &made.completions {
         let folder = match *name {
@@ -63,10 +64,9 @@ fn fill(made: &Made, tree: &Tree, epoch: Epoch) -> Result<(), String> {
     tree.put(&format!("{documents}/copyright"), snippet("debian/copyright")?, 0o644)?;
     tree.put_compressed(&format!("{documents}/changelog"), changelog)?;
     tree.put_compressed(&format!("{documents}/third-party.txt"), &made.licences)?;
-    tree.put(&format!("{documents}/examples/hardening.conf"), snippet("hardening.conf")?, 0o644)?;
-    for name in examples("examples")? {
-        tree.put(&format!("{documents}/{name}"), snippet(&name)?, 0o644)?;
-    }
+    // Slim images leave the documents out. Scripts of operators may still look for the examples there.
+    put_examples(tree, "usr/share/villein/")?;
+    put_examples(tree, &format!("{documents}/"))?;
     for (name, text) in &made.documents {
         match name.as_str() {
             "CHANGELOG.md" => tree.put_compressed(&format!("{documents}/NEWS.md"), text)?,
@@ -77,6 +77,14 @@ fn fill(made: &Made, tree: &Tree, epoch: Epoch) -> Result<(), String> {
         }
     }
     tree.put("usr/share/lintian/overrides/villein", snippet("debian/lintian-overrides")?, 0o644)
+}
+
+/// Puts the folder `examples` behind `above`, which is empty or ends with a slash.
+pub(crate) fn put_examples(tree: &Tree, above: &str) -> Result<(), String> {
+    tree.put(&format!("{above}examples/hardening.conf"), snippet("hardening.conf")?, 0o644)?;
+    examples("examples")?
+        .iter()
+        .try_for_each(|name| tree.put(&format!("{above}{name}"), snippet(name)?, 0o644))
 }
 
 /// All files in a folder of this crate, with its subfolders, in the order of their names.

@@ -41,8 +41,12 @@ pub(crate) fn added(target: &Path) -> Result<Vec<Part>, String> {
     let parts = [
         ("compiler_rt of zig", "MIT", "LICENSE"),
         ("libunwind of LLVM", "Apache-2.0 WITH LLVM-exception", "lib/libunwind/LICENSE.TXT"),
-        // The library itself is the host's.
-        ("start-up code of the GNU C Library", "LGPL-2.1-or-later, free to link", "lib/libc/glibc/LICENSES"),
+        // The usual program has only its start-up code, which is free to link.
+        (
+            "GNU C Library (all of it in villein-static, else its start-up code)",
+            "LGPL-2.1-or-later",
+            "lib/libc/glibc/LICENSES",
+        ),
     ];
     let script = "import pathlib, ziglang; print(pathlib.Path(ziglang.__file__).parent)";
     let folder = tools::output(Command::new(target.join("zig/bin/python3")).args(["-c", script]))?;

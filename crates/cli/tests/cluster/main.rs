@@ -21,6 +21,7 @@ mod lists;
 mod mixed;
 mod moves;
 mod namespaces;
+mod networks;
 mod notify;
 mod odd_files;
 mod odd_snapshots;
@@ -30,6 +31,7 @@ mod permissions;
 mod recordings;
 mod released;
 mod restarts;
+mod reused;
 mod rotation;
 #[path = "../runtime/mod.rs"]
 mod runtime;
@@ -38,6 +40,7 @@ mod serfclient;
 mod service;
 mod snapshots;
 mod support;
+mod systems;
 mod takeover;
 #[path = "../transcript/mod.rs"]
 mod transcript;
