@@ -28,7 +28,7 @@ pub(crate) struct OwnTags {
     configured: Tags,
     /// Names of the tags that commands have changed.
     commanded: BTreeSet<Text>,
-    /// What the snapshot has.
+    /// The changes as they stand in the snapshot.
     kept: Text,
 }
 

@@ -196,7 +196,7 @@ pub(super) fn folded(findings: &[Finding], tested: usize, own: &Text, here: Sock
         };
         let is_like = |other: &&Finding| other.fault.as_ref().is_some_and(|other| other.is_like(fault));
         let alike: Vec<&Finding> = findings.iter().filter(is_like).collect();
-        // What does not arrive at some others is stopped there, if it arrives at the rest.
+        // The fault lies with those hosts if this one reaches the rest.
         let is_theirs = fault.way == Way::Out && alike.len() < tested;
         if alike.len() < 2 || 2 * alike.len() <= tested || is_theirs {
             left.push(finding.clone());

@@ -15,7 +15,7 @@ pub(crate) fn docker(words: &[&str]) -> Printed {
     run(Command::new("docker").args(words))
 }
 
-/// What a docker command that must succeed prints.
+/// Output of a docker command that must succeed.
 pub(crate) fn docker_says(words: &[&str]) -> String {
     let printed = docker(words);
     assert_eq!(printed.status, Some(0), "docker {}: {}", words.join(" "), printed.stderr);
@@ -42,7 +42,7 @@ pub(crate) fn packaged(name: &str) -> String {
 /// A host with systemd and the package's unit. It is gone after the test.
 pub(crate) struct Host {
     pub(crate) name: String,
-    /// What is copied to it.
+    /// Files that are copied to it.
     pub(crate) folder: Folder,
 }
 
@@ -138,12 +138,12 @@ impl Host {
         self.put("/etc/villein/agent.json", text);
     }
 
-    /// What systemd knows of the service.
+    /// State of the service, as systemd has it.
     pub(crate) fn setting(&self, name: &str) -> String {
         self.run(&format!("systemctl show --value --property={name} villein")).stdout.trim_end().to_owned()
     }
 
-    /// What an operator sees of the service.
+    /// The service as an operator sees it.
     pub(crate) fn status(&self) -> String {
         self.run("systemctl status --no-pager --full villein").stdout
     }
@@ -155,7 +155,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        // What was not made cannot be removed, and need not be.
+        // A container or image that was never made needs no removal.
         let _ = docker(&["rm", "--force", "--volumes", &self.name]);
         let _ = docker(&["image", "rm", "--force", &self.name]);
     }

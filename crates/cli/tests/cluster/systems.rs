@@ -1,4 +1,4 @@
-//! What `cargo xtask dist` makes, on systems that have next to nothing: an empty root, and a minimal Debian.
+//! The results of `cargo xtask dist`, on systems that have next to nothing: an empty root, and a minimal Debian.
 
 use crate::containers::has_distribution;
 use crate::namespaces::can_make_hosts;

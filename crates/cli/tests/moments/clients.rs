@@ -15,7 +15,7 @@ pub(crate) const CLIENTS: usize = 2;
 /// Time after which a client gives a request up.
 const GIVES_UP: Duration = Duration::from_secs(8);
 
-/// What the clients of one service have got.
+/// Results of the clients of one service.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) answered: usize,

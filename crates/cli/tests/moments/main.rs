@@ -26,7 +26,7 @@ static MACHINE: Mutex<()> = Mutex::new(());
 
 const WEB: [&str; 5] = ["web1", "web2", "web3", "web4", "web5"];
 
-/// What an agent has changed on its host, and told of other members than those that it found at its start.
+/// Changes that an agent has made on its host, and its events about other members than those that it found at its start.
 const CHANGES: &str =
     "journalctl -u villein -o cat | grep -E 'written with|EventMember(Leave|Failed|Update)'";
 

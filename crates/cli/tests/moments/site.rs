@@ -23,7 +23,7 @@ ExecStart=/bin/sh -c 'sleep $$(cat /shop/start); exec busybox httpd -f -p 8000 -
 
 const NGINX: &str = "user root;\npid /run/nginx.pid;\nevents {}\nhttp {\naccess_log off;\ninclude /etc/nginx/conf.d/*.conf;\n}\n";
 
-/// What HAProxy has before the agent writes its file.
+/// Configuration of HAProxy before the agent writes its file.
 const HAPROXY: &str = "defaults\n    mode http\nfrontend web\n    bind :80\n";
 
 /// Paths with their contents.
@@ -87,7 +87,7 @@ pub(crate) fn deployment() -> &'static str {
 pub(crate) struct Site {
     hosts: Vec<(&'static str, Host)>,
     network: Network,
-    /// What the hosts have in `/usr/local`.
+    /// Files of the hosts in `/usr/local`.
     _local: Folder,
 }
 
