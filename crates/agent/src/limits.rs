@@ -185,8 +185,9 @@ pub const JOIN_LOOKUPS: usize = 8;
 /// Time that a leave after a signal may take in the profiles `lan` and `local` (agent.md 7).
 pub const LEAVE_ALLOWANCE: Duration = Duration::from_secs(3);
 
-/// Time in which systemd tells what it is about to do with the agent. It answers within some milliseconds.
-pub const ENDING_QUESTION: Duration = Duration::from_secs(1);
+/// Time in which systemd tells what it is about to do with the agent. It answers within some milliseconds, but an
+/// overloaded host takes seconds to start `systemctl`, and without the answer a restart would move all duties.
+pub const ENDING_QUESTION: Duration = Duration::from_secs(5);
 
 /// Nesting of lists and maps in a file. The configuration needs two levels; each level costs some stack.
 pub const JSON_DEPTH: usize = 64;

@@ -17,7 +17,9 @@ fn a_service_with_mistaken_files_stays_down_and_says_why() {
     host.configure("{\"bind\": \"10.9.9.9\"}");
     assert_ne!(host.run("systemctl start villein").status, Some(0));
     host.wait_for("SubState", "auto-restart");
-    assert!(host.setting("StatusText").starts_with("Failed to start the Serf agent: "), "{}", host.status());
+    // Each new try clears the text for a moment.
+    let is_told = || host.setting("StatusText").starts_with("Failed to start the Serf agent: ");
+    wait_until("the reason is shown", is_told, || host.status());
 
     host.configure("{\"bind\": \"127.0.0.1\"}");
     assert_eq!(host.run("systemctl restart villein").status, Some(0), "{}", host.status());
@@ -273,8 +275,9 @@ fn work_goes_on_while_all_agents_are_restarted() {
                  -retry-join=127.0.0.1 -retry-join=127.0.0.2 -config-dir=/etc/villein";
     let unit = packaged("villein.service").replace("/villein agent -config-dir=/etc/villein", agent);
     host.put("/etc/systemd/system/villein@.service", &unit);
+    // The lease must outlast a restart also while other tests load the machine.
     host.configure(
-        r#"{"lease_voters": ["n1", "n2", "n3"],
+        r#"{"lease_voters": ["n1", "n2", "n3"], "lease_time": "15s",
             "duties": [{"name": "work", "run": "echo begins >>/tmp/story; exec sleep infinity"}]}"#,
     );
     let run = |script: &str| {
@@ -307,7 +310,8 @@ fn work_goes_on_while_all_agents_are_restarted() {
         assert_eq!(
             (host.run("cat /tmp/story").stdout, lease()),
             ("begins\n".to_owned(), before.clone()),
-            "{way}"
+            "{way}\n{}",
+            host.run("journalctl --no-pager -o short-precise -n 300").stdout
         );
     }
 }
