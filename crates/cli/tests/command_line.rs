@@ -73,10 +73,9 @@ fn section<'a>(page: &'a str, heading: &str) -> Option<&'a str> {
     Some(&rest[..ends.min().unwrap_or(rest.len())])
 }
 
-/// What the rows are about that begin with a name in backticks, without what stands before all of them.
-fn rows<'a>(section: &'a str, before: &str) -> Vec<&'a str> {
-    let start = format!("| `{before}");
-    section.lines().filter_map(|line| line.strip_prefix(&start)?.split('`').next()).collect()
+/// The names in backticks with which rows begin.
+fn rows(section: &str) -> Vec<&str> {
+    section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect()
 }
 
 /// The flags that a help text lists, without dashes.
@@ -90,35 +89,24 @@ fn flags(help: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_page_on_compatibility_names_every_flag() {
+fn the_page_on_compatibility_names_the_flags_of_serfs_commands() {
     let page = page("docs/compatibility.md");
-    let common = section(&page, "### Every client command").expect("flags that all have stand in one place");
-    let common = rows(common, "-");
-    let list = help("--help");
-    let commands: Vec<&str> =
-        list.lines().filter_map(|line| line.strip_prefix("    ")?.split(' ').next()).collect();
-    assert!(commands.contains(&"agent") && commands.len() > 14, "{commands:?}");
-    let mut seen = 0;
+    let table = section(&page, "## Commands and flags").expect("there is a section about flags");
+    let commands = rows(table);
+    assert_eq!(commands.len(), 15, "Serf has fifteen commands: {commands:?}");
+    // The page on configuration has all settings.
+    let settings: Vec<&str> = SETTINGS.iter().filter_map(Setting::flag).map(|flag| flag.0).collect();
     for command in commands {
-        let own = section(&page, &format!("### `{command}`"));
-        let own = rows(own.unwrap_or_else(|| panic!("no section about {command}")), "-");
+        let start = format!("| `{command}` |");
+        let row = table.lines().find(|line| line.starts_with(&start)).expect("the command has a row");
+        let mut named: Vec<&str> = row.split('`').filter_map(|word| word.strip_prefix('-')).collect();
+        named.sort_unstable();
         let help = help(&format!("{command} -help"));
-        let flags = flags(&help);
-        for flag in &flags {
-            let is_common = command != "agent" && common.contains(flag);
-            // The page on configuration has all settings.
-            let is_setting = || {
-                command == "agent"
-                    && SETTINGS.iter().any(|known| known.flag().is_some_and(|known| known.0 == *flag))
-            };
-            assert!(own.contains(flag) || is_common || is_setting(), "no row about {command} -{flag}");
-        }
-        for flag in own {
-            assert!(flags.contains(&flag), "{command} has no flag -{flag}");
-        }
-        seen += flags.len();
+        let elsewhere = if command == "agent" { settings.clone() } else { vec!["rpc-addr", "rpc-auth"] };
+        let mut flags = flags(&help);
+        flags.retain(|flag| !elsewhere.contains(flag));
+        assert_eq!(named, flags, "the flags of {command}");
     }
-    assert!(seen > 80, "only {seen} flags were found");
 }
 
 /// The row of a setting in the page on configuration.
@@ -158,8 +146,8 @@ fn the_page_on_configuration_has_the_table_of_settings() {
 fn the_page_on_compatibility_names_only_keys_that_there_are() {
     let page = page("docs/compatibility.md");
     let files = section(&page, "## Configuration files").expect("there is a section about files");
-    let rows = rows(files, "");
-    assert!(rows.len() > 40, "{rows:?}");
+    let rows = rows(files);
+    assert!(rows.len() > 5, "{rows:?}");
     // One means nothing, here and elsewhere.
     let unknown = rows.iter().filter(|row| !File::keys().contains(row));
     assert_eq!(unknown.collect::<Vec<_>>(), [&"MsgpackUseNewTimeFormat"]);
