@@ -1,9 +1,6 @@
 //! RPC connections to many agents. One thread reads them, and sleeps while nothing arrives.
 //!
 //! This module records when a response arrived, right after it was read. The scenario decides what it means.
-//!
-//! Invariant: an agent answers the requests of one connection in their order, with records of subscriptions in between.
-//! So the `Seq` and the oldest open request tell what an object is.
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use std::collections::VecDeque;
@@ -12,9 +9,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::slice;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Handshake, VERSION};
-use villein_rpc::{Record, Request, ResponseHeader, Text};
+use villein_rpc::{Record, Request, Response, Session, Text};
 
 /// Longest time to wait for an answer. A leave or a join with many losses takes some seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -32,14 +28,7 @@ pub(crate) struct Lines {
 
 struct Line {
     socket: TcpStream,
-    objects: Objects,
-    seq: u64,
-    /// `Seq` of each request without an answer yet, and whether a body follows the header of its answer.
-    asked: VecDeque<(u64, bool)>,
-    /// `Seq` of each subscription.
-    subscriptions: Vec<u64>,
-    /// Header whose body has not arrived yet.
-    header: Option<ResponseHeader>,
+    session: Session,
 }
 
 /// Response of an agent.
@@ -95,14 +84,7 @@ impl Lines {
                 Ok(self.epoll.add(&socket, wanted)?)
             })
             .map_err(|error| format!("watch {addr}: {error}"))?;
-        self.all.push(Line {
-            socket,
-            objects: Objects::new(Limits::RESPONSE),
-            seq: 0,
-            asked: VecDeque::new(),
-            subscriptions: Vec::new(),
-            header: None,
-        });
+        self.all.push(Line { socket, session: Session::default() });
         self.call(number, &Request::Handshake(Handshake { version: VERSION }))?;
         Ok(number)
     }
@@ -114,7 +96,7 @@ impl Lines {
 
     /// Number of requests on a connection that are not answered yet.
     pub(crate) fn open_requests(&self, line: usize) -> usize {
-        self.all[line].asked.len()
+        self.all[line].session.open().len()
     }
 
     /// Sends a request without waiting for the answer. Returns the `Seq` that the answer will have.
@@ -126,17 +108,9 @@ impl Lines {
     pub(crate) fn send_together(&mut self, line: usize, requests: &[Request]) -> Result<u64, String> {
         let state = &mut self.all[line];
         let mut bytes = Vec::new();
-        for request in requests {
-            state.seq += 1;
-            request.encode(state.seq, &mut bytes);
-            let has_body = matches!(request, Request::Members | Request::Stats | Request::Join(_));
-            state.asked.push_back((state.seq, has_body));
-            if matches!(request, Request::Stream(_) | Request::Query(_) | Request::Monitor(_)) {
-                state.subscriptions.push(state.seq);
-            }
-        }
+        let seq = requests.iter().fold(0, |_, request| state.session.ask(request, &mut bytes));
         state.socket.write_all(&bytes).map_err(|error| format!("write to agent {line}: {error}"))?;
-        Ok(state.seq)
+        Ok(seq)
     }
 
     /// Sends a request and waits for its answer. Everything else that arrives meanwhile is kept in its order.
@@ -209,54 +183,17 @@ impl Lines {
             self.close(number);
             return Ok(());
         }
-        line.objects.push(&self.chunk[..count]);
-        while let Some((seq, content)) =
-            line.advance().map_err(|error| format!("agent {number} does not speak the protocol: {error}"))?
-        {
+        line.session.push(&self.chunk[..count]);
+        let broken = |error| format!("agent {number} does not speak the protocol: {error}");
+        while let Some((seq, response)) = line.session.response().map_err(broken)? {
+            let content = match response {
+                Response::Record(record) => Content::Record(record),
+                Response::Answer(error) if !error.is_empty() => Content::Refusal(error),
+                Response::Answer(_) => Content::Answer(line.session.body().unwrap_or_default().to_vec()),
+            };
             arrive(seq, content);
         }
         Ok(())
-    }
-}
-
-impl Line {
-    /// Next complete response.
-    fn advance(&mut self) -> Result<Option<(u64, Content)>, String> {
-        loop {
-            let Some(object) = self.objects.next_object().map_err(|error| error.to_string())? else {
-                return Ok(None);
-            };
-            let answers = |header: &ResponseHeader| self.asked.front().filter(|(seq, _)| *seq == header.seq);
-            let Some(header) = self.header.take() else {
-                let header = ResponseHeader::decode(object).map_err(|error| error.to_string())?;
-                match answers(&header) {
-                    Some((seq, false)) => {
-                        let seq = *seq;
-                        self.asked.pop_front();
-                        let refused = !header.error.is_empty();
-                        let content = if refused {
-                            Content::Refusal(header.error)
-                        } else {
-                            Content::Answer(Vec::new())
-                        };
-                        return Ok(Some((seq, content)));
-                    }
-                    Some(_) => self.header = Some(header),
-                    None if self.subscriptions.contains(&header.seq) => self.header = Some(header),
-                    None => return Err(format!("an answer to nothing, {header:?}")),
-                }
-                continue;
-            };
-            if answers(&header).is_none() {
-                let record = Record::decode(object).map_err(|error| error.to_string())?;
-                return Ok(Some((header.seq, Content::Record(record))));
-            }
-            self.asked.pop_front();
-            let refused = !header.error.is_empty();
-            let content =
-                if refused { Content::Refusal(header.error) } else { Content::Answer(object.to_vec()) };
-            return Ok(Some((header.seq, content)));
-        }
     }
 }
 
@@ -266,7 +203,7 @@ mod tests {
     use std::net::TcpListener;
     use villein_rpc::Decoder;
     use villein_rpc::request::Stream;
-    use villein_rpc::response::{Reply, Stats, UserEvent};
+    use villein_rpc::response::{Reply, ResponseHeader, Stats, UserEvent};
 
     fn event(name: &str) -> Record {
         Record::User(UserEvent { ltime: 1, name: name.into(), payload: None, coalesce: false })

@@ -1,7 +1,7 @@
 //! A small blocking client: one connection, with one method per command.
 //!
-//! Decides the order of reading: which objects belong to an answer, which are records of subscriptions, and how long to
-//! wait. It starts no thread and keeps no cache. Answers that an agent gives at once have a time limit (cli.md 7);
+//! Decides which records are kept for the caller, and how long to wait; the [`Session`] tells answers from records.
+//! It starts no thread and keeps no cache. Answers that an agent gives at once have a time limit (cli.md 7);
 //! answers that depend on the cluster have none.
 //!
 //! Invariant: after any error but [`RpcError::Refused`] the position in the stream is unknown, so the connection is
@@ -10,18 +10,19 @@
 mod work;
 
 use crate::dial::{self, ConnectError};
-use crate::framing::{Limits, Objects};
+use crate::framing::Objects;
 use crate::request::{
     Auth, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter, Monitor,
     Query, Request, Respond, Stop, Stream, TagChange, UserEvent, VERSION, Why,
 };
 use crate::response::{
     Account, Duties, Finding, FromReply, Joined, KeyReport, Listing, Located, Member, QueryAnswer,
-    QueryRecord, Record, ResponseHeader, Stats, refusal,
+    QueryRecord, Record, Stats,
 };
+use crate::session::{Response, Session};
 use crate::system::os_words;
 use crate::text::Text;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -86,12 +87,11 @@ pub struct KeyAnswer {
 pub struct Client {
     socket: TcpStream,
     addr: String,
-    objects: Objects,
-    seq: u64,
+    session: Session,
     reply_timeout: Option<Duration>,
     record_timeout: Option<Duration>,
-    /// `Seq` of each subscription, and whether the caller still wants its records.
-    subscriptions: BTreeMap<u64, bool>,
+    /// `Seq` of each subscription whose records the caller still wants.
+    subscriptions: BTreeSet<u64>,
     /// Records that arrived while the client waited for something else.
     records: VecDeque<(u64, Record)>,
     closed: bool,
@@ -113,25 +113,28 @@ impl Client {
         let mut client = Client {
             socket,
             addr: addr.to_owned(),
-            objects: Objects::new(Limits::RESPONSE),
-            seq: 0,
+            session: Session::default(),
             reply_timeout: Some(REPLY_TIMEOUT),
             record_timeout: None,
-            subscriptions: BTreeMap::new(),
+            subscriptions: BTreeSet::new(),
             records: VecDeque::new(),
             closed: false,
         };
-        client.quick(&Request::Handshake(Handshake { version: VERSION }))?;
+        client.quick::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
         if let Some(token) = auth {
-            client.quick(&Request::Auth(Auth { auth_key: Text::from(token) }))?;
+            client.quick::<()>(&Request::Auth(Auth { auth_key: Text::from(token) }))?;
         }
         Ok(client)
     }
 
-    /// Gives up the client, for a caller that must never wait. Returns the connection, what has arrived and was not read,
-    /// and the number of the last request.
+    /// Gives up the client, for a caller that must never wait.
+    pub fn into_session(self) -> (TcpStream, Session) {
+        (self.socket, self.session)
+    }
+
+    /// The same without a session: the connection, what has arrived and was not read, and the number of the last request.
     pub fn into_parts(self) -> (TcpStream, Objects, u64) {
-        (self.socket, self.objects, self.seq)
+        (self.socket, self.session.objects, self.session.seq)
     }
 
     /// Sets the time limit for answers that an agent gives at once; `None` waits for ever. The default is 30 s.
@@ -146,21 +149,17 @@ impl Client {
 
     /// All members, including those that left or failed and are not forgotten yet.
     pub fn members(&mut self) -> Result<Vec<Member>, RpcError> {
-        self.quick_reply(&Request::Members)
+        self.quick(&Request::Members)
     }
 
     /// Members that match the filter, and whether the agent can know all members.
     pub fn members_filtered(&mut self, filter: MemberFilter) -> Result<Listing, RpcError> {
-        // For an invalid expression, some agents send a body with the error. Serf closes the connection (rpc.md 6.5).
-        let (error, listing) =
-            self.reply_with_error(&Request::MembersFiltered(filter), self.reply_timeout)?;
-        accepted(error).map(|()| listing)
+        self.quick(&Request::MembersFiltered(filter))
     }
 
     /// Makes the agent contact other agents. Returns how many of them answered.
     pub fn join(&mut self, join: Join) -> Result<i32, RpcError> {
-        let (error, joined): (Text, Joined) = self.reply_with_error(&Request::Join(join), None)?;
-        accepted(error).map(|()| joined.num)
+        self.call(&Request::Join(join), None).map(|joined: Joined| joined.num)
     }
 
     /// Makes the agent leave and exit.
@@ -212,7 +211,7 @@ impl Client {
 
     /// Knowledge of the voters about leases.
     pub fn duties(&mut self) -> Result<Duties, RpcError> {
-        self.quick_reply(&Request::Duties)
+        self.quick(&Request::Duties)
     }
 
     /// Answers a query that arrived on a stream.
@@ -222,22 +221,22 @@ impl Client {
 
     /// Has the agent look for what is wrong, which takes some seconds.
     pub fn doctor(&mut self, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
-        self.quick_reply(&Request::Doctor(Doctor { nodes }))
+        self.quick(&Request::Doctor(Doctor { nodes }))
     }
 
     /// Knowledge of the agents about the failures of a member.
     pub fn why(&mut self, node: Text) -> Result<Account, RpcError> {
-        self.quick_reply(&Request::Why(Why { node }))
+        self.quick(&Request::Why(Why { node }))
     }
 
     /// Members that accuse many others, and those that failed or are accused by many.
     pub fn standouts(&mut self) -> Result<Vec<Finding>, RpcError> {
-        self.quick_reply(&Request::Why(Why::default()))
+        self.quick(&Request::Why(Why::default()))
     }
 
     /// Facts and counters of the agent.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
-        self.quick_reply(&Request::Stats)
+        self.quick(&Request::Stats)
     }
 
     /// Changes the agent's tags.
@@ -247,7 +246,7 @@ impl Client {
 
     /// The coordinate of a member.
     pub fn get_coordinate(&mut self, node: impl Into<Text>) -> Result<Located, RpcError> {
-        self.quick_reply(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
+        self.quick(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
     }
 
     /// Adds an encryption key, in base64, on all members.
@@ -282,7 +281,7 @@ impl Client {
 
     /// Ends a subscription. Records that are still on their way are dropped (rpc.md 5.6).
     pub fn stop(&mut self, subscription: u64) -> Result<(), RpcError> {
-        self.quick(&Request::Stop(Stop { stop: subscription }))?;
+        self.quick::<()>(&Request::Stop(Stop { stop: subscription }))?;
         self.forget(subscription);
         Ok(())
     }
@@ -298,7 +297,7 @@ impl Client {
     /// Waits until [`next_record`](Client::next_record) has something to read, at most for this time. Returns whether it
     /// has.
     pub fn wait(&mut self, limit: Duration) -> Result<bool, RpcError> {
-        if !self.records.is_empty() || self.objects.buffered() > 0 {
+        if !self.records.is_empty() || self.session.objects.buffered() > 0 {
             return Ok(true);
         }
         self.keep(|client| {
@@ -313,66 +312,36 @@ impl Client {
         })
     }
 
-    /// Runs a command that is answered at once with only a header.
-    fn quick(&mut self, request: &Request) -> Result<(), RpcError> {
+    /// Runs a command that is answered at once.
+    fn quick<T: FromReply>(&mut self, request: &Request) -> Result<T, RpcError> {
         self.call(request, self.reply_timeout)
     }
 
-    /// Runs a command that is answered at once with a header and, unless it is refused, a body.
-    fn quick_reply<T: FromReply>(&mut self, request: &Request) -> Result<T, RpcError> {
-        self.reply(request, self.reply_timeout)
-    }
-
-    fn reply<T: FromReply>(&mut self, request: &Request, limit: Option<Duration>) -> Result<T, RpcError> {
-        let wait = Wait::from_now(limit);
-        self.keep(|client| {
-            let seq = client.send(request)?;
-            accepted(client.answer(seq, wait)?)?;
-            client.body(wait)
-        })
-    }
-
-    fn call(&mut self, request: &Request, limit: Option<Duration>) -> Result<(), RpcError> {
-        let wait = Wait::from_now(limit);
-        self.keep(|client| {
-            let seq = client.send(request)?;
-            accepted(client.answer(seq, wait)?)
-        })
-    }
-
-    /// Runs a command whose answer has a body even with an error, except when the agent refused the request without
-    /// reading it (rpc.md 3.3).
-    fn reply_with_error<T: FromReply>(
-        &mut self,
-        request: &Request,
-        limit: Option<Duration>,
-    ) -> Result<(Text, T), RpcError> {
-        let wait = Wait::from_now(limit);
-        self.keep(|client| {
-            let seq = client.send(request)?;
-            let error = client.answer(seq, wait)?;
-            if refusal::WITHOUT_BODY.iter().any(|text| error == *text) {
-                return Err(RpcError::Refused(error));
-            }
-            Ok((error, client.body(wait)?))
+    fn call<T: FromReply>(&mut self, request: &Request, limit: Option<Duration>) -> Result<T, RpcError> {
+        self.keep(|client| match client.exchange(request, limit)? {
+            error if error.is_empty() => client.body(),
+            error => Err(RpcError::Refused(error)),
         })
     }
 
     fn key_command(&mut self, request: &Request) -> Result<KeyAnswer, RpcError> {
-        let (error, report) = self.reply_with_error(request, None)?;
-        Ok(KeyAnswer { error: Some(error).filter(|text| !text.is_empty()), report })
+        self.keep(|client| {
+            let error = client.exchange(request, None)?;
+            if client.session.body().is_none() {
+                return Err(RpcError::Refused(error));
+            }
+            Ok(KeyAnswer { error: Some(error).filter(|text| !text.is_empty()), report: client.body()? })
+        })
     }
 
     fn subscribe(&mut self, request: &Request) -> Result<u64, RpcError> {
-        self.quick(request)?;
-        self.subscriptions.insert(self.seq, true);
-        Ok(self.seq)
+        self.quick::<()>(request)?;
+        self.subscriptions.insert(self.session.seq);
+        Ok(self.session.seq)
     }
 
     fn forget(&mut self, subscription: u64) {
-        if let Some(wanted) = self.subscriptions.get_mut(&subscription) {
-            *wanted = false;
-        }
+        self.subscriptions.remove(&subscription);
         self.records.retain(|(seq, _)| *seq != subscription);
     }
 
@@ -392,39 +361,31 @@ impl Client {
         result
     }
 
-    /// Sends a request. Returns its number, counted from 1 as in Serf's client.
-    fn send(&mut self, request: &Request) -> Result<u64, RpcError> {
-        self.seq += 1;
-        let mut bytes = Vec::new();
-        request.encode(self.seq, &mut bytes);
+    /// Sends a request, reads until its answer, and returns the error text. Records before it are kept.
+    fn exchange(&mut self, request: &Request, limit: Option<Duration>) -> Result<Text, RpcError> {
+        let (wait, mut bytes) = (Wait::from_now(limit), Vec::new());
+        self.session.ask(request, &mut bytes);
         self.socket.write_all(&bytes).map_err(|error| self.lost(error, Some(WRITE_TIMEOUT)))?;
-        Ok(self.seq)
-    }
-
-    /// Reads until the header of an answer, and returns its error text. Records before it are kept.
-    fn answer(&mut self, seq: u64, wait: Wait) -> Result<Text, RpcError> {
         loop {
-            match self.arrival(wait)? {
-                Arrival::Answer(header) if header.seq == seq => return Ok(header.error),
-                // Serf answers twice when it takes the body of a refused request for a header (rpc.md 4.2).
-                Arrival::Answer(_) => {}
-                Arrival::Record(seq, record) => self.keep_record(seq, record)?,
+            match self.response(wait)? {
+                (_, Response::Answer(error)) => return Ok(error),
+                (seq, Response::Record(record)) => self.keep_record(seq, record)?,
             }
         }
     }
 
-    fn body<T: FromReply>(&mut self, wait: Wait) -> Result<T, RpcError> {
-        T::from_reply(self.object(wait)?).map_err(|_| RpcError::Closed)
+    fn body<T: FromReply>(&self) -> Result<T, RpcError> {
+        T::from_reply(self.session.body().unwrap_or_default()).map_err(|_| RpcError::Closed)
     }
 
     /// Reads until a record that `wanted` accepts. Other records are kept.
     fn await_record(&mut self, wanted: impl Fn(u64) -> bool) -> Result<(u64, Record), RpcError> {
         let wait = Wait::from_now(self.record_timeout);
         loop {
-            match self.arrival(wait)? {
-                Arrival::Record(seq, record) if wanted(seq) => return Ok((seq, record)),
-                Arrival::Record(seq, record) => self.keep_record(seq, record)?,
-                Arrival::Answer(_) => {}
+            match self.response(wait)? {
+                (seq, Response::Record(record)) if wanted(seq) => return Ok((seq, record)),
+                (seq, Response::Record(record)) => self.keep_record(seq, record)?,
+                (_, Response::Answer(_)) => {}
             }
         }
     }
@@ -438,33 +399,15 @@ impl Client {
         Ok(())
     }
 
-    /// Reads a header, and the body if it belongs to a record. Records of ended subscriptions are dropped.
-    fn arrival(&mut self, wait: Wait) -> Result<Arrival, RpcError> {
+    /// Reads the next response. Records of ended subscriptions are dropped.
+    fn response(&mut self, wait: Wait) -> Result<(u64, Response), RpcError> {
         loop {
-            let header = ResponseHeader::decode(self.object(wait)?).map_err(|_| RpcError::Closed)?;
-            match self.subscriptions.get(&header.seq) {
-                None => return Ok(Arrival::Answer(header)),
-                Some(wanted) => {
-                    let wanted = *wanted;
-                    let record = Record::decode(self.object(wait)?).map_err(|_| RpcError::Closed)?;
-                    if wanted {
-                        return Ok(Arrival::Record(header.seq, record));
-                    }
-                }
+            match self.session.response().map_err(|_| RpcError::Closed)? {
+                Some((seq, Response::Record(_))) if !self.subscriptions.contains(&seq) => {}
+                Some(response) => return Ok(response),
+                None => self.read(wait)?,
             }
         }
-    }
-
-    /// Reads one object.
-    fn object(&mut self, wait: Wait) -> Result<&[u8], RpcError> {
-        let range = loop {
-            match self.objects.next_range() {
-                Err(_) => return Err(RpcError::Closed),
-                Ok(Some(range)) => break range,
-                Ok(None) => self.read(wait)?,
-            }
-        };
-        Ok(self.objects.object(range))
     }
 
     /// Reads the available bytes; waits for at least one.
@@ -479,7 +422,7 @@ impl Client {
             match self.socket.read(&mut chunk) {
                 Ok(0) => return Err(RpcError::Closed),
                 Ok(len) => {
-                    self.objects.push(&chunk[..len]);
+                    self.session.push(&chunk[..len]);
                     return Ok(());
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -562,12 +505,6 @@ impl Drop for QueryAnswers<'_> {
     }
 }
 
-/// A received header, with its record if it belongs to one.
-enum Arrival {
-    Answer(ResponseHeader),
-    Record(u64, Record),
-}
-
 /// Time limit of an exchange, with its beginning.
 #[derive(Clone, Copy)]
 struct Wait {
@@ -584,8 +521,4 @@ impl Wait {
     fn left(self) -> Option<Duration> {
         self.limit.map(|limit| limit.saturating_sub(self.began.elapsed()))
     }
-}
-
-fn accepted(error: Text) -> Result<(), RpcError> {
-    if error.is_empty() { Ok(()) } else { Err(RpcError::Refused(error)) }
 }

@@ -5,7 +5,9 @@
 //! complete object, whose size and depth the scanner of [`crate::framing`] has checked, so this file checks neither.
 
 use crate::response::DecodeError;
+use crate::text::Text;
 use serde::de::{self, Deserialize, DeserializeOwned, Deserializer, SeqAccess, Visitor};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Decodes one complete object into a record; `nil` makes a record of zero values.
@@ -13,28 +15,56 @@ pub(crate) fn record<T: DeserializeOwned + Default>(object: &[u8]) -> Result<T, 
     Ok(rmp_serde::from_slice::<Option<T>>(object)?.unwrap_or_default())
 }
 
-/// Decodes a field for which `nil` means the zero value.
-pub(crate) fn or_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    Option::<T>::deserialize(deserializer).map(Option::unwrap_or_default)
+/// Value that can be read from a field of a record.
+pub(crate) trait Get: Sized {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<Self, D::Error>;
 }
 
-/// Decodes a boolean field: true and false, 0 and 1, `nil` for false.
-pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Option::<Flag>::deserialize(deserializer).map(|flag| flag.is_some_and(|Flag(value)| value))
+/// Value that has no other forms than those of serde, and `nil` for its zero value.
+pub(crate) trait Plain: DeserializeOwned + Default {}
+
+impl Plain for Text {}
+impl Plain for u16 {}
+impl Plain for u64 {}
+impl Plain for i32 {}
+impl Plain for i64 {}
+impl Plain for f64 {}
+impl<T: Plain> Plain for Vec<T> {}
+impl<T: Plain> Plain for Option<T> {}
+impl<T: Plain> Plain for BTreeMap<Text, T> {}
+
+impl<T: Plain> Get for T {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<T, D::Error> {
+        Option::deserialize(field).map(Option::unwrap_or_default)
+    }
 }
 
-/// Decodes a byte string field: bin, str or a list of small numbers; `nil` means that it is missing.
-pub(crate) fn payload<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u8>>, D::Error> {
-    Option::<Bytes>::deserialize(deserializer).map(|bytes| bytes.map(|Bytes(bytes)| bytes))
+/// It is not [`Plain`], because a list of them is a byte string.
+impl Get for u8 {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<u8, D::Error> {
+        Option::deserialize(field).map(Option::unwrap_or_default)
+    }
 }
 
-/// Decodes a byte string field that is empty if it is missing.
-pub(crate) fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-    payload(deserializer).map(Option::unwrap_or_default)
+/// True and false, 0 and 1, `nil` for false.
+impl Get for bool {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {
+        Option::<Flag>::deserialize(field).map(|flag| flag.is_some_and(|Flag(value)| value))
+    }
+}
+
+/// Bin, str or a list of small numbers; `nil` means that it is missing.
+impl Get for Option<Vec<u8>> {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Vec<u8>>, D::Error> {
+        Option::<Bytes>::deserialize(field).map(|bytes| bytes.map(|Bytes(bytes)| bytes))
+    }
+}
+
+/// The same, empty if it is missing.
+impl Get for Vec<u8> {
+    fn get<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<u8>, D::Error> {
+        Option::get(field).map(Option::unwrap_or_default)
+    }
 }
 
 struct Flag(bool);

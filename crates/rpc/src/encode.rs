@@ -14,36 +14,48 @@ pub(crate) trait Put {
     fn put(&self, out: &mut Vec<u8>);
 }
 
-/// Appends a record: `record!(out, { "Name" => self.name, ... })`, with the keys in byte order.
+/// Key and value of a field, or `None` for one that is left out.
+pub(crate) type Field<'a> = Option<(&'static str, &'a dyn Put)>;
+
+/// A record of [`records`](crate::table::records).
+pub(crate) trait Fields: Put {
+    /// Appends the record with one more field, which says of what kind it is.
+    fn put_with(&self, more: Field<'_>, out: &mut Vec<u8>);
+}
+
+/// Appends a record that has no type of its own: `record!(out, { "Name" => name, ... })`.
 macro_rules! record {
-    ($out:expr, { $($key:literal => $value:expr),+ $(,)? }) => {{
-        const KEYS: &[&str] = &[$($key),+];
-        debug_assert!(KEYS.is_sorted(), "the keys of a record are written in byte order");
-        let out: &mut Vec<u8> = $out;
-        $crate::encode::map_len(out, KEYS.len());
-        $(
-            $crate::encode::text(out, $key.as_bytes());
-            $crate::encode::Put::put(&$value, out);
-        )+
-    }};
+    ($out:expr, { $($key:literal => $value:expr),+ $(,)? }) => {
+        $crate::encode::map($out, &mut [$(Some(($key, &$value as &dyn $crate::encode::Put))),+])
+    };
 }
 pub(crate) use record;
 
-pub(crate) fn map_len(out: &mut Vec<u8>, len: usize) {
+/// Appends a record with these fields.
+pub(crate) fn map(out: &mut Vec<u8>, fields: &mut [Field<'_>]) {
+    fields.sort_unstable_by_key(|field| field.map(|(key, _)| key));
+    map_len(out, fields.iter().flatten().count());
+    for (key, value) in fields.iter().flatten() {
+        text(out, key.as_bytes());
+        value.put(out);
+    }
+}
+
+fn map_len(out: &mut Vec<u8>, len: usize) {
     written(msgpack::write_map_len(out, length(len)));
 }
 
-pub(crate) fn text(out: &mut Vec<u8>, bytes: &[u8]) {
+fn text(out: &mut Vec<u8>, bytes: &[u8]) {
     written(msgpack::write_str_len(out, length(bytes.len())));
     out.extend_from_slice(bytes);
 }
 
-pub(crate) fn nil(out: &mut Vec<u8>) {
+fn nil(out: &mut Vec<u8>) {
     written(msgpack::write_nil(out));
 }
 
 /// Appends a list that is present, even if it is empty.
-pub(crate) fn list<T: Put>(out: &mut Vec<u8>, items: &[T]) {
+fn list<T: Put>(out: &mut Vec<u8>, items: &[T]) {
     written(msgpack::write_array_len(out, length(items.len())));
     for item in items {
         item.put(out);
@@ -60,46 +72,22 @@ fn written<T, E: std::fmt::Debug>(result: Result<T, E>) {
     result.expect("appending to a Vec never fails");
 }
 
-impl Put for u64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        written(msgpack::write_uint(out, *self));
-    }
+/// Implements [`Put`] for numbers and booleans with a function of `rmp`.
+macro_rules! put_by {
+    ($($write:ident: $($type:ty),+;)+) => {$($(
+        impl Put for $type {
+            fn put(&self, out: &mut Vec<u8>) {
+                written(msgpack::$write(out, (*self).into()));
+            }
+        }
+    )+)+};
 }
 
-impl Put for u16 {
-    fn put(&self, out: &mut Vec<u8>) {
-        u64::from(*self).put(out);
-    }
-}
-
-impl Put for u8 {
-    fn put(&self, out: &mut Vec<u8>) {
-        u64::from(*self).put(out);
-    }
-}
-
-impl Put for i64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        written(msgpack::write_sint(out, *self));
-    }
-}
-
-impl Put for i32 {
-    fn put(&self, out: &mut Vec<u8>) {
-        i64::from(*self).put(out);
-    }
-}
-
-impl Put for f64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        written(msgpack::write_f64(out, *self));
-    }
-}
-
-impl Put for bool {
-    fn put(&self, out: &mut Vec<u8>) {
-        written(msgpack::write_bool(out, *self).map_err(|error| error.to_string()));
-    }
+put_by! {
+    write_uint: u8, u16, u64;
+    write_sint: i32, i64;
+    write_f64: f64;
+    write_bool: bool;
 }
 
 impl Put for str {
@@ -127,13 +115,26 @@ impl Put for [u8] {
     }
 }
 
-/// Byte string that may be missing.
-impl Put for Option<Vec<u8>> {
+impl Put for Vec<u8> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self[..].put(out);
+    }
+}
+
+/// Value that may be missing.
+impl<T: Put> Put for Option<T> {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            Some(bytes) => bytes[..].put(out),
+            Some(value) => value.put(out),
             None => nil(out),
         }
+    }
+}
+
+/// List of records, which is present even if it is empty.
+impl<T: Fields> Put for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        list(out, self);
     }
 }
 
@@ -158,16 +159,6 @@ impl<V: Put> Put for BTreeMap<Text, V> {
         for (key, value) in self {
             key.put(out);
             value.put(out);
-        }
-    }
-}
-
-/// Map that may be missing.
-impl<V: Put> Put for Option<BTreeMap<Text, V>> {
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Some(map) => map.put(out),
-            None => nil(out),
         }
     }
 }
@@ -231,7 +222,7 @@ mod tests {
     #[test]
     fn missing_and_empty_differ() {
         assert_eq!(bytes(&None::<Vec<u8>>), b"\xc0");
-        assert_eq!(bytes(&Some(Vec::new())), b"\xc4\x00");
+        assert_eq!(bytes(&Some(Vec::<u8>::new())), b"\xc4\x00");
         assert_eq!(bytes(&None::<BTreeMap<Text, u64>>), b"\xc0");
         assert_eq!(bytes(&Some(BTreeMap::<Text, u64>::new())), b"\x80");
         assert_eq!(bytes(&Vec::<Text>::new()), b"\xc0");

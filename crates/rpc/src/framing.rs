@@ -115,31 +115,19 @@ impl Decoder {
     }
 
     fn advance(&mut self) -> Result<Option<(RequestHeader, Request)>, FrameError> {
-        let header = match self.header.take() {
-            Some(header) => header,
-            None => match self.objects.next_object() {
-                Err(violation) => return Err(failure(Part::Header, violation)),
-                Ok(None) => return Ok(None),
-                Ok(Some(object)) => {
-                    let header: RequestHeader =
-                        decode::record(object).map_err(|error| failure(Part::Header, error))?;
-                    if let Some(request) = Request::without_body(&header.command) {
-                        return Ok(Some((header, request)));
-                    }
-                    header
-                }
-            },
-        };
-        match self.objects.next_object() {
-            Err(violation) => Err(failure(Part::Body, violation)),
-            Ok(None) => {
-                self.header = Some(header);
-                Ok(None)
-            }
-            Ok(Some(object)) => {
-                let request = Request::with_body(&header.command, object)
-                    .map_err(|error| failure(Part::Body, error))?;
-                Ok(Some((header, request)))
+        loop {
+            let part = if self.header.is_some() { Part::Body } else { Part::Header };
+            let Some(object) = self.objects.next_object().map_err(|violation| failure(part, violation))?
+            else {
+                return Ok(None);
+            };
+            let (header, body) = match self.header.take() {
+                Some(header) => (header, Some(object)),
+                None => (decode::record(object).map_err(|error| failure(part, error))?, None),
+            };
+            match Request::decode(&header.command, body).map_err(|error| failure(part, error))? {
+                Some(request) => return Ok(Some((header, request))),
+                None => self.header = Some(header),
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Records about leases, and what `duties` lists. Agents of Serf do not know them.
 
-use crate::decode::{self, bytes, flag, or_default};
-use crate::encode::{self, Put, record};
-use crate::response::{DecodeError, FromReply};
+use crate::decode::Plain;
+use crate::encode::{Fields, Put, record};
+use crate::table::records;
 use crate::text::Text;
 use serde::Deserialize;
 
@@ -32,77 +32,146 @@ pub enum LeaseRecord {
     Ended,
 }
 
-/// A lease that this host holds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Held {
-    /// Number of the lease. Later leases of the same name have higher ones.
-    pub number: u64,
-    /// Time at which the client begins to end what it does, if it hears nothing more.
-    pub stop: u64,
-    /// End of the lease. Everything has stopped by then.
-    pub until: u64,
-    /// Packets that give the lease back. A client whose agent is gone sends them itself.
-    pub farewell: Vec<Parting>,
-    /// Random number of the agent's life that got the lease.
-    pub life: u64,
-    /// Place among the holders.
-    pub place: u8,
-    /// Ballot with which the lease was last extended.
-    pub ballot: u64,
-    /// The voters that have granted it.
-    pub voters: Vec<Voter>,
-    /// `/proc/sys/kernel/random/boot_id` on the agent's host; empty for earlier releases, which tell nothing of what follows.
-    pub boot: Text,
-    /// Time of the agent's `CLOCK_BOOTTIME` when it sent this.
-    pub clock: u64,
-    /// First part of the path of a file that the client may keep while it lives; empty if there is no place for one.
-    pub folder: Text,
-}
+records! {
+    derive(Debug, Eq);
 
-/// A voter, as the agent that got a lease has known it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Voter {
-    /// Name of the host.
-    #[serde(deserialize_with = "or_default")]
-    pub node: Text,
-    /// Its address and port; empty if the agent does not know them.
-    #[serde(deserialize_with = "or_default")]
-    pub to: Text,
-}
+    /// A lease that this host holds.
+    pub struct Held {
+        /// Number of the lease. Later leases of the same name have higher ones.
+        pub number: u64 = "Number",
+        /// Time at which the client begins to end what it does, if it hears nothing more.
+        pub stop: u64 = "Stop",
+        /// End of the lease. Everything has stopped by then.
+        pub until: u64 = "Until",
+        /// Packets that give the lease back. A client whose agent is gone sends them itself.
+        pub farewell: Vec<Parting> = "Farewell",
+        /// Random number of the agent's life that got the lease.
+        pub life: u64 = "Life",
+        /// Place among the holders.
+        pub place: u8 = "Place",
+        /// Ballot with which the lease was last extended.
+        pub ballot: u64 = "Ballot",
+        /// The voters that have granted it.
+        pub voters: Vec<Voter> = "Voters",
+        /// `/proc/sys/kernel/random/boot_id` on the agent's host; empty for earlier releases, which tell nothing of what follows.
+        pub boot: Text = "Boot",
+        /// Time of the agent's `CLOCK_BOOTTIME` when it sent this.
+        pub clock: u64 = "Clock",
+        /// First part of the path of a file that the client may keep while it lives; empty if there is no place for one.
+        pub folder: Text = "Folder",
+    }
 
-/// A packet for a voter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Parting {
-    /// The packet.
-    #[serde(deserialize_with = "bytes")]
-    pub packet: Vec<u8>,
-    /// Address and port of the voter.
-    #[serde(deserialize_with = "or_default")]
-    pub to: Text,
+    /// A voter, as the agent that got a lease has known it.
+    pub struct Voter {
+        /// Name of the host.
+        pub node: Text = "Node",
+        /// Its address and port; empty if the agent does not know them.
+        pub to: Text = "To",
+    }
+
+    /// A packet for a voter.
+    pub struct Parting {
+        /// The packet.
+        pub packet: Vec<u8> = "Packet",
+        /// Address and port of the voter.
+        pub to: Text = "To",
+    }
+
+    /// A lease that an agent has got before the one that is asked to go on with it. All of it comes from the last record
+    /// [`Held`].
+    pub struct Resume {
+        /// Number of the lease.
+        pub number: u64 = "Number",
+        /// Random number of the agent's life that got it.
+        pub life: u64 = "Life",
+        /// Place among the holders.
+        pub place: u8 = "Place",
+        /// Ballot with which it was last extended.
+        pub ballot: u64 = "Ballot",
+        /// End of the lease, in nanoseconds of `CLOCK_BOOTTIME`.
+        pub until: u64 = "Until",
+        /// The voters that have granted it.
+        pub voters: Vec<Voter> = "Voters",
+    }
+
+    /// Body of `lock-state`: a guard tells what it can do. Records that concern the guard and no lease carry the `Seq` of the
+    /// last one. Agents of release 0.2.0 close the connection, so it is for an agent that has told its `Boot`, or has started
+    /// the guard.
+    pub struct LockState {
+        /// Name of the lease.
+        pub name: Text = "Name",
+        /// Fingerprint of the duty as configured; 0 if the lease is for no duty of the configuration.
+        pub duty: u64 = "Duty",
+        /// The `Seq` of the last request for the lease; 0 if there was none on this connection.
+        pub lock: u64 = "Lock",
+        /// What the guard can do.
+        pub state: Ability = "State",
+        /// The reason, which names what fails; empty for [`Ability::Able`].
+        pub why: Text = "Why",
+    }
+
+    /// Body of `ended`: an operator says that nothing runs any more under leases of this name on this host.
+    pub struct Ended {
+        /// Name of the lease.
+        pub name: Text = "Name",
+    }
+
+    /// Knowledge of the voters about leases, as far as they answer.
+    pub struct Duties {
+        /// Leases that somebody holds, waits for or has as a duty, by name.
+        pub leases: Vec<Duty> = "Leases",
+        /// The voters.
+        pub voters: Vec<VoterState> = "Voters",
+    }
+
+    /// A lease.
+    pub struct Duty {
+        /// Name of the lease.
+        pub name: Text = "Name",
+        /// Hosts that hold it.
+        pub holders: Vec<Holder> = "Holders",
+        /// Hosts that wait, the next one first.
+        pub waiting: Vec<Text> = "Waiting",
+        /// Why nobody holds it; empty if somebody does.
+        pub why: Text = "Why",
+        /// Hosts on which its work may run until an operator helps.
+        pub stuck: Vec<Stuck> = "Stuck",
+    }
+
+    /// A host that cannot end the work under a lease.
+    pub struct Stuck {
+        /// Name of the host.
+        pub node: Text = "Node",
+        /// The reason.
+        pub why: Text = "Why",
+    }
+
+    /// A host that holds a lease.
+    pub struct Holder {
+        /// Name of the host.
+        pub node: Text = "Node",
+        /// Number of its lease.
+        pub number: u64 = "Number",
+        /// Seconds for which it has held the lease.
+        pub seconds: u64 = "Seconds",
+    }
+
+    /// A voter.
+    pub struct VoterState {
+        /// Name of the host.
+        pub node: Text = "Node",
+        /// Why it does not vote, and what to do; empty if it does.
+        pub why: Text = "Why",
+        /// Whether it votes.
+        pub votes: bool = "Votes",
+    }
 }
 
 impl LeaseRecord {
     /// Appends the record.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let (kind, why) = match self {
-            LeaseRecord::Held(held) => {
-                return record!(out, {
-                    "Ballot" => held.ballot,
-                    "Boot" => held.boot,
-                    "Clock" => held.clock,
-                    "Farewell" => List(&held.farewell),
-                    "Folder" => held.folder,
-                    "Lease" => "held",
-                    "Life" => held.life,
-                    "Number" => held.number,
-                    "Place" => held.place,
-                    "Stop" => held.stop,
-                    "Until" => held.until,
-                    "Voters" => List(&held.voters),
-                });
-            }
+            LeaseRecord::Held(held) => return held.put_with(Some(("Lease", &"held")), out),
             LeaseRecord::Ended => return record!(out, { "Lease" => "ended" }),
             LeaseRecord::Taken { waits, why } => {
                 let kind = if *waits { "waiting" } else { "refused" };
@@ -129,66 +198,6 @@ impl LeaseRecord {
             _ => LeaseRecord::End(why),
         }
     }
-}
-
-impl Put for Voter {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Node" => self.node, "To" => self.to });
-    }
-}
-
-impl Put for Parting {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Packet" => self.packet[..], "To" => self.to });
-    }
-}
-
-/// A lease that an agent has got before the one that is asked to go on with it. All of it comes from the last record
-/// [`Held`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Resume {
-    /// Number of the lease.
-    #[serde(deserialize_with = "or_default")]
-    pub number: u64,
-    /// Random number of the agent's life that got it.
-    #[serde(deserialize_with = "or_default")]
-    pub life: u64,
-    /// Place among the holders.
-    #[serde(deserialize_with = "or_default")]
-    pub place: u8,
-    /// Ballot with which it was last extended.
-    #[serde(deserialize_with = "or_default")]
-    pub ballot: u64,
-    /// End of the lease, in nanoseconds of `CLOCK_BOOTTIME`.
-    #[serde(deserialize_with = "or_default")]
-    pub until: u64,
-    /// The voters that have granted it.
-    #[serde(deserialize_with = "or_default")]
-    pub voters: Vec<Voter>,
-}
-
-/// Body of `lock-state`: a guard tells what it can do. Records that concern the guard and no lease carry the `Seq` of the
-/// last one. Agents of release 0.2.0 close the connection, so it is for an agent that has told its `Boot`, or has started
-/// the guard.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct LockState {
-    /// Name of the lease.
-    #[serde(deserialize_with = "or_default")]
-    pub name: Text,
-    /// Fingerprint of the duty as configured; 0 if the lease is for no duty of the configuration.
-    #[serde(deserialize_with = "or_default")]
-    pub duty: u64,
-    /// The `Seq` of the last request for the lease; 0 if there was none on this connection.
-    #[serde(deserialize_with = "or_default")]
-    pub lock: u64,
-    /// What the guard can do.
-    #[serde(deserialize_with = "or_default")]
-    pub state: Ability,
-    /// The reason, which names what fails; empty for [`Ability::Able`].
-    #[serde(deserialize_with = "or_default")]
-    pub why: Text,
 }
 
 /// What a guard can do.
@@ -218,6 +227,14 @@ impl Ability {
     }
 }
 
+impl Plain for Ability {}
+
+impl Put for Ability {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.word().put(out);
+    }
+}
+
 impl From<Text> for Ability {
     /// Whatever a later release says beside these words is a reason why a host cannot do something.
     fn from(word: Text) -> Ability {
@@ -226,173 +243,12 @@ impl From<Text> for Ability {
     }
 }
 
-/// Body of `ended`: an operator says that nothing runs any more under leases of this name on this host.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Ended {
-    /// Name of the lease.
-    #[serde(deserialize_with = "or_default")]
-    pub name: Text,
-}
-
-/// Knowledge of the voters about leases, as far as they answer.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Duties {
-    /// Leases that somebody holds, waits for or has as a duty, by name.
-    #[serde(deserialize_with = "or_default")]
-    pub leases: Vec<Duty>,
-    /// The voters.
-    #[serde(deserialize_with = "or_default")]
-    pub voters: Vec<VoterState>,
-}
-
-/// A lease.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Duty {
-    /// Name of the lease.
-    #[serde(deserialize_with = "or_default")]
-    pub name: Text,
-    /// Hosts that hold it.
-    #[serde(deserialize_with = "or_default")]
-    pub holders: Vec<Holder>,
-    /// Hosts that wait, the next one first.
-    #[serde(deserialize_with = "or_default")]
-    pub waiting: Vec<Text>,
-    /// Why nobody holds it; empty if somebody does.
-    #[serde(deserialize_with = "or_default")]
-    pub why: Text,
-    /// Hosts on which its work may run until an operator helps.
-    #[serde(deserialize_with = "or_default")]
-    pub stuck: Vec<Stuck>,
-}
-
-/// A host that cannot end the work under a lease.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Stuck {
-    /// Name of the host.
-    #[serde(deserialize_with = "or_default")]
-    pub node: Text,
-    /// The reason.
-    #[serde(deserialize_with = "or_default")]
-    pub why: Text,
-}
-
-/// A host that holds a lease.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Holder {
-    /// Name of the host.
-    #[serde(deserialize_with = "or_default")]
-    pub node: Text,
-    /// Number of its lease.
-    #[serde(deserialize_with = "or_default")]
-    pub number: u64,
-    /// Seconds for which it has held the lease.
-    #[serde(deserialize_with = "or_default")]
-    pub seconds: u64,
-}
-
-/// A voter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct VoterState {
-    /// Name of the host.
-    #[serde(deserialize_with = "or_default")]
-    pub node: Text,
-    /// Why it does not vote, and what to do; empty if it does.
-    #[serde(deserialize_with = "or_default")]
-    pub why: Text,
-    /// Whether it votes.
-    #[serde(deserialize_with = "flag")]
-    pub votes: bool,
-}
-
-/// A list that is present, even if it is empty.
-pub(crate) struct List<'a, T>(pub(crate) &'a [T]);
-
-impl<T: Put> Put for List<'_, T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        encode::list(out, self.0);
-    }
-}
-
-impl Put for Duties {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Leases" => List(&self.leases), "Voters" => List(&self.voters) });
-    }
-}
-
-impl Put for Duty {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, {
-            "Holders" => List(&self.holders),
-            "Name" => self.name,
-            "Stuck" => List(&self.stuck),
-            "Waiting" => self.waiting,
-            "Why" => self.why,
-        });
-    }
-}
-
-impl Put for Stuck {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Node" => self.node, "Why" => self.why });
-    }
-}
-
-impl Put for Holder {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Node" => self.node, "Number" => self.number, "Seconds" => self.seconds });
-    }
-}
-
-impl Put for VoterState {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, { "Node" => self.node, "Votes" => self.votes, "Why" => self.why });
-    }
-}
-
-impl Put for Option<Resume> {
-    fn put(&self, out: &mut Vec<u8>) {
-        let Some(lease) = self else { return encode::nil(out) };
-        record!(out, {
-            "Ballot" => lease.ballot,
-            "Life" => lease.life,
-            "Number" => lease.number,
-            "Place" => lease.place,
-            "Until" => lease.until,
-            "Voters" => List(&lease.voters),
-        });
-    }
-}
-
-impl Put for LockState {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, {
-            "Duty" => self.duty,
-            "Lock" => self.lock,
-            "Name" => self.name,
-            "State" => self.state.word(),
-            "Why" => self.why,
-        });
-    }
-}
-
-impl FromReply for Duties {
-    fn from_reply(object: &[u8]) -> Result<Duties, DecodeError> {
-        decode::record(object)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::framing::Decoder;
     use crate::request::{Lock, Request};
-    use crate::response::{Record, Reply};
+    use crate::response::{FromReply, Record, Reply};
 
     #[test]
     fn records_come_back_as_they_were() {
@@ -459,10 +315,10 @@ mod tests {
     #[test]
     fn what_release_0_2_0_says_is_understood() {
         let mut bytes = Vec::new();
-        record!(&mut bytes, { "Farewell" => List::<Parting>(&[]), "Lease" => "held", "Number" => 3u64, "Stop" => 4u64, "Until" => 5u64 });
+        record!(&mut bytes, { "Farewell" => Vec::<Parting>::new(), "Lease" => "held", "Number" => 3u64, "Stop" => 4u64, "Until" => 5u64 });
         let held = Held { number: 3, stop: 4, until: 5, ..Held::default() };
         assert_eq!(Record::decode(&bytes).expect("it is a record"), Record::Lease(LeaseRecord::Held(held)));
-        let lock: Lock = decode::record(b"\x82\xa4Name\xa1x\xa6AtMost\x01").expect("it is a record");
+        let lock: Lock = Lock::from_reply(b"\x82\xa4Name\xa1x\xa6AtMost\x01").expect("it is a record");
         assert_eq!(lock, Lock { name: "x".into(), at_most: 1, ..Lock::default() });
     }
 

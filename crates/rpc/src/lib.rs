@@ -1,7 +1,7 @@
 //! Messages between a client and an agent.
 //!
 //! [`request`] and [`response`] are the typed messages and their encoding; [`framing`] finds the messages in a byte
-//! stream. These modules do no input or output, so the agent can use them as a pure state machine. [`client`] is the
+//! stream, and [`session`] tells answers from records. These modules do no input or output, so the agent can use them as a pure state machine. [`client`] is the
 //! client for programs that may block, such as the command line and tests. The agent decides what a message does, and
 //! the command line how an answer is shown.
 //!
@@ -22,15 +22,16 @@ pub mod client;
 pub mod framing;
 pub mod request;
 pub mod response;
+pub mod session;
 pub mod system;
 
-mod any_record;
 mod decode;
 mod dial;
 mod doctor;
 mod encode;
 mod exec;
 mod lease;
+mod table;
 mod why;
 
 pub use client::{Client, QueryAnswers, RpcError};
@@ -38,6 +39,7 @@ pub use dial::ConnectError;
 pub use framing::{Decoder, FrameError, Limits, Objects};
 pub use request::{Request, RequestHeader};
 pub use response::{Record, Reply, ResponseHeader};
+pub use session::{Response, Session};
 pub use text::Text;
 
 /// Text that people read, such as names.

@@ -4,15 +4,14 @@
 //! does not mark the type of a reply, and a reader knows from its own `Seq` what to expect. The encoding of a message
 //! depends only on its value, so members and maps keep their order.
 
-use crate::any_record::AnyRecord;
-use crate::decode::{self, bytes, flag, or_default};
+use crate::decode;
 pub use crate::doctor::Finding;
-use crate::encode::{self, Put, record};
+use crate::encode::{Fields, Put, record};
 pub use crate::exec::{ExecEnd, ExecRecord};
 pub use crate::lease::{Duties, Duty, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState};
+use crate::table::records;
 use crate::text::Text;
 pub use crate::why::{Account, Trace};
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
@@ -49,16 +48,127 @@ pub mod refusal {
     pub const WITHOUT_BODY: [&str; 3] = [AUTHENTICATION_REQUIRED, HANDSHAKE_REQUIRED, UNSUPPORTED_COMMAND];
 }
 
-/// Header of every reply and every record.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct ResponseHeader {
-    /// `Seq` of the request.
-    #[serde(deserialize_with = "or_default")]
-    pub seq: u64,
-    /// Error text; empty for success.
-    #[serde(deserialize_with = "or_default")]
-    pub error: Text,
+records! {
+    derive(Debug, Eq);
+
+    /// Header of every reply and every record.
+    pub struct ResponseHeader {
+        /// `Seq` of the request.
+        pub seq: u64 = "Seq",
+        /// Error text; empty for success.
+        pub error: Text = "Error",
+    }
+
+    /// One member (rpc.md 6.4).
+    pub struct Member {
+        /// Name, unique in the cluster.
+        pub name: Text = "Name",
+        /// 4 bytes of IPv4, 16 bytes of IPv6, or 16 bytes of IPv4 mapped into IPv6; see [`Member::ip`].
+        pub addr: Vec<u8> = "Addr",
+        /// Port on which the member gossips.
+        pub port: u16 = "Port",
+        /// Tags of the member.
+        pub tags: TextMap = "Tags",
+        /// `none`, `alive`, `leaving`, `left` or `failed`.
+        pub status: Text = "Status",
+        /// Lowest gossip version understood.
+        pub protocol_min: u8 = "ProtocolMin",
+        /// Highest gossip version understood.
+        pub protocol_max: u8 = "ProtocolMax",
+        /// Gossip version spoken.
+        pub protocol_cur: u8 = "ProtocolCur",
+        /// Lowest Serf version understood.
+        pub delegate_min: u8 = "DelegateMin",
+        /// Highest Serf version understood.
+        pub delegate_max: u8 = "DelegateMax",
+        /// Serf version spoken.
+        pub delegate_cur: u8 = "DelegateCur",
+    }
+
+    /// Members, and the reason why some may be missing. Serf's agents never send a reason, and Serf's clients ignore it.
+    pub struct Listing {
+        /// Members that match the filter.
+        pub members: Vec<Member> = "Members",
+        /// Empty, or one of the constants in [`incomplete`].
+        pub incomplete: Text = "Incomplete" unless "",
+    }
+
+    /// Body of the reply to `join`.
+    #[derive(Copy)]
+    pub struct Joined {
+        /// Number of addresses at which an agent answered.
+        pub num: i32 = "Num",
+    }
+
+    /// Body of the reply to the four key commands (rpc.md 6.13).
+    pub struct KeyReport {
+        /// Errors and notes by member.
+        pub messages: TextMap = "Messages",
+        /// Number of members that have each key, by key in base64; `None` except for `list-keys`.
+        pub keys: Option<BTreeMap<Text, u64>> = "Keys",
+        /// Number of members that got the command.
+        pub num_nodes: u64 = "NumNodes",
+        /// Number of members that reported an error.
+        pub num_err: u64 = "NumErr",
+        /// Number of members that answered.
+        pub num_resp: u64 = "NumResp",
+    }
+
+    /// A member event after coalescing (rpc.md 5.1).
+    pub struct MemberEvent {
+        /// Kind of event: `member-join`, `member-leave`, `member-failed`, `member-update` or `member-reap`.
+        pub event: Text = "Event",
+        /// Members of the event, in their present state.
+        pub members: Vec<Member> = "Members",
+    }
+
+    /// A user event as a stream delivers it.
+    pub struct UserEvent {
+        /// Lamport time of the event.
+        pub ltime: u64 = "LTime",
+        /// Name of the event.
+        pub name: Text = "Name",
+        /// Payload of the event.
+        pub payload: Option<Vec<u8>> = "Payload",
+        /// Whether the event may have replaced earlier events of the same name.
+        pub coalesce: bool = "Coalesce",
+    }
+
+    /// A query as a stream delivers it.
+    pub struct QueryEvent {
+        /// Number for `respond`, unique on this connection.
+        pub id: u64 = "ID",
+        /// Lamport time of the query.
+        pub ltime: u64 = "LTime",
+        /// Name of the query.
+        pub name: Text = "Name",
+        /// Payload of the query.
+        pub payload: Option<Vec<u8>> = "Payload",
+    }
+}
+
+records! {
+    derive(Debug);
+
+    /// Body of the reply to `get-coordinate`.
+    pub struct Located {
+        /// The coordinate; all zero and without a vector if the member is unknown.
+        pub coord: Coordinate = "Coord",
+        /// Whether the member has a coordinate.
+        pub ok: bool = "Ok",
+    }
+
+    /// Network coordinate. All numbers are in seconds, except `error`, which has no unit.
+    pub struct Coordinate {
+        /// Correction of the estimate by recent measurements.
+        pub adjustment: f64 = "Adjustment",
+        /// Uncertainty of the estimate: 1.5 means that nothing is known, 0 means certain.
+        pub error: f64 = "Error",
+        /// Part of the latency that does not depend on the other node.
+        pub height: f64 = "Height",
+        /// Position as 8 numbers; empty if unknown.
+        pub vec: Vec<f64> = "Vec",
+    }
 }
 
 /// The body that follows the header of a response.
@@ -84,57 +194,6 @@ pub enum Reply {
     Account(Account),
 }
 
-/// One member (rpc.md 6.4).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Member {
-    /// Name, unique in the cluster.
-    #[serde(deserialize_with = "or_default")]
-    pub name: Text,
-    /// 4 bytes of IPv4, 16 bytes of IPv6, or 16 bytes of IPv4 mapped into IPv6; see [`Member::ip`].
-    #[serde(deserialize_with = "bytes")]
-    pub addr: Vec<u8>,
-    /// Port on which the member gossips.
-    #[serde(deserialize_with = "or_default")]
-    pub port: u16,
-    /// Tags of the member.
-    #[serde(deserialize_with = "or_default")]
-    pub tags: TextMap,
-    /// `none`, `alive`, `leaving`, `left` or `failed`.
-    #[serde(deserialize_with = "or_default")]
-    pub status: Text,
-    /// Lowest gossip version understood.
-    #[serde(deserialize_with = "or_default")]
-    pub protocol_min: u8,
-    /// Highest gossip version understood.
-    #[serde(deserialize_with = "or_default")]
-    pub protocol_max: u8,
-    /// Gossip version spoken.
-    #[serde(deserialize_with = "or_default")]
-    pub protocol_cur: u8,
-    /// Lowest Serf version understood.
-    #[serde(deserialize_with = "or_default")]
-    pub delegate_min: u8,
-    /// Highest Serf version understood.
-    #[serde(deserialize_with = "or_default")]
-    pub delegate_max: u8,
-    /// Serf version spoken.
-    #[serde(deserialize_with = "or_default")]
-    pub delegate_cur: u8,
-}
-
-/// Members, and the reason why some may be missing. Serf's agents never send a reason, and Serf's clients ignore it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Listing {
-    /// Members that match the filter.
-    #[serde(deserialize_with = "or_default")]
-    pub members: Vec<Member>,
-    /// Empty, or one of the constants in [`incomplete`].
-    #[serde(deserialize_with = "or_default")]
-    pub incomplete: Text,
-}
-
 /// Reasons why an agent cannot know all members.
 pub mod incomplete {
     /// The agent is leaving the cluster, or has left it.
@@ -147,65 +206,6 @@ pub mod incomplete {
     pub const FIRST: &str = "first";
     /// The agent seems to be cut off from its cluster, so it may take others for failed that are not.
     pub const CUT_OFF: &str = "cut off";
-}
-
-/// Body of the reply to `join`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Joined {
-    /// Number of addresses at which an agent answered.
-    #[serde(deserialize_with = "or_default")]
-    pub num: i32,
-}
-
-/// Body of the reply to the four key commands (rpc.md 6.13).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct KeyReport {
-    /// Errors and notes by member.
-    #[serde(deserialize_with = "or_default")]
-    pub messages: TextMap,
-    /// Number of members that have each key, by key in base64; `None` except for `list-keys`.
-    pub keys: Option<BTreeMap<Text, u64>>,
-    /// Number of members that got the command.
-    #[serde(deserialize_with = "or_default")]
-    pub num_nodes: u64,
-    /// Number of members that reported an error.
-    #[serde(deserialize_with = "or_default")]
-    pub num_err: u64,
-    /// Number of members that answered.
-    #[serde(deserialize_with = "or_default")]
-    pub num_resp: u64,
-}
-
-/// Body of the reply to `get-coordinate`.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Located {
-    /// The coordinate; all zero and without a vector if the member is unknown.
-    #[serde(deserialize_with = "or_default")]
-    pub coord: Coordinate,
-    /// Whether the member has a coordinate.
-    #[serde(deserialize_with = "flag")]
-    pub ok: bool,
-}
-
-/// Network coordinate. All numbers are in seconds, except `error`, which has no unit.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct Coordinate {
-    /// Correction of the estimate by recent measurements.
-    #[serde(deserialize_with = "or_default")]
-    pub adjustment: f64,
-    /// Uncertainty of the estimate: 1.5 means that nothing is known, 0 means certain.
-    #[serde(deserialize_with = "or_default")]
-    pub error: f64,
-    /// Part of the latency that does not depend on the other node.
-    #[serde(deserialize_with = "or_default")]
-    pub height: f64,
-    /// Position as 8 numbers; empty if unknown.
-    #[serde(deserialize_with = "or_default")]
-    pub vec: Vec<f64>,
 }
 
 /// Body of a record of a subscription or of a running query.
@@ -225,41 +225,6 @@ pub enum Record {
     Exec(ExecRecord),
     /// From `lock`: what has become of the lease.
     Lease(LeaseRecord),
-}
-
-/// A member event after coalescing (rpc.md 5.1).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberEvent {
-    /// Kind of event: `member-join`, `member-leave`, `member-failed`, `member-update` or `member-reap`.
-    pub event: Text,
-    /// Members of the event, in their present state.
-    pub members: Vec<Member>,
-}
-
-/// A user event as a stream delivers it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserEvent {
-    /// Lamport time of the event.
-    pub ltime: u64,
-    /// Name of the event.
-    pub name: Text,
-    /// Payload of the event.
-    pub payload: Option<Vec<u8>>,
-    /// Whether the event may have replaced earlier events of the same name.
-    pub coalesce: bool,
-}
-
-/// A query as a stream delivers it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueryEvent {
-    /// Number for `respond`, unique on this connection.
-    pub id: u64,
-    /// Lamport time of the query.
-    pub ltime: u64,
-    /// Name of the query.
-    pub name: Text,
-    /// Payload of the query.
-    pub payload: Option<Vec<u8>>,
 }
 
 /// A record of a running query (rpc.md 5.4).
@@ -328,7 +293,7 @@ impl ResponseHeader {
 
     /// Appends the header.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        record!(out, { "Error" => self.error, "Seq" => self.seq });
+        self.put(out);
     }
 
     /// Decodes one object.
@@ -341,25 +306,15 @@ impl Reply {
     /// Appends the body.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Reply::Members(members) => put_members(members, out),
-            Reply::Listing(listing) if listing.incomplete.is_empty() => put_members(&listing.members, out),
-            Reply::Listing(listing) => record!(out, {
-                "Incomplete" => listing.incomplete,
-                "Members" => MemberList(&listing.members),
-            }),
-            Reply::Joined(joined) => record!(out, { "Num" => joined.num }),
-            Reply::Keys(report) => record!(out, {
-                "Keys" => report.keys,
-                "Messages" => report.messages,
-                "NumErr" => report.num_err,
-                "NumNodes" => report.num_nodes,
-                "NumResp" => report.num_resp,
-            }),
-            Reply::Stats(stats) => stats.put(out),
-            Reply::Findings(findings) => encode::list(out, findings),
-            Reply::Duties(duties) => duties.put(out),
-            Reply::Account(account) => account.put_body(out),
-            Reply::Coordinate(located) => record!(out, { "Coord" => located.coord, "Ok" => located.ok }),
+            Reply::Members(members) => record!(out, { "Members" => members }),
+            Reply::Listing(body) => body.put(out),
+            Reply::Joined(body) => body.put(out),
+            Reply::Keys(body) => body.put(out),
+            Reply::Stats(body) => body.put(out),
+            Reply::Findings(body) => body.put(out),
+            Reply::Duties(body) => body.put(out),
+            Reply::Account(body) => body.put(out),
+            Reply::Coordinate(body) => body.put(out),
         }
     }
 }
@@ -376,32 +331,15 @@ impl FromReply for Vec<Member> {
     }
 }
 
-impl FromReply for Listing {
-    fn from_reply(object: &[u8]) -> Result<Listing, DecodeError> {
-        decode::record(object)
-    }
-}
-
-impl FromReply for Joined {
-    fn from_reply(object: &[u8]) -> Result<Joined, DecodeError> {
-        decode::record(object)
-    }
-}
-
-impl FromReply for KeyReport {
-    fn from_reply(object: &[u8]) -> Result<KeyReport, DecodeError> {
-        decode::record(object)
+/// The body of an answer that has none.
+impl FromReply for () {
+    fn from_reply(_: &[u8]) -> Result<(), DecodeError> {
+        Ok(())
     }
 }
 
 impl FromReply for Stats {
     fn from_reply(object: &[u8]) -> Result<Stats, DecodeError> {
-        decode::record(object)
-    }
-}
-
-impl FromReply for Located {
-    fn from_reply(object: &[u8]) -> Result<Located, DecodeError> {
         decode::record(object)
     }
 }
@@ -421,24 +359,9 @@ impl Record {
     /// Appends the body, which follows a [`ResponseHeader`] with the `Seq` of the subscription.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Record::Members(body) => record!(out, {
-                "Event" => body.event,
-                "Members" => MemberList(&body.members),
-            }),
-            Record::User(body) => record!(out, {
-                "Coalesce" => body.coalesce,
-                "Event" => "user",
-                "LTime" => body.ltime,
-                "Name" => body.name,
-                "Payload" => body.payload,
-            }),
-            Record::Query(body) => record!(out, {
-                "Event" => "query",
-                "ID" => body.id,
-                "LTime" => body.ltime,
-                "Name" => body.name,
-                "Payload" => body.payload,
-            }),
+            Record::Members(body) => body.put(out),
+            Record::User(body) => body.put_with(Some(("Event", &"user")), out),
+            Record::Query(body) => body.put_with(Some(("Event", &"query")), out),
             Record::Log(line) => record!(out, { "Log" => line }),
             Record::Answer(record) => record.encode(out),
             Record::Exec(record) => record.encode(out),
@@ -453,52 +376,51 @@ impl Record {
             return Ok(Record::Log(line));
         }
         if !any.exec.is_empty() {
-            let bytes = any.bytes.unwrap_or_default();
-            return Ok(Record::Exec(ExecRecord::read(&any.exec, bytes, any.skipped, any.status)));
+            return Ok(Record::Exec(ExecRecord::read(&any.exec, any.bytes, any.skipped, any.status)));
         }
         if !any.lease.is_empty() {
-            let held = Held {
-                number: any.number,
-                stop: any.stop,
-                until: any.until,
-                farewell: any.farewell,
-                life: any.life,
-                place: any.place,
-                ballot: any.ballot,
-                voters: any.voters,
-                boot: any.boot,
-                clock: any.clock,
-                folder: any.folder,
-            };
-            return Ok(Record::Lease(LeaseRecord::read(&any.lease, any.why, any.taken, held)));
+            return Ok(Record::Lease(LeaseRecord::read(
+                &any.lease,
+                any.why,
+                any.taken,
+                decode::record(object)?,
+            )));
         }
-        match (any.event.as_bytes(), any.kind.as_bytes()) {
-            (b"", b"ack") => Ok(Record::Answer(QueryRecord::Answer(QueryAnswer::Ack { from: any.from }))),
-            (b"", b"response") => Ok(Record::Answer(QueryRecord::Answer(QueryAnswer::Response {
-                from: any.from,
-                payload: any.payload,
-                is_cut: any.truncated,
-            }))),
-            (b"", b"failure") => Ok(Record::Answer(QueryRecord::Answer(QueryAnswer::Failure {
-                from: any.from,
-                why: any.payload.unwrap_or_default().into(),
-            }))),
-            (b"", b"done") => Ok(Record::Answer(QueryRecord::Done)),
-            (b"", _) => Err(DecodeError(format!("a record of unknown type {:?}", any.kind))),
-            (b"user", _) => Ok(Record::User(UserEvent {
-                ltime: any.ltime,
-                name: any.name,
-                payload: any.payload,
-                coalesce: any.coalesce,
-            })),
-            (b"query", _) => Ok(Record::Query(QueryEvent {
-                id: any.id,
-                ltime: any.ltime,
-                name: any.name,
-                payload: any.payload,
-            })),
-            _ => Ok(Record::Members(MemberEvent { event: any.event, members: any.members })),
-        }
+        let AnyRecord { from, payload, truncated: is_cut, .. } = any;
+        let answer = |answer| Record::Answer(QueryRecord::Answer(answer));
+        Ok(match (any.event.as_bytes(), any.kind.as_bytes()) {
+            (b"", b"ack") => answer(QueryAnswer::Ack { from }),
+            (b"", b"response") => answer(QueryAnswer::Response { from, payload, is_cut }),
+            (b"", b"failure") => {
+                answer(QueryAnswer::Failure { from, why: payload.unwrap_or_default().into() })
+            }
+            (b"", b"done") => Record::Answer(QueryRecord::Done),
+            (b"", _) => return Err(DecodeError(format!("a record of unknown type {:?}", any.kind))),
+            (b"user", _) => Record::User(decode::record(object)?),
+            (b"query", _) => Record::Query(decode::record(object)?),
+            _ => Record::Members(decode::record(object)?),
+        })
+    }
+}
+
+records! {
+    derive(Debug);
+
+    /// Fields that tell the kind of a record, and those of the records that have no type of their own.
+    struct AnyRecord {
+        event: Text = "Event",
+        kind: Text = "Type",
+        log: Option<Text> = "Log",
+        from: Text = "From",
+        payload: Option<Vec<u8>> = "Payload",
+        truncated: bool = "Truncated",
+        exec: Text = "Exec",
+        bytes: Vec<u8> = "Bytes",
+        skipped: u64 = "Skipped",
+        status: i32 = "Status",
+        lease: Text = "Lease",
+        why: Text = "Why",
+        taken: bool = "Taken",
     }
 }
 
@@ -535,46 +457,5 @@ impl QueryRecord {
             QueryRecord::Done => (&nobody, NONE, "done"),
         };
         record!(out, { "From" => from, "Payload" => payload, "Type" => kind });
-    }
-}
-
-struct MemberList<'a>(&'a [Member]);
-
-impl Put for MemberList<'_> {
-    fn put(&self, out: &mut Vec<u8>) {
-        encode::list(out, self.0);
-    }
-}
-
-fn put_members(members: &[Member], out: &mut Vec<u8>) {
-    record!(out, { "Members" => MemberList(members) });
-}
-
-impl Put for Member {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, {
-            "Addr" => self.addr[..],
-            "DelegateCur" => self.delegate_cur,
-            "DelegateMax" => self.delegate_max,
-            "DelegateMin" => self.delegate_min,
-            "Name" => self.name,
-            "Port" => self.port,
-            "ProtocolCur" => self.protocol_cur,
-            "ProtocolMax" => self.protocol_max,
-            "ProtocolMin" => self.protocol_min,
-            "Status" => self.status,
-            "Tags" => self.tags,
-        });
-    }
-}
-
-impl Put for Coordinate {
-    fn put(&self, out: &mut Vec<u8>) {
-        record!(out, {
-            "Adjustment" => self.adjustment,
-            "Error" => self.error,
-            "Height" => self.height,
-            "Vec" => self.vec,
-        });
     }
 }

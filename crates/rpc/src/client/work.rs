@@ -15,7 +15,7 @@ impl Client {
     /// time is over.
     pub fn heed(&mut self, heed: Heed) -> Result<Vec<Finding>, RpcError> {
         let more = Duration::from_nanos(heed.timeout);
-        self.reply(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
+        self.call(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
     }
 
     /// Says that the machine shuts down: its host takes no work until the next boot.

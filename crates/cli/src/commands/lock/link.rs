@@ -1,6 +1,5 @@
 //! The guard's connection to the agent. Nothing here waits, because a guard that waits ends nothing in time.
 
-use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,34 +7,23 @@ use std::os::fd::{AsFd, BorrowedFd};
 use villein_agent::guard::{Input, Nanos};
 use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
-use villein_rpc::{Client, Objects, Record, ResponseHeader};
+use villein_rpc::{Client, Record, Response, Session};
 
 /// Difference between two readings of one clock that is no reason to doubt.
 const CLOCKS: Nanos = 2_000_000_000;
-
-/// A request that the agent has not answered yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Awaited {
-    Lease,
-    Return,
-    State,
-}
 
 /// A connection, with the lease that was asked for last.
 #[derive(Debug)]
 pub(super) struct Link {
     socket: TcpStream,
-    objects: Objects,
-    /// Number of the last request.
-    seq: u64,
-    awaited: BTreeMap<u64, Awaited>,
+    session: Session,
+    /// Number of the last request that gives the lease back.
+    returned: u64,
     /// Numbers of the last request for the lease and of the last word about the guard. Records come with them.
     lease: u64,
     state: u64,
     /// Time of the request for the lease.
     asked: Nanos,
-    /// Number of a header whose record has not arrived yet.
-    record_of: Option<u64>,
     /// Whether the agent knows `lock-state`.
     pub(super) hears_states: bool,
 }
@@ -51,7 +39,7 @@ pub(super) struct Place {
 impl Link {
     /// Takes over the connection of a client. `Err` tells a person why it is of no use.
     pub(super) fn new(client: Client) -> Result<Link, String> {
-        let (socket, objects, seq) = client.into_parts();
+        let (socket, session) = client.into_session();
         // A Unix socket has no such addresses, and always leads to this host.
         if let (Ok(there), Ok(here)) = (socket.peer_addr(), socket.local_addr())
             && there.ip() != here.ip()
@@ -62,48 +50,36 @@ impl Link {
             ));
         }
         socket.set_nonblocking(true).map_err(|error| villein_host::os_words(&error))?;
-        Ok(Link {
-            socket,
-            objects,
-            seq,
-            awaited: BTreeMap::new(),
-            lease: 0,
-            state: 0,
-            asked: 0,
-            record_of: None,
-            hears_states: false,
-        })
+        Ok(Link { socket, session, returned: 0, lease: 0, state: 0, asked: 0, hears_states: false })
     }
 
     pub(super) fn ask(&mut self, lock: Lock, now: Nanos) -> Result<(), String> {
         self.asked = now;
-        self.lease = self.send(&Request::Lock(lock), Awaited::Lease)?;
+        self.lease = self.send(&Request::Lock(lock))?;
         Ok(())
     }
 
     pub(super) fn give_back(&mut self) -> Result<(), String> {
-        self.send(&Request::Stop(Stop { stop: self.lease }), Awaited::Return).map(drop)
+        self.returned = self.send(&Request::Stop(Stop { stop: self.lease }))?;
+        Ok(())
     }
 
     pub(super) fn tell(&mut self, state: LockState) -> Result<(), String> {
-        self.state =
-            self.send(&Request::LockState(LockState { lock: self.lease, ..state }), Awaited::State)?;
+        self.state = self.send(&Request::LockState(LockState { lock: self.lease, ..state }))?;
         Ok(())
     }
 
     /// Whether the agent has not answered to `lock-state`.
     pub(super) fn awaits_state(&self) -> bool {
-        self.awaited.values().any(|awaited| *awaited == Awaited::State)
+        self.session.open().any(|seq| seq == self.state)
     }
 
-    fn send(&mut self, request: &Request, answer: Awaited) -> Result<u64, String> {
-        self.seq += 1;
+    fn send(&mut self, request: &Request) -> Result<u64, String> {
         let mut bytes = Vec::new();
-        request.encode(self.seq, &mut bytes);
+        let seq = self.session.ask(request, &mut bytes);
         // The few requests of a guard always fit into the socket, unless the agent reads nothing.
         self.socket.write_all(&bytes).map_err(|error| lost(&villein_host::os_words(&error)))?;
-        self.awaited.insert(self.seq, answer);
-        Ok(self.seq)
+        Ok(seq)
     }
 
     /// Reads all that has arrived. `Err` is the reason for the end of the connection, and may come with last records.
@@ -113,7 +89,7 @@ impl Link {
         let end = loop {
             match self.socket.read(&mut chunk) {
                 Ok(0) => break Err(lost("it has closed the connection")),
-                Ok(length) => self.objects.push(&chunk[..length]),
+                Ok(length) => self.session.push(&chunk[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => break Err(lost(&villein_host::os_words(&error))),
@@ -126,39 +102,30 @@ impl Link {
     }
 
     fn understand(&mut self, place: &Place, heard: &mut Vec<Input>) -> Result<(), String> {
-        let odd = || lost("it says something that is no answer");
-        while let Some(object) = self.objects.next_object().map_err(|_| odd())? {
-            if let Some(seq) = self.record_of.take() {
-                match Record::decode(object).map_err(|_| odd())? {
-                    Record::Lease(LeaseRecord::Held(held)) if seq == self.lease => {
-                        self.hears_states |= !held.boot.is_empty();
-                        let record = match doubt(&held, place, self.asked) {
-                            Some(why) => LeaseRecord::Quit(why.into()),
-                            None => LeaseRecord::Held(held),
-                        };
-                        heard.push(Input::Lease(record));
-                    }
-                    Record::Lease(record) if seq == self.lease => heard.push(Input::Lease(record)),
-                    Record::Lease(record @ (LeaseRecord::Quit(_) | LeaseRecord::Ended))
-                        if seq == self.state =>
-                    {
-                        heard.push(Input::Lease(record));
-                    }
-                    _ => {}
+        while let Some((seq, response)) =
+            self.session.response().map_err(|_| lost("it says something that is no answer"))?
+        {
+            heard.push(match response {
+                Response::Record(Record::Lease(LeaseRecord::Held(held))) if seq == self.lease => {
+                    self.hears_states |= !held.boot.is_empty();
+                    let doubt = doubt(&held, place, self.asked);
+                    Input::Lease(doubt.map_or(LeaseRecord::Held(held), |why| LeaseRecord::Quit(why.into())))
                 }
-                continue;
-            }
-            let ResponseHeader { seq, error } = ResponseHeader::decode(object).map_err(|_| odd())?;
-            match self.awaited.remove(&seq) {
+                Response::Record(Record::Lease(record))
+                    if seq == self.lease
+                        || seq == self.state
+                            && matches!(record, LeaseRecord::Quit(_) | LeaseRecord::Ended) =>
+                {
+                    Input::Lease(record)
+                }
                 // It would say the same again.
-                Some(Awaited::Lease) if !error.is_empty() => {
-                    heard.push(Input::Lease(LeaseRecord::Quit(error)));
+                Response::Answer(error) if seq == self.lease && !error.is_empty() => {
+                    Input::Lease(LeaseRecord::Quit(error))
                 }
-                Some(Awaited::Lease | Awaited::State) => {}
-                Some(Awaited::Return) => heard.push(Input::Returned),
+                Response::Answer(_) if seq == self.returned => Input::Returned,
                 // Records of an earlier lease may still be under way.
-                None => self.record_of = Some(seq),
-            }
+                _ => continue,
+            });
         }
         Ok(())
     }
