@@ -14,10 +14,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Commands for the linker.
-const WITHOUT_UNWIND_TABLES: &str =
-    "SECTIONS { /DISCARD/ : { *(.eh_frame) *(.eh_frame_hdr) } }\nINSERT AFTER .text;\n";
-
 /// The oldest glibc that the program runs with: that of RHEL 8.
 const GLIBC: (u32, u32) = (2, 28);
 
@@ -82,15 +78,6 @@ fn compiler(subcommand: &str, more: &[String], epoch: Epoch) -> Command {
     cargo
 }
 
-/// Flags that drop the tables for unwinding: 1.4 MB for which a program that is stripped, and aborts on a panic, has no use.
-/// The compiler leaves most of them out, and the linker drops those of the standard library and what is made of it. A static
-/// C library needs its own.
-fn without_unwind_tables(target: &Path) -> Result<[String; 2], String> {
-    let script = target.join("without-unwind-tables.ld");
-    fs::write(&script, WITHOUT_UNWIND_TABLES).map_err(|error| format!("{}: {error}", script.display()))?;
-    Ok(["-Cforce-unwind-tables=no".to_owned(), format!("-Clink-arg=-Wl,-T,{}", script.display())])
-}
-
 /// Builds the program that needs no library. It has a folder of its own, or each build would undo the other.
 fn build_static(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
     let folder = target.join("static");
@@ -102,13 +89,12 @@ fn build_static(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
 
 /// Builds the program, and holds it to what is promised.
 fn build(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
-    let mut cargo = compiler("zigbuild", &without_unwind_tables(target)?, epoch);
+    let mut cargo = compiler("zigbuild", &[], epoch);
     cargo.arg(format!("--target={TARGET}.{}.{}", GLIBC.0, GLIBC.1));
     tools::show(cargo.env("PATH", zig::path(target)?))?;
     let path = target.join(TARGET).join("release/villein");
     let program = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let needs = elf::needs(&program).map_err(|why| format!("{}: {why}", path.display()))?;
-    if let Some(missing) = needs.beyond(GLIBC) {
+    if let Some(missing) = elf::beyond(&path, GLIBC)? {
         let (major, minor) = GLIBC;
         return Err(format!(
             "{} needs {missing}, which hosts with glibc {major}.{minor} lack",

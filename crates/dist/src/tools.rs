@@ -97,6 +97,7 @@ pub(crate) fn cargo() -> Command {
 fn package_of(name: &str) -> String {
     let package = match name {
         "dpkg-deb" => "dpkg",
+        "readelf" => "binutils",
         "sha256sum" | "md5sum" | "date" => "coreutils",
         "tar" | "gzip" | "git" | "python3" => name,
         _ => return String::new(),
