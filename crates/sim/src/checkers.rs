@@ -7,6 +7,19 @@
 //! Some rules hold only while the network and the processes are healthy; they ask the [`Past`]. Rules about the final
 //! state hold after the world has had no faults for [`agreement`](crate::bounds::Bounds::agreement).
 
+/// Names the rule of a [`Checker`] that counts its uses in the field `judged`.
+macro_rules! rule {
+    ($words:literal) => {
+        fn rule(&self) -> &'static str {
+            $words
+        }
+
+        fn judged(&self) -> u64 {
+            self.judged
+        }
+    };
+}
+
 mod accuracy;
 mod agreement;
 mod authority;

@@ -22,13 +22,7 @@ pub(super) struct Accuracy {
 }
 
 impl Checker for Accuracy {
-    fn rule(&self) -> &'static str {
-        "no false failure without loss or pauses"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("no false failure without loss or pauses");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         if let Sight::Handled(host) = sight {

@@ -13,13 +13,7 @@ pub(super) struct Agreement {
 }
 
 impl Checker for Agreement {
-    fn rule(&self) -> &'static str {
-        "all nodes agree in the end"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("all nodes agree in the end");
 
     fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
         let running: BTreeMap<Text, (HostId, Member)> = scene

@@ -12,13 +12,7 @@ pub(super) struct Authority {
 }
 
 impl Checker for Authority {
-    fn rule(&self) -> &'static str {
-        "only the subject raises its incarnation"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("only the subject raises its incarnation");
 
     fn weigh(&mut self, scene: &Scene<'_>, change: &Change<'_>) -> Verdict {
         let Change { of, about, after: Some(after), .. } = change else { return Ok(()) };

@@ -27,13 +27,7 @@ pub(super) struct Budget {
 }
 
 impl Checker for Budget {
-    fn rule(&self) -> &'static str {
-        "no datagram exceeds the budget"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("no datagram exceeds the budget");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -13,13 +13,7 @@ pub(super) struct Clocks {
 }
 
 impl Checker for Clocks {
-    fn rule(&self) -> &'static str {
-        "Lamport clocks never fall"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("Lamport clocks never fall");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -22,13 +22,7 @@ struct Ended {
 }
 
 impl Checker for Completeness {
-    fn rule(&self) -> &'static str {
-        "who is gone is failed everywhere in time"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("who is gone is failed everywhere in time");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         let now = scene.world.now();

@@ -10,13 +10,7 @@ pub(super) struct Coordinates {
 }
 
 impl Checker for Coordinates {
-    fn rule(&self) -> &'static str {
-        "coordinates are finite"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("coordinates are finite");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         let Sight::Handled(host) = sight else { return Ok(()) };

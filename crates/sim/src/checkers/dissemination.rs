@@ -34,13 +34,7 @@ struct Spread {
 }
 
 impl Checker for Dissemination {
-    fn rule(&self) -> &'static str {
-        "an event reaches all who stay connected"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("an event reaches all who stay connected");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

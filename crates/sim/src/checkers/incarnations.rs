@@ -11,13 +11,7 @@ pub(super) struct Incarnations {
 }
 
 impl Checker for Incarnations {
-    fn rule(&self) -> &'static str {
-        "incarnations never fall"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("incarnations never fall");
 
     fn weigh(&mut self, scene: &Scene<'_>, change: &Change<'_>) -> Verdict {
         let Change { of, about, before: Some(before), after: Some(after) } = change else { return Ok(()) };

@@ -24,13 +24,7 @@ struct Ring {
 }
 
 impl Checker for Keys {
-    fn rule(&self) -> &'static str {
-        "at each step of a key rotation all can read each other"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("at each step of a key rotation all can read each other");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

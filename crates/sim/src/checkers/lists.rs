@@ -48,13 +48,7 @@ fn hear(list: &mut List, kind: MemberEventKind, member: &Member) -> bool {
 }
 
 impl Checker for Lists {
-    fn rule(&self) -> &'static str {
-        "events make a list of the members"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("events make a list of the members");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -9,13 +9,7 @@ pub(super) struct Names {
 }
 
 impl Checker for Names {
-    fn rule(&self) -> &'static str {
-        "a name conflict leaves one at most"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("a name conflict leaves one at most");
 
     fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
         for (name, hosts) in scene.past.claimants().filter(|(_, hosts)| hosts.len() > 1) {

@@ -17,13 +17,7 @@ pub(super) struct Once {
 }
 
 impl Checker for Once {
-    fn rule(&self) -> &'static str {
-        "an event is delivered once at most"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("an event is delivered once at most");
 
     fn see(&mut self, _: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

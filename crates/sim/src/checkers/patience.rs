@@ -24,13 +24,7 @@ pub(super) struct Patience {
 }
 
 impl Checker for Patience {
-    fn rule(&self) -> &'static str {
-        "a short silence is forgiven"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("a short silence is forgiven");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         let now = scene.world.now();

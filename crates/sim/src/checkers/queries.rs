@@ -37,13 +37,7 @@ struct Query {
 }
 
 impl Checker for Queries {
-    fn rule(&self) -> &'static str {
-        "queries are answered once, and only by those who are meant"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("queries are answered once, and only by those who are meant");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -37,13 +37,7 @@ struct Window {
 }
 
 impl Checker for Quiet {
-    fn rule(&self) -> &'static str {
-        "what is left alone becomes quiet"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("what is left alone becomes quiet");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

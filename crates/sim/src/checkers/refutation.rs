@@ -21,13 +21,7 @@ pub(super) struct Refutation {
 }
 
 impl Checker for Refutation {
-    fn rule(&self) -> &'static str {
-        "refutations exceed the accusation"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("refutations exceed the accusation");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

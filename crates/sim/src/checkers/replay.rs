@@ -14,13 +14,7 @@ pub(super) struct Replay {
 }
 
 impl Checker for Replay {
-    fn rule(&self) -> &'static str {
-        "nothing older than the snapshot is delivered"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("nothing older than the snapshot is delivered");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         let (host, ltime, kind) = match sight {

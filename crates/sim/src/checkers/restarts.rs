@@ -26,13 +26,7 @@ pub(super) struct Restarts {
 }
 
 impl Checker for Restarts {
-    fn rule(&self) -> &'static str {
-        "a restart changes nobody's view"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("a restart changes nobody's view");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -14,13 +14,7 @@ pub(super) struct Resurrection {
 }
 
 impl Checker for Resurrection {
-    fn rule(&self) -> &'static str {
-        "nobody rises again without a higher incarnation"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("nobody rises again without a higher incarnation");
 
     fn see(&mut self, _: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         if let Sight::Started(host) = sight {

@@ -13,13 +13,7 @@ pub(super) struct Selfhood {
 }
 
 impl Checker for Selfhood {
-    fn rule(&self) -> &'static str {
-        "no node believes itself gone"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("no node believes itself gone");
 
     fn see(&mut self, _: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

@@ -10,13 +10,7 @@ pub(super) struct Succession {
 }
 
 impl Checker for Succession {
-    fn rule(&self) -> &'static str {
-        "within an incarnation: alive, suspect, dead or left"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("within an incarnation: alive, suspect, dead or left");
 
     fn weigh(&mut self, scene: &Scene<'_>, change: &Change<'_>) -> Verdict {
         let Change { of, about, before: Some(before), after: Some(after) } = change else { return Ok(()) };

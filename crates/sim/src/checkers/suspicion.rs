@@ -58,13 +58,7 @@ const PINGS: u32 = 4;
 const REFUSAL: Duration = Duration::from_secs(1);
 
 impl Checker for Suspicions {
-    fn rule(&self) -> &'static str {
-        "suspicions end in time"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("suspicions end in time");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {

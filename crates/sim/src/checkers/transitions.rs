@@ -48,13 +48,7 @@ fn step(note: &Note) -> Option<Step<'_>> {
 }
 
 impl Checker for Transitions {
-    fn rule(&self) -> &'static str {
-        "members come and go in order"
-    }
-
-    fn judged(&self) -> u64 {
-        self.judged
-    }
+    rule!("members come and go in order");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
