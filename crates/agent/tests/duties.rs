@@ -222,10 +222,7 @@ fn a_duty_has_a_guard_while_the_host_takes_work() {
     let words: Vec<String> =
         program.words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
     assert!(program.prints && words[1] == "lock-guard", "{words:?}");
-    assert!(
-        words.ends_with(&["--", "vip", "/bin/sh", "-c", "hold 10.0.0.1"].map(str::to_owned)),
-        "{words:?}"
-    );
+    assert!(words.ends_with(&["vip", "/bin/sh", "-c", "hold 10.0.0.1"].map(str::to_owned)), "{words:?}");
 
     let drain = |off| Request::Drain(Drain { off, seconds: 0 });
     cluster.request(0, 0, 1, &drain(false));
@@ -260,7 +257,8 @@ fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
         let (next, program) = cluster.nodes[0].programs.pop().expect("another guard runs");
-        assert_eq!(program.words.contains(&b"-only-clear=true".to_vec()), is_drained);
+        let order = program.env.iter().find_map(|(_, value)| villein_agent::guard::Order::decode(value));
+        assert_eq!(order.map(|order| order.only_clears), Some(is_drained));
         id = next;
     }
     end(&mut cluster, id);

@@ -49,7 +49,7 @@ pub fn run(line: &[OsString]) -> u8 {
         None => (OsStr::new(args::PROGRAM), line),
     };
     if let Some((first, words)) = words.split_first()
-        && first == commands::lock::GUARD
+        && first == villein_agent::guard::GUARD
     {
         return commands::lock::guard(words);
     }
@@ -272,7 +272,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
         .and_then(|matches| Invocation::read(command, &matches))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
-            None => unreachable!("the flags were rewritten for clap, which refuses: {error}"),
+            None => Fault::Refused(error.to_string().trim_end().to_owned()),
         })?;
     if let Some(fault) = rewritten.fault {
         return Err(fault);

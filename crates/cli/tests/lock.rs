@@ -15,6 +15,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_agent::guard::{GUARD, ORDER, Order};
 
 /// Longest time for anything that is expected to happen.
 const PATIENCE: Duration = Duration::from_mins(3);
@@ -197,7 +198,7 @@ fn only_the_agent_gets_the_token() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
     let output = lock(&agent, &folder, &["-rpc-auth=sekret"], "cat /proc/$PPID/cmdline; env").output();
     let shown = text(&output.expect("it starts").stdout);
-    assert!(shown.contains("lock-guard") && !shown.contains("sekret"));
+    assert!(shown.contains("lock-guard") && !shown.contains("sekret") && !shown.contains(ORDER));
     assert_eq!(agent.token(), b"sekret");
 }
 
@@ -427,22 +428,30 @@ fn a_command_goes_on_with_the_next_agent() {
     agent.wait_returned(1);
 }
 
+fn duty_that_stops(stop: &str) -> Order {
+    Order {
+        duty: 5,
+        waits: true,
+        at_most: 1,
+        grace: 10_000_000_000,
+        stop: Some(stop.into()),
+        ..Order::default()
+    }
+}
+
 #[test]
 fn a_new_guard_first_ends_what_a_dead_one_has_left() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
     // Processes are found by the name and the number of their lease, and all tests have the same numbers.
     let name = format!("left-{}", std::process::id());
     let duty = |run: &str| {
+        let order = Order {
+            folder: Some("run".into()),
+            mark: Some("mark/x".into()),
+            ..duty_that_stops("echo >>stops")
+        };
         let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
-        command.args([
-            "lock-guard",
-            "-tidy=true",
-            "-duty=5",
-            "-folder=run",
-            "-mark=mark/x",
-            "-stop=echo >>stops",
-        ]);
-        command.args(["--", &name, "/bin/sh", "-c", run]).current_dir(&folder.0);
+        command.args([GUARD, &name, "/bin/sh", "-c", run]).env(ORDER, order.encode()).current_dir(&folder.0);
         command.env("SERF_RPC_ADDR", &agent.addr).stdin(Stdio::null()).stderr(Stdio::null());
         command.spawn().expect("it starts")
     };
@@ -555,19 +564,20 @@ fn ctrl_c_ends_the_waiting() {
 #[test]
 fn the_guard_of_a_duty_begins_with_its_end_and_may_be_killed_too() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
-    let duty = || {
+    let duty = |start: Option<&str>| {
+        let order = Order { start: start.map(Into::into), ..duty_that_stops("echo stop >>story") };
         let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
-        command.args(["lock-guard", "-tidy=true", "-stop=echo stop >>story"]).current_dir(&folder.0);
+        command.args([GUARD, "vip"]).env(ORDER, order.encode()).current_dir(&folder.0);
         command.env("SERF_RPC_ADDR", &agent.addr).stdin(Stdio::null()).stderr(Stdio::piped());
         command
     };
-    let started = duty().args(["-start=echo start >>story", "--", "vip"]).spawn().expect("it starts");
+    let started = duty(Some("echo start >>story")).spawn().expect("it starts");
     wait_until("it has started", || folder.read("story") == "stop\nstart\n");
     kill(front(&started), Signal::SIGTERM).expect("it runs");
     finish(started);
     assert_eq!((folder.read("story"), agent.returned()), ("stop\nstart\nstop\n".to_owned(), 1));
     let run = "echo $$ >pid; sh -c 'echo $$ >inner; sleep 1000; :'; :";
-    let running = duty().args(["--", "vip", "/bin/sh", "-c", run]).spawn().expect("it starts");
+    let running = duty(None).args(["/bin/sh", "-c", run]).spawn().expect("it starts");
     let (pid, inner) = (folder.pid("pid"), folder.pid("inner"));
     kill(parent(pid).expect("it runs"), Signal::SIGKILL).expect("the guard runs");
     assert_eq!(finish(running).status.code(), Some(137));

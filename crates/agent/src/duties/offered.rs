@@ -29,11 +29,9 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::LeaseRecord;
 
-/// First word of the command line of a guard.
-const GUARD: &str = "lock-guard";
-
-/// Numbers of looks for guards begin here. Those of other operations on files are far away.
-const LOOKS: u64 = 1 << 62;
+/// Time between two checks of a duty, and the default of its `grace`.
+const CHECK_INTERVAL: guard::Nanos = 5_000_000_000;
+const GRACE: guard::Nanos = 10_000_000_000;
 
 /// Says what is wrong if there are duties and nobody votes on them. The two may stand in different files.
 pub(crate) fn need_voters(file: &File) -> Result<(), String> {
@@ -387,42 +385,36 @@ pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
 
 /// The guard of a duty: `villein lock` without its front.
 fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
-    let mut words = vec![b"/proc/self/exe".to_vec(), GUARD.into(), b"-tidy=true".to_vec()];
-    words.push(format!("-duty={}", mark(spec, cx.config)).into());
-    let mut flag = |name: &str, value: &[u8]| words.push([b"-", name.as_bytes(), b"=", value].concat());
-    let texts =
-        [("start", &spec.start), ("stop", &spec.stop), ("check", &spec.check), ("fence", &spec.fence)];
-    for (name, text) in texts {
-        if let Some(text) = text.as_ref().filter(|text| !text.is_empty()) {
-            flag(name, text);
-        }
-    }
-    if only_clears {
-        flag("only-clear", b"true");
-    }
-    flag("take-back", if spec.take_back == Some(true) { b"true" } else { b"false" });
-    let numbers = [("at-most", spec.at_most.unwrap_or(1)), ("priority", spec.priority.unwrap_or(0))];
-    for (name, number) in numbers {
-        flag(name, number.to_string().as_bytes());
-    }
-    for (name, time) in [("grace", spec.grace_ns), ("ends-in", spec.ends_in_ns)] {
-        if let Some(time) = time {
-            flag(name, format!("{time}ns").as_bytes());
-        }
-    }
-    let (name, folder) = (spec.name.as_deref().unwrap_or_default(), &cx.config.surroundings.run_files);
-    if !folder.is_empty() {
-        flag("folder", folder);
-    }
-    if let Some(snapshot) = &cx.config.sources.merged.snapshot_path {
-        let mark = format!(".duties/{}", guard::file_name(name));
-        flag("mark", &[snapshot.as_os_str().as_encoded_bytes(), mark.as_bytes()].concat());
-    }
-    words.push(b"--".to_vec());
-    words.push(spec.name.as_deref().unwrap_or_default().to_vec());
-    if let Some(run) = spec.run.as_ref().filter(|run| !run.is_empty()) {
-        words.extend([b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]);
-    }
+    let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
+    let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
+    let name = spec.name.as_deref().unwrap_or_default();
+    let mark_of = |snapshot: &PathBuf| {
+        [snapshot.as_os_str().as_encoded_bytes(), b".duties/", guard::file_name(name).as_bytes()]
+            .concat()
+            .into()
+    };
+    let order = guard::Order {
+        duty: mark(spec, cx.config),
+        only_clears,
+        waits: true,
+        takes_back: spec.take_back == Some(true),
+        at_most: spec.at_most.and_then(|most| u8::try_from(most).ok()).unwrap_or(1),
+        priority: spec.priority.and_then(|priority| i32::try_from(priority).ok()).unwrap_or(0),
+        start: given(&spec.start),
+        stop: given(&spec.stop),
+        fence: given(&spec.fence),
+        check: given(&spec.check),
+        check_interval: CHECK_INTERVAL,
+        grace: spec.grace_ns.map_or(GRACE, nanos),
+        ends_in: spec.ends_in_ns.map_or(0, nanos),
+        mark: cx.config.sources.merged.snapshot_path.as_ref().map(mark_of),
+        folder: given(&Some(cx.config.surroundings.run_files.clone())),
+        ..guard::Order::default()
+    };
+    let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
+    words.extend(
+        given(&spec.run).into_iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]),
+    );
     let socket = &cx.config.sources.merged.rpc_socket;
     let addr = match socket {
         Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
@@ -430,8 +422,11 @@ fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
     };
     // A duty may start services of other users, and the token is as good as root. The socket needs none.
     let needs_token = !cx.config.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
-    let mut env =
-        vec![(b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()), (b"SERF_RPC_ADDR".to_vec(), addr)];
+    let mut env = vec![
+        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
+        (b"SERF_RPC_ADDR".to_vec(), addr),
+        (guard::ORDER.into(), order.encode().into()),
+    ];
     if needs_token {
         env.push((b"SERF_RPC_AUTH".to_vec(), cx.config.rpc_auth.reveal().to_vec()));
     }

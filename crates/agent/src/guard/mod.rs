@@ -12,12 +12,14 @@ mod course;
 mod ending;
 mod fitness;
 mod lease;
+mod order;
 mod work;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::course::Course;
+pub use self::order::{GUARD, ORDER, Order};
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord, Parting};
 

@@ -28,22 +28,15 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
+use villein_agent::guard::{GUARD, ORDER, Order};
 use villein_core::limits::LEASE_ENDS_IN;
-use villein_core::text::Secret;
 use villein_rpc::Text;
-use villein_rpc::request::Lock;
 
 pub(crate) use self::guard::run as guard;
 use self::signals::{Heard, Signals};
 use self::voice::Voice;
 use super::{Failure, Outcome};
 use crate::args::LockArgs;
-
-/// First word of the command line of a guard.
-pub(crate) const GUARD: &str = "lock-guard";
-
-/// Variable in which a guard gets the value of `-rpc-auth`, because every user can read its command line.
-const TOKEN: &str = "VILLEIN_GUARD_TOKEN";
 
 /// Shortest and longest pause between two looks whether killed processes are gone.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
@@ -58,16 +51,15 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
     if behind != Some(args.words.len() - 1) {
         return Err(Failure::Remark("Write -- before the command: villein lock NAME -- COMMAND".into()));
     }
-    request(args).map_err(|why| Failure::Remark(why.into_bytes()))?;
+    let order = order(args).map_err(|why| Failure::Remark(why.into()))?;
     let notes = File::from(memfd_create("lease", MemfdFlags::empty()).map_err(io::Error::from)?);
-    let mut words = words(args);
-    words.insert(0, format!("-notes={}", notes.as_raw_fd()).into());
-    let token = args.rpc.rpc_auth.as_ref();
-    let ended = lead(&words, token)?;
+    let order = Order { notes: Some(notes.as_raw_fd()), ..order };
+    let words = args.words[..1].iter().chain(command(args));
+    let words: Vec<OsString> = words.map(|word| OsStr::from_bytes(word).to_owned()).collect();
+    let ended = lead(&words, order.clone())?;
     // A killed guard has not run `-stop`. Another one does, and keeps the lease meanwhile.
     if matches!(ended, WaitStatus::Signaled(..)) && args.stop.is_some() && notes.metadata()?.len() > 0 {
-        words.insert(0, "-only-clear=true".into());
-        lead(&words, token)?;
+        lead(&words, Order { only_clears: true, ..order })?;
     }
     match children::status_of(ended).unwrap_or(1) {
         0 => Ok(()),
@@ -76,7 +68,7 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
 }
 
 /// Starts a guard with these words, and stays with it until it has ended. Returns its status.
-fn lead(words: &[OsString], token: Option<&Secret>) -> io::Result<WaitStatus> {
+fn lead(words: &[OsString], order: Order) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;
     // A shell that has replaced itself by this program may have left children of its own.
     let others = children::descendants(&[]);
@@ -84,8 +76,8 @@ fn lead(words: &[OsString], token: Option<&Secret>) -> io::Result<WaitStatus> {
     let (lifeline, pipe) = io::pipe()?;
     fcntl_setfd(&lifeline, FdFlags::empty()).map_err(io::Error::from)?;
     let mut guard = Command::new("/proc/self/exe");
-    guard.arg0(crate::args::PROGRAM).arg(GUARD).arg(format!("-front={}", lifeline.as_raw_fd())).args(words);
-    guard.envs(token.map(|token| (TOKEN, OsStr::from_bytes(token.reveal()))));
+    guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
+    guard.env(ORDER, Order { front: Some(lifeline.as_raw_fd()), ..order }.encode());
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);
@@ -142,55 +134,34 @@ fn command(args: &LockArgs) -> &[Text] {
     if words.first().is_some_and(|word| *word == "--") { &words[1..] } else { words }
 }
 
-/// The request for the lease. `Err` says which flag is wrong.
-fn request(args: &LockArgs) -> Result<Lock, String> {
+/// The order for the guard. `Err` says which flag is wrong.
+fn order(args: &LockArgs) -> Result<Order, &'static str> {
     let at_most = u8::try_from(args.at_most).ok().filter(|number| (1..=64).contains(number));
     let priority = i32::try_from(args.priority);
     let times = [args.grace_ns, args.ends_in_ns, args.at_least_ns, args.check_interval_ns - 1];
     if times.iter().any(|time| *time < 0) {
-        return Err("-grace, -ends-in, -at-least and -check-interval are times like 10s.".to_owned());
+        return Err("-grace, -ends-in, -at-least and -check-interval are times like 10s.");
     }
     if args.ends_in_ns > LEASE_ENDS_IN.as_nanos() as i64 {
-        return Err("-ends-in is 1h at most.".to_owned());
+        return Err("-ends-in is 1h at most.");
     }
-    Ok(Lock {
-        name: args.words.first().cloned().unwrap_or_default(),
+    Ok(Order {
         at_most: at_most.ok_or("-at-most is a number from 1 to 64.")?,
         priority: priority.map_err(|_| "-priority is a number between -2147483648 and 2147483647.")?,
-        take_back: args.take_back,
-        wait: !args.once,
-        ends_in: u64::try_from(args.ends_in_ns).unwrap_or(0),
-        ..Lock::default()
+        takes_back: args.take_back,
+        waits: !args.once,
+        is_quiet: args.quiet,
+        stop: args.stop.clone(),
+        fence: args.fence.clone(),
+        check: args.check.clone(),
+        check_interval: args.check_interval_ns.cast_unsigned(),
+        grace: args.grace_ns.cast_unsigned(),
+        ends_in: args.ends_in_ns.cast_unsigned(),
+        at_least: args.at_least_ns.cast_unsigned(),
+        rpc_addr: args.rpc.rpc_addr.clone(),
+        token: args.rpc.rpc_auth.as_ref().map(|token| token.reveal().into()),
+        ..Order::default()
     })
-}
-
-/// Words for a guard that does what these arguments say.
-fn words(args: &LockArgs) -> Vec<OsString> {
-    let flag = |name: &str, value: &[u8]| {
-        OsStr::from_bytes(&[b"-", name.as_bytes(), b"=", value].concat()).to_owned()
-    };
-    let number = |name: &str, value: &dyn std::fmt::Display| flag(name, value.to_string().as_bytes());
-    let mut words = vec![
-        number("try", &args.once),
-        number("at-most", &args.at_most),
-        number("priority", &args.priority),
-        number("take-back", &args.take_back),
-        number("quiet", &args.quiet),
-        number("ends-in", &format!("{}ns", args.ends_in_ns)),
-        number("at-least", &format!("{}ns", args.at_least_ns)),
-        number("check-interval", &format!("{}ns", args.check_interval_ns)),
-        number("grace", &format!("{}ns", args.grace_ns)),
-    ];
-    let texts = [
-        ("stop", &args.stop),
-        ("fence", &args.fence),
-        ("check", &args.check),
-        ("rpc-addr", &args.rpc.rpc_addr),
-    ];
-    words.extend(texts.into_iter().filter_map(|(name, text)| Some(flag(name, text.as_ref()?))));
-    words.push("--".into());
-    words.extend(args.words.iter().map(|word| OsStr::from_bytes(word).to_owned()));
-    words
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use std::process::{Command, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use clap::{ArgAction, Args, FromArgMatches};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpgrp, setpgid};
@@ -27,7 +26,7 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 use villein_agent::escape;
-use villein_agent::guard::{Action, Course, Input, Job, Nanos, Wishes};
+use villein_agent::guard::{Action, Course, Input, Job, Nanos, ORDER, Order};
 use villein_rpc::request::{Ability, Lock, LockState, Resume};
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
@@ -38,10 +37,8 @@ use super::news::{self, Inbox, News, Teller};
 use super::signals::{self, Heard, Signals};
 use super::traces::{About, Traces};
 use super::voice::Voice;
-use crate::args::LockArgs;
+use crate::args::RpcArgs;
 use crate::commands::{Failure, connect, connect_quietly, remark};
-use crate::goflags::{self, Fault};
-use crate::govalue::{boolean, integer, text};
 
 /// Time for last words that nobody reads, and last notes on a disk that hangs.
 pub(super) const LAST_WORDS: Duration = Duration::from_millis(500);
@@ -56,99 +53,19 @@ const FAREWELLS: (u32, Duration) = (3, Duration::from_millis(100));
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
 
-/// Flags of a guard: those of `lock`, and what only a front or an agent says.
-#[derive(Args, Debug)]
-pub(super) struct GuardArgs {
-    #[command(flatten)]
-    pub(super) lock: LockArgs,
-    /// Command that begins what the lease is for, instead of one that runs all the time.
-    #[arg(long, value_parser = text::<Text>())]
-    start: Option<Text>,
-    /// Whether `-stop` runs once before the lease is asked for.
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
-    tidy: bool,
-    /// Whether to end what a dead guard has left, and nothing more.
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
-    only_clear: bool,
-    /// Descriptor of a file in which the front keeps the lease for the next guard.
-    #[arg(long, value_parser = integer())]
-    notes: Option<i64>,
-    /// Fingerprint of the duty as configured.
-    #[arg(long, default_value = "0")]
-    duty: u64,
-    /// File that is there while nothing of the duty runs.
-    #[arg(long, value_parser = text::<Text>())]
-    mark: Option<Text>,
-    /// Beginning of the paths of files that need not outlive the boot.
-    #[arg(long, value_parser = text::<Text>())]
-    folder: Option<Text>,
-    /// Descriptor of the pipe from the front.
-    #[arg(long, value_parser = integer())]
-    front: Option<i64>,
-}
-
-impl GuardArgs {
-    /// Reads the words of a guard.
-    pub(super) fn read(words: &[OsString]) -> Result<GuardArgs, String> {
-        let definition = GuardArgs::augment_args(clap::Command::new("lock"));
-        let definition = definition.disable_help_flag(true).args_override_self(true).no_binary_name(true);
-        let rewritten = goflags::rewrite(&definition, words);
-        match rewritten.fault {
-            None => {}
-            Some(Fault::HelpWanted) => return Err("A guard has no help.".to_owned()),
-            Some(Fault::Diagnostic(why)) => return Err(String::from_utf8_lossy(&why).into_owned()),
-            Some(Fault::Refused(why)) => return Err(why),
-        }
-        let matches = definition.try_get_matches_from(rewritten.words);
-        matches.and_then(|matches| GuardArgs::from_arg_matches(&matches)).map_err(|error| error.to_string())
-    }
-
-    fn wishes(&self) -> Wishes {
-        let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
-        Wishes {
-            is_duty: self.is_duty(),
-            only_clears: self.only_clear,
-            waits: !self.lock.once,
-            is_quiet: self.lock.quiet,
-            takes_back: self.lock.take_back,
-            has_stop: self.lock.stop.is_some(),
-            has_fence: self.lock.fence.is_some(),
-            serves: self.start.is_some(),
-            check: self.lock.check.as_ref().map(|_| nanos(self.lock.check_interval_ns)),
-            grace: nanos(self.lock.grace_ns),
-            ends_in: nanos(self.lock.ends_in_ns),
-            at_least: nanos(self.lock.at_least_ns),
-        }
-    }
-
-    /// Whether an agent has started the guard for a duty of its configuration.
-    fn is_duty(&self) -> bool {
-        self.tidy || self.duty != 0
-    }
-
-    fn about(&self, notes: Option<File>) -> About {
-        let path = |path: &Text| OsStr::from_bytes(path).into();
-        About {
-            name: self.lock.words.first().map(|name| name.to_vec()).unwrap_or_default(),
-            is_duty: self.is_duty(),
-            notes,
-            mark: self.mark.as_ref().map(path),
-            folder: self.folder.as_ref().map(path),
-        }
-    }
-}
-
 /// Runs a guard. Returns its exit status. One that no front has started gets one first, which ends what is left if the
 /// guard is killed.
 pub(crate) fn run(words: &[OsString]) -> u8 {
     // Otherwise lists of processes call it "exe". With a name of its own it lives on after `killall -9 villein`, and ends what
     // it runs in order.
     let _ = prctl::set_name(c"lock-guard");
-    let ended = GuardArgs::read(words).and_then(|args| match args.front {
-        Some(_) => Guard::new(args)?.watch(),
-        None => super::lead(words, None)
+    let order = std::env::var_os(ORDER).and_then(|order| Order::decode(order.as_bytes()));
+    let order = order
+        .filter(|_| !words.is_empty())
+        .ok_or("Only an agent or 'villein lock' starts a guard.".to_owned());
+    let ended = order.and_then(|order| match order.front {
+        Some(_) => Guard::new(order, words)?.watch(),
+        None => super::lead(words, order)
             .map(|ended| children::status_of(ended).unwrap_or(1))
             .map_err(|error| villein_host::os_words(&error)),
     });
@@ -159,7 +76,10 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 }
 
 struct Guard {
-    args: GuardArgs,
+    order: Order,
+    /// The command with its arguments.
+    command: Vec<OsString>,
+    rpc: RpcArgs,
     request: Lock,
     place: Place,
     course: Course,
@@ -190,26 +110,25 @@ struct Guard {
 
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
-    fn new(mut args: GuardArgs) -> Result<Guard, String> {
+    fn new(order: Order, words: &[OsString]) -> Result<Guard, String> {
         let told = |error: io::Error| villein_host::os_words(&error);
         signals::reset().map_err(told)?;
-        let open = |number: Option<i64>| {
-            number.and_then(|number| i32::try_from(number).ok()).map(inherited).transpose()
+        let open = |number: Option<i32>| number.map(inherited).transpose().map_err(told);
+        let (front, notes) = (open(order.front)?, open(order.notes)?);
+        let rpc = RpcArgs {
+            rpc_addr: order.rpc_addr.clone(),
+            rpc_auth: order.token.as_ref().map(|token| token.to_vec().into()),
         };
-        let (front, notes) = (open(args.front).map_err(told)?, open(args.notes).map_err(told)?);
-        if let Some(token) = std::env::var_os(super::TOKEN) {
-            args.lock.rpc.rpc_auth = Some(token.into_encoded_bytes().into());
-        }
-        let request = Lock { duty: args.duty, ..super::request(&args.lock)? };
+        let request = order.request(words[0].as_bytes().into());
         prctl::set_child_subreaper(true).map_err(|error| told(error.into()))?;
-        let client = connect(&args.lock.rpc).map_err(|failure| match failure {
+        let client = connect(&rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
             other => format!("{other:?}"),
         });
         let (link, pending) = match client.and_then(Link::new) {
             Ok(link) => (Some(link), VecDeque::new()),
             // Work can be ended without an agent.
-            Err(why) if args.only_clear => (None, [Input::Gone(why, true)].into()),
+            Err(why) if order.only_clears => (None, [Input::Gone(why, true)].into()),
             Err(why) => return Err(why),
         };
         let signals = Signals::take(true).map_err(told)?;
@@ -219,11 +138,16 @@ impl Guard {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK);
         // Threads begin after the signals were taken, which they then leave alone.
         let (teller, news) = news::channels().map_err(told)?;
-        let traces = Traces::new(args.about(notes), teller.try_clone().map_err(told)?).map_err(told)?;
+        let path = |path: &Option<Text>| path.as_ref().map(|path| OsStr::from_bytes(path).into());
+        let (mark, folder) = (path(&order.mark), path(&order.folder));
+        let about = About { name: request.name.to_vec(), is_duty: order.duty != 0, notes, mark, folder };
+        let traces = Traces::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
         Ok(Guard {
-            course: Course::new(args.wishes()),
+            course: Course::new(order.wishes()),
             place: Place { boot: villein_host::boot_id().unwrap_or_default(), now: 0 },
-            args,
+            order,
+            command: words[1..].to_vec(),
+            rpc,
             request,
             children: Children::default(),
             signals,
@@ -329,7 +253,7 @@ impl Guard {
             return;
         }
         let Ok(teller) = self.teller.try_clone() else { return };
-        let rpc = self.args.lock.rpc.clone();
+        let rpc = self.rpc.clone();
         let seek = move || loop {
             if let Some(client) = connect_quietly(&rpc) {
                 return teller.tell(News::Connected(Box::new(client)));
@@ -443,7 +367,7 @@ impl Guard {
             ..LockState::default()
         };
         // An agent that has started this guard for a duty is of the same release.
-        let is_heard = self.args.duty != 0 && !self.is_mute;
+        let is_heard = self.order.duty != 0 && !self.is_mute;
         if self.link.as_ref().is_some_and(|link| link.hears_states || is_heard) {
             self.tell_agent(|link| link.tell(told));
         }
@@ -460,14 +384,14 @@ impl Guard {
         let line = |line: &Option<Text>| {
             children::shell(OsStr::from_bytes(line.as_ref().map_or(&b""[..], |line| line.as_bytes())))
         };
-        let lock = &self.args.lock;
+        let order = &self.order;
         let (mut command, group) = match job {
-            Job::Check => (line(&lock.check), None),
-            Job::Fence => (line(&lock.fence), None),
-            Job::Stop => (line(&lock.stop), None),
-            Job::Main if self.args.start.is_some() => (line(&self.args.start), None),
+            Job::Check => (line(&order.check), None),
+            Job::Fence => (line(&order.fence), None),
+            Job::Stop => (line(&order.stop), None),
+            Job::Main if self.order.start.is_some() => (line(&order.start), None),
             Job::Main => {
-                let mut words = super::command(lock).iter().map(|word| OsStr::from_bytes(word));
+                let mut words = self.command.iter().map(OsString::as_os_str);
                 let mut command = Command::new(words.next().unwrap_or_default());
                 command.args(words);
                 (command, self.terminal)
@@ -477,15 +401,15 @@ impl Guard {
             // The output of a check every few seconds is of no use to anybody.
             command.stdout(Stdio::null());
         }
-        command.env_remove(super::TOKEN).env(children::NAME, OsStr::from_bytes(&self.request.name));
+        command.env_remove(ORDER).env(children::NAME, OsStr::from_bytes(&self.request.name));
         match self.number() {
             Some(number) => command.env(children::NUMBER, number.to_string()),
             None => command.env_remove(children::NUMBER),
         };
         if let Err(error) = self.children.start(job, command, group) {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
-            let name = super::command(lock).first().filter(|_| job == Job::Main && self.args.start.is_none());
-            let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name));
+            let name = self.command.first().filter(|_| job == Job::Main && self.order.start.is_none());
+            let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name.as_bytes()));
             self.voice.say(&format!("Cannot run {name}: {}", villein_host::os_words(&error)));
             let status = if is_missing { NOT_FOUND } else { NOT_RUN };
             self.pending.push_back(Input::Ended(job, status));
