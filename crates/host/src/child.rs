@@ -16,7 +16,8 @@ use crate::events;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::orphans::Waited;
-use crate::process::{self, Stat};
+use crate::output::{self, BoundedOutput};
+use crate::process;
 use crate::program;
 use crate::shell::{self, Ends};
 use crate::worker::thread_named;
@@ -27,8 +28,7 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{PidfdFlags, WaitStatus, pidfd_open};
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::{self, PipeReader, Read};
+use std::io::{self, PipeReader};
 use std::os::fd::{OwnedFd, RawFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -80,60 +80,53 @@ impl Children {
         spawn: &Spawn,
         entry: Option<events::Entry>,
     ) -> Result<(), String> {
-        if Arc::strong_count(&self.places) > limits::CHILDREN {
-            return Err("too many children are running, or hold the output of one that has ended".to_owned());
-        }
-        let group = spawn.own_group.then(|| self.nursery.groups.expect(id));
-        let (spawn, place, nursery) = (spawn.clone(), self.places.clone(), self.nursery.clone());
-        let work = move || nursery.see_through(id, nursery.start(&spawn, group, entry), place);
-        thread_named("child").spawn(work).map(drop).map_err(|error| os_words(&error))
+        self.has_room()?;
+        let (group, spawn) = (spawn.own_group.then(|| self.nursery.groups.expect(id)), spawn.clone());
+        self.attend(move |nursery, place| {
+            nursery.report(id, see(nursery.start(&spawn, group, entry), &nursery.waited), place);
+        })
     }
 
     /// Starts a program without a shell. `Err` says why it cannot be started; then nothing is put into the inbox.
     pub(crate) fn run(&self, id: ChildId, program: &Program) -> Result<(), String> {
-        if Arc::strong_count(&self.places) > limits::CHILDREN {
-            return Err("too many children are running, or hold the output of one that has ended".to_owned());
-        }
-        let group = self.nursery.groups.expect(id);
-        let (program, place, nursery) = (program.clone(), self.places.clone(), self.nursery.clone());
-        let work = move || {
-            let (status, output, errors) = match program::start(&program, &nursery.waited, &place) {
+        self.has_room()?;
+        let (group, program) = (self.nursery.groups.expect(id), program.clone());
+        self.attend(move |nursery, place| {
+            let (status, [output, errors]) = match program::start(&program, &nursery.waited, &place) {
                 Ok(running) => {
-                    let pid = running.pid;
-                    group.is_led_by(pid);
-                    wait_for_exit(pid);
-                    group.wait_for_others(pid);
-                    drop(group);
-                    let status = nursery.waited.reap(pid);
-                    let [output, errors] = running.printed();
-                    (
-                        status.map_or_else(|error| ChildStatus::NotStarted(os_words(&error)), end_of),
-                        output,
-                        errors,
-                    )
+                    group.is_led_by(running.pid);
+                    (wait_for_end(running.pid, Some(group), &nursery.waited), running.printed())
                 }
-                Err(error) => {
-                    (ChildStatus::NotStarted(os_words(&error)), Default::default(), Default::default())
-                }
+                Err(error) => (ChildStatus::NotStarted(os_words(&error)), Default::default()),
             };
             drop(place);
             // This fails only when the driver ended before its children, which is fine.
             let _ = nursery.inbox.put_blocking(Arrival::ProgramEnded { id, status, output, errors });
-        };
-        thread_named("child").spawn(work).map(drop).map_err(|error| os_words(&error))
+        })
     }
 
     /// Waits for a process that an earlier agent has started, as for a child. `Err` says why that is not possible; then
     /// nothing is put into the inbox.
     pub(crate) fn adopt(&self, id: ChildId, process: &Process) -> Result<(), String> {
-        let group = self.nursery.groups.expect(id);
-        let (process, place, nursery) = (process.clone(), self.places.clone(), self.nursery.clone());
-        let work = move || {
+        let (group, process) = (self.nursery.groups.expect(id), process.clone());
+        self.attend(move |nursery, place| {
             let seen = attend_adopted(&process, &group);
             drop(group);
             nursery.report(id, seen, place);
-        };
-        thread_named("child").spawn(work).map(drop).map_err(|error| os_words(&error))
+        })
+    }
+
+    fn has_room(&self) -> Result<(), String> {
+        let has_room = Arc::strong_count(&self.places) <= limits::CHILDREN;
+        has_room.then_some(()).ok_or_else(|| {
+            "too many children are running, or hold the output of one that has ended".to_owned()
+        })
+    }
+
+    /// Starts the thread of a child, which holds a place.
+    fn attend(&self, work: impl FnOnce(Nursery, Arc<()>) + Send + 'static) -> Result<(), String> {
+        let (place, nursery) = (self.places.clone(), self.nursery.clone());
+        thread_named("child").spawn(move || work(nursery, place)).map(drop).map_err(|error| os_words(&error))
     }
 
     /// Waits until each child that is being started runs its own program. Until then it has copies of the descriptors
@@ -221,34 +214,7 @@ fn tell(leader: Pid, how: Kill) {
 
 /// Whether any process still runs in a group whose leader has exited.
 fn is_anybody_in(group: Pid) -> bool {
-    let Ok(processes) = fs::read_dir("/proc") else { return false };
-    processes.filter_map(Result::ok).any(|process| {
-        fs::read_to_string(process.path().join("stat")).is_ok_and(|stat| is_alive_in(group, &stat))
-    })
-}
-
-/// Whether this content of `/proc/PID/stat` is of a process that runs in the group.
-fn is_alive_in(group: Pid, stat: &str) -> bool {
-    Stat::parse(stat).is_some_and(|stat| !stat.has_ended && stat.group == group.as_raw())
-}
-
-/// First and last bytes of an output.
-#[derive(Debug, Default)]
-struct Said {
-    /// Output from the beginning, without the bytes in `last`.
-    first: Vec<u8>,
-    last: Vec<u8>,
-    total: u64,
-}
-
-impl Said {
-    fn push(&mut self, bytes: &[u8]) {
-        self.total += bytes.len() as u64;
-        self.last.extend_from_slice(bytes);
-        let excess = self.last.drain(..self.last.len().saturating_sub(CHILD_OUTPUT));
-        let room = CHILD_BEGINNING - self.first.len();
-        self.first.extend(excess.take(room));
-    }
+    process::all().any(|stat| !stat.has_ended && stat.group == group.as_raw())
 }
 
 /// A child that runs.
@@ -284,7 +250,7 @@ impl Held {
     fn wait(self) {
         if let Some(mut output) = self.output {
             // The output is no longer used, but reading it lets the descendants go on writing.
-            while hear(&mut output, &mut Said::default()) {}
+            while output::read(&mut output, |_| ()) {}
         }
         // A broken pipe only means that the child did not read all of its input, which is not a failure
         // (agent.md 20.5).
@@ -313,12 +279,9 @@ impl Nursery {
     }
 
     /// Reports the end of a child, and waits until all of its descriptors are closed.
-    fn see_through(&self, id: ChildId, running: io::Result<Running>, place: Arc<()>) {
-        self.report(id, see(running, &self.waited), place);
-    }
-
-    fn report(&self, id: ChildId, seen: (ChildStatus, Said, Option<Held>), place: Arc<()>) {
-        let (status, Said { first, last, total }, held) = seen;
+    fn report(&self, id: ChildId, seen: (ChildStatus, BoundedOutput, Option<Held>), place: Arc<()>) {
+        let (status, said, held) = seen;
+        let (first, last, total) = said.into_parts();
         let held = held.filter(|held| !held.is_free());
         if held.is_none() {
             // The place must be free before the agent hears of the end, because it may then start another child.
@@ -339,38 +302,36 @@ impl Nursery {
 }
 
 /// Waits for the end of a child, and gathers its output.
-fn see(running: io::Result<Running>, waited: &Waited) -> (ChildStatus, Said, Option<Held>) {
+fn see(running: io::Result<Running>, waited: &Waited) -> (ChildStatus, BoundedOutput, Option<Held>) {
     let Running { pid, group, ends: Ends { mut output, feeder }, entry } = match running {
         Ok(running) => running,
-        Err(error) => return (ChildStatus::NotStarted(os_words(&error)), Said::default(), None),
+        Err(error) => return (ChildStatus::NotStarted(os_words(&error)), BoundedOutput::default(), None),
     };
-    let mut said = Said::default();
+    let mut said = BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT);
     let has_exited = || {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
         waitid(Id::Pid(pid), flags) != Ok(wait::WaitStatus::StillAlive)
     };
     let is_closed = attend(exit_of(pid).as_ref(), has_exited, &mut output, &mut said);
-    wait_for_exit(pid);
-    if let Some(group) = group {
-        group.wait_for_others(pid);
-    }
-    let status = waited.reap(pid);
+    let status = wait_for_end(pid, group, waited);
     if let Some(entry) = entry {
         entry.ended();
     }
-    let held = Held { output: (!is_closed).then_some(output), feeder };
-    let status = status.map_or_else(|error| ChildStatus::NotStarted(os_words(&error)), end_of);
-    (status, said, Some(held))
+    (status, said, Some(Held { output: (!is_closed).then_some(output), feeder }))
 }
 
-/// Waits until a child has exited, and leaves its status for whoever reaps it.
-fn wait_for_exit(child: Pid) {
+/// Waits until a child has exited and its group is empty if it was told to end, and only then reaps it.
+fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatus {
     while waitid(Id::Pid(child), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) == Err(Errno::EINTR) {}
+    if let Some(group) = group {
+        group.wait_for_others(child);
+    }
+    waited.reap(child).map_or_else(|error| ChildStatus::NotStarted(os_words(&error)), end_of)
 }
 
 /// Waits for the end of a process that is no child of this agent, and gathers its output.
-fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, Said, Option<Held>) {
-    let (pid, mut said) = (Pid::from_raw(process.pid), Said::default());
+fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<Held>) {
+    let (pid, mut said) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
     // The descriptor is of this process if the process still runs afterwards.
     let exit = exit_of(pid);
     if !process::runs(process) {
@@ -407,7 +368,7 @@ fn attend(
     exit: Option<&OwnedFd>,
     has_exited: impl Fn() -> bool,
     output: &mut PipeReader,
-    said: &mut Said,
+    said: &mut BoundedOutput,
 ) -> bool {
     if let Some(exit) = exit {
         // Most children end soon. Waiting for the end first saves a wake-up for the output, and so the next child
@@ -434,21 +395,9 @@ fn attend(
         // An interrupted wait counts as a wait without a result.
         let _ = poll(&mut watched, patience.as_ref());
         let has_output = !watched[0].revents().is_empty();
-        if has_output && !hear(output, said) {
+        if has_output && !output::read(output, |bytes| said.push(bytes)) {
             return true;
         }
-    }
-}
-
-/// Reads available output, or waits for some. Returns whether more may follow.
-fn hear(output: &mut PipeReader, said: &mut Said) -> bool {
-    let mut chunk = [0; CHILD_OUTPUT];
-    match output.read(&mut chunk) {
-        Ok(length) => {
-            said.push(&chunk[..length]);
-            length > 0
-        }
-        Err(error) => error.kind() == io::ErrorKind::Interrupted,
     }
 }
 
@@ -467,6 +416,7 @@ mod tests {
     use crate::inbox::{Inbox, inbox};
     use crate::machine;
     use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+    use std::fs;
     use std::os::fd::AsRawFd;
 
     fn shell(command: &str) -> Spawn {
@@ -702,24 +652,6 @@ mod tests {
             }
             fs::remove_file(&ready).expect("it is ours");
         }
-    }
-
-    #[test]
-    fn who_is_in_a_group_is_read_from_the_table_of_processes() {
-        let group = Pid::from_raw(7);
-        for (stat, is_alive) in [
-            ("8 (sleep) S 1 7 7", true),
-            ("8 (a ) Z 9 9 (x) R 1 7 7", true),
-            ("8 (sleep) Z 1 7 7", false),
-            ("8 (sleep) S 7 8 7", false),
-            ("8 (sleep)", false),
-            ("", false),
-        ] {
-            let stat = format!("{stat} 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 4242");
-            assert_eq!(is_alive_in(group, &stat), is_alive, "{stat}");
-        }
-        let own = nix::unistd::getpgrp();
-        assert!(is_anybody_in(own));
     }
 
     #[test]

@@ -15,7 +15,6 @@ use rustix::process::{self, WaitOptions, WaitStatus};
 use signal_hook::consts::SIGCHLD;
 use signal_hook::iterator::Signals;
 use std::collections::BTreeSet;
-use std::fs;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
@@ -82,26 +81,13 @@ impl Waited {
 
     fn reap_others(&self) {
         let Some(known) = self.lock() else { return };
-        let Ok(processes) = fs::read_dir("/proc") else { return };
-        for process in processes.filter_map(Result::ok) {
-            let Some(pid) =
-                process.file_name().to_str().and_then(|name| name.parse().ok().map(Pid::from_raw))
-            else {
-                continue;
-            };
-            let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-            if is_dead_child_of(std::process::id(), &stat) && !known.contains(&pid) {
-                // The status of an orphan is not needed.
-                let _ = waitpid(pid, Some(WaitPidFlag::WNOHANG));
-            }
+        let orphans =
+            crate::process::all().filter(|stat| stat.has_ended && stat.parent == Pid::this().as_raw());
+        for pid in orphans.map(|stat| Pid::from_raw(stat.pid)).filter(|pid| !known.contains(pid)) {
+            // The status of an orphan is not needed.
+            let _ = waitpid(pid, Some(WaitPidFlag::WNOHANG));
         }
     }
-}
-
-/// Reads `/proc/PID/stat`: `PID (NAME) STATE PARENT ...`. The name may contain any character.
-fn is_dead_child_of(parent: u32, stat: &str) -> bool {
-    let mut words = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace();
-    words.next() == Some("Z") && words.next().and_then(|word| word.parse().ok()) == Some(parent)
 }
 
 #[cfg(test)]
@@ -109,21 +95,6 @@ mod tests {
     use super::*;
     use crate::shell;
     use villein_agent::io::Spawn;
-
-    #[test]
-    fn a_dead_child_of_ours() {
-        let cases = [
-            ("41 (bash) Z 1 1 1 0", true),
-            ("41 (a) Z 1) (b) Z 1 1", true),
-            ("41 (bash) S 1 1 1 0", false),
-            ("41 (bash) Z 12 1 1 0", false),
-            ("41 (bash) Z", false),
-            ("", false),
-        ];
-        for (stat, expected) in cases {
-            assert_eq!(is_dead_child_of(1, stat), expected, "{stat}");
-        }
-    }
 
     #[test]
     fn what_is_known_is_left_to_whoever_waits() {
@@ -136,8 +107,7 @@ mod tests {
             own_group: false,
         };
         let (child, _ends) = shell::start(&spawn, &waited, &[]).expect("it starts");
-        let stat = format!("/proc/{child}/stat");
-        while !is_dead_child_of(std::process::id(), &fs::read_to_string(&stat).expect("it is not reaped")) {
+        while !crate::process::stat(child.as_raw()).expect("it is not reaped").has_ended {
             std::thread::yield_now();
         }
         // Reaping here would also take the children of other tests, which this value does not know.

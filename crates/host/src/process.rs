@@ -1,4 +1,4 @@
-//! Processes that outlive their agent: how the next agent finds them, and reads what they print.
+//! Processes as /proc shows them. The next agent finds those that have outlived theirs, and reads what they print.
 //!
 //! A number alone does not name a process, because the system uses it again. With the time of its start and the run of
 //! the kernel it does. Invariant: no function waits, and without /proc no process is found.
@@ -50,26 +50,42 @@ pub fn boot() -> Option<String> {
 }
 
 /// Parts of `/proc/PID/stat`.
-pub(crate) struct Stat {
-    pub(crate) has_ended: bool,
-    pub(crate) group: i32,
-    started: u64,
+#[derive(Clone, Copy, Debug)]
+pub struct Stat {
+    /// Number of the process.
+    pub pid: i32,
+    /// Whether it has ended, and is not reaped yet.
+    pub has_ended: bool,
+    /// Number of its parent.
+    pub parent: i32,
+    /// Its process group.
+    pub group: i32,
+    /// Time of its start, in the kernel's ticks since the start of the host.
+    pub started: u64,
 }
 
-fn stat(pid: i32) -> Option<Stat> {
-    Stat::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+/// Looks at one process.
+pub fn stat(pid: i32) -> Option<Stat> {
+    Stat::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+}
+
+/// Looks at all processes.
+pub fn all() -> impl Iterator<Item = Stat> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?))
 }
 
 impl Stat {
     /// Reads `PID (NAME) STATE PARENT GROUP ...`. The name may contain any character. A process whose first thread has
     /// ended lives on while it has others.
-    pub(crate) fn parse(text: &str) -> Option<Stat> {
+    fn parse(text: &str) -> Option<Stat> {
+        let pid = text.split(' ').next()?.parse().ok()?;
         let mut words = text.rsplit(')').next()?.split_ascii_whitespace();
         let is_first_gone = matches!(words.next()?, "Z" | "X");
-        let group = words.nth(1)?.parse().ok()?;
+        let (parent, group) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let threads: u32 = words.nth(14)?.parse().ok()?;
         let has_ended = is_first_gone && threads <= 1;
-        Some(Stat { has_ended, group, started: words.nth(1)?.parse().ok()? })
+        Some(Stat { pid, has_ended, parent, group, started: words.nth(1)?.parse().ok()? })
     }
 }
 

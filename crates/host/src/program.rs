@@ -7,12 +7,12 @@ use crate::limits;
 use crate::notify;
 use crate::orphans::Waited;
 use crate::os_words;
+use crate::output::{self, BoundedOutput};
 use crate::shell::{feed, outliving};
 use crate::worker::thread_named;
 use nix::unistd::{Gid, Pid, Uid, fchown, setgid, setgroups, setuid};
-use std::collections::VecDeque;
 use std::ffi::OsStr;
-use std::io::{self, PipeReader, Read};
+use std::io::{self, PipeReader};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -31,50 +31,24 @@ pub(crate) struct Running {
 
 /// An output of a program: a thread reads it to its end, also when the program has exited and a descendant holds it.
 struct Output {
-    heard: Arc<Mutex<Heard>>,
+    heard: Arc<Mutex<BoundedOutput>>,
     reader: JoinHandle<()>,
-}
-
-/// First and last bytes of an output, and the number of all.
-#[derive(Clone, Debug, Default)]
-struct Heard {
-    first: Vec<u8>,
-    last: VecDeque<u8>,
-    total: u64,
-}
-
-impl Heard {
-    fn push(&mut self, bytes: &[u8]) {
-        self.total += bytes.len() as u64;
-        self.last.extend(bytes);
-        let excess = self.last.drain(..self.last.len().saturating_sub(PROGRAM_OUTPUT));
-        let room = PROGRAM_OUTPUT - self.first.len();
-        self.first.extend(excess.take(room));
-    }
 }
 
 impl Output {
     /// Reads until nobody holds the output any more. Until then the program keeps its `place`.
     fn read(mut pipe: PipeReader, place: Arc<()>) -> io::Result<Output> {
-        let heard = Arc::new(Mutex::new(Heard::default()));
+        let heard = Arc::new(Mutex::new(BoundedOutput::new(PROGRAM_OUTPUT, PROGRAM_OUTPUT)));
         let told = heard.clone();
         let reader = thread_named("child output").spawn(move || {
-            let mut chunk = [0; 16 << 10];
-            loop {
-                match pipe.read(&mut chunk) {
-                    Ok(0) => break,
-                    Ok(length) => lock(&told).push(&chunk[..length]),
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    Err(_) => break,
-                }
-            }
+            while output::read(&mut pipe, |bytes| lock(&told).push(bytes)) {}
             drop(place);
         })?;
         Ok(Output { heard, reader })
     }
 }
 
-fn lock(heard: &Mutex<Heard>) -> MutexGuard<'_, Heard> {
+fn lock(heard: &Mutex<BoundedOutput>) -> MutexGuard<'_, BoundedOutput> {
     heard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -86,10 +60,7 @@ impl Running {
         while outputs.iter().any(|output| !output.reader.is_finished()) && Instant::now() < give_up {
             thread::sleep(Duration::from_millis(1));
         }
-        outputs.map(|output| {
-            let Heard { first, last, total } = lock(&output.heard).clone();
-            (first, Vec::from(last), total)
-        })
+        outputs.map(|output| lock(&output.heard).clone().into_parts())
     }
 }
 

@@ -18,6 +18,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpid, getppid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use villein_agent::guard::Job;
+use villein_host::process::{self, Stat, stat};
 
 /// Variables with which a command finds its lease.
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";
@@ -145,16 +146,14 @@ pub(super) fn under_lease(name: &OsStr, number: &str) -> Vec<Found> {
             .is_some_and(is_meant)
     };
     let own: Vec<i32> = successors(Some(getpid().as_raw()), |pid| Some(stat(*pid)?.parent)).collect();
-    let found = numbers("/proc").filter(|pid| !own.contains(pid) && is_one(*pid));
-    let found = found.filter_map(|pid| Some((pid, stat(pid)?))).filter(|(_, stat)| !stat.has_ended);
-    found.map(|(pid, stat)| Found { pid, started: stat.started }).collect()
+    let found = process::all().filter(|stat| !stat.has_ended && !own.contains(&stat.pid) && is_one(stat.pid));
+    found.map(|Stat { pid, started, .. }| Found { pid, started }).collect()
 }
 
 /// All descendants of this process that have not ended, but for `others` and theirs.
 pub(super) fn descendants(others: &[Found]) -> Vec<Found> {
-    let numbers = numbers("/proc");
     let mut children: BTreeMap<i32, Vec<(Found, bool)>> = BTreeMap::new();
-    for (pid, Stat { parent, started, has_ended }) in numbers.filter_map(|pid| Some((pid, stat(pid)?))) {
+    for Stat { pid, parent, started, has_ended, .. } in process::all() {
         children.entry(parent).or_default().push((Found { pid, started }, has_ended));
     }
     let (mut found, mut parents) = (Vec::new(), vec![getpid().as_raw()]);
@@ -185,24 +184,4 @@ pub(super) fn tell(processes: &[Found], signal: Signal) {
             }
         }
     }
-}
-
-/// Parts of `/proc/PID/stat`.
-struct Stat {
-    has_ended: bool,
-    parent: i32,
-    started: u64,
-}
-
-/// Reads `PID (NAME) STATE PARENT ...`. The name may contain any character. A process whose first thread has ended lives on
-/// while it has others.
-fn stat(pid: i32) -> Option<Stat> {
-    let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    let mut words = text.rsplit(')').next()?.split_ascii_whitespace();
-    let is_first_gone = matches!(words.next()?, "Z" | "X");
-    let parent = words.next()?.parse().ok()?;
-    let threads: u32 = words.nth(15)?.parse().ok()?;
-    let has_ended = is_first_gone && threads <= 1;
-    Some(Stat { has_ended, parent, started: words.nth(1)?.parse().ok()? })
 }
