@@ -21,10 +21,11 @@ use crate::errand::{Errand, Waiter};
 use crate::exec::Exec;
 use crate::follow::Follower;
 use crate::handlers::invoke::Invoker;
-use crate::heed::{Heed, Own};
+use crate::heed::Heed;
 use crate::http::Http;
-use crate::io::{Clock, Conn, ConnEvent, Input, Outbox, Signal, Sink, Socket};
+use crate::io::{Clock, Conn, ConnEvent, Input, Outbox, Printed, Signal, Sink, Socket};
 use crate::names::Names;
+use crate::owners::Owners;
 use crate::recording::witness::{Heard, Witness};
 use crate::report::banner;
 use crate::report::log::Log;
@@ -33,6 +34,7 @@ use crate::report::telemetry::Telemetry;
 use crate::report::throttle::Throttle;
 use crate::rpc::roster::Roster;
 use crate::rpc::{Rpc, records};
+use crate::survey::Surveys;
 use crate::why::Why;
 use crate::why::journal::Journal;
 use crate::work::Work;
@@ -71,6 +73,8 @@ pub struct Agent {
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
     counters: Counters,
+    owners: Owners,
+    surveys: Surveys,
     overflow: Throttle,
     log: Log,
     telemetry: Telemetry,
@@ -112,6 +116,7 @@ macro_rules! with_cx {
             journal: &$agent.journal,
             roster: &mut $agent.roster,
             counters: &mut $agent.counters,
+            owners: &mut $agent.owners,
             log: &mut $agent.log,
             telemetry: &mut $agent.telemetry,
             errands: &mut $agent.errands,
@@ -122,10 +127,12 @@ macro_rules! with_cx {
 }
 
 // They use the macro above.
+mod answers;
 mod errands;
 mod node;
 mod notes;
 mod reloaded;
+mod timers;
 
 impl Agent {
     /// Makes an agent that has not started, with the state restored from its snapshot. The seed is split between the
@@ -161,6 +168,8 @@ impl Agent {
             unreported_events: VecDeque::new(),
             is_tick: false,
             counters: Counters::default(),
+            owners: Owners::default(),
+            surveys: Surveys::default(),
             overflow: Throttle::default(),
             log: Log::new(&config),
             telemetry: Telemetry::new(&config),
@@ -210,31 +219,18 @@ impl Agent {
             Input::Resolved { id, result } => with_cx!(self, out, |cx| {
                 self.joins.on_resolved(id, result.as_deref().map_err(|why| *why), cx);
             }),
-            Input::ChildExited { id, status, output, output_total } => {
-                with_cx!(self, out, |cx| {
-                    self.invoker.on_child((id, &status), output, output_total, cx);
-                    self.follower.on_child((id, &status), output, cx);
-                    self.work.on_child((id, &status), output, cx);
-                });
+            Input::ChildExited { id, status, output: last, output_total: total } => {
+                self.on_child(id, status, [Printed { first: &[], last, total }, Printed::default()], out);
             }
             Input::ProgramEnded { id, status, output, errors } => {
-                with_cx!(self, out, |cx| {
-                    self.lifecycle.on_program(id, &output, cx);
-                    self.duties.on_ended((id, &status), &errors, cx);
-                    self.exec.on_ended((id, status), &output, &errors, cx);
-                });
+                self.on_child(id, status, [output, errors], out)
             }
             Input::ChildOutput { id, beginning } => self.invoker.on_output(id, beginning),
             Input::ChildStarted { .. } => {}
             Input::Signal(Signal::User1) => out.print_error(self.telemetry.dump(self.clock).as_bytes()),
             Input::Signal(signal) => with_cx!(self, out, |cx| self.lifecycle.on_signal(signal, cx)),
             Input::Saved { id, result } => with_cx!(self, out, |cx| self.keeping.on_saved(id, result, cx)),
-            Input::File { id, result } => with_cx!(self, out, |cx| {
-                self.http.on_file(id, &result, cx);
-                if !self.duties.on_file(id, &result, cx) {
-                    self.follower.on_file(id, result, cx);
-                }
-            }),
+            Input::File { id, result } => self.on_file(id, result, out),
             Input::Surroundings(surroundings) => self.settle_in(surroundings, out),
             Input::Remarks(lines) => with_cx!(self, out, |cx| self.doctor.settings.take(lines, cx)),
             Input::Boottime { ahead } => with_cx!(self, out, |cx| self.duties.on_clock(ahead, cx)),
@@ -266,7 +262,7 @@ impl Agent {
         }
         out.begin_part();
         self.tell_events(out);
-        self.on_time(out);
+        self.give_turns(out);
         self.run_errands(out);
         if self.lifecycle.is_done() {
             return;
@@ -287,27 +283,10 @@ impl Agent {
         if self.lifecycle.is_done() {
             return None;
         }
-        let own = [
-            self.lifecycle.deadline(),
-            self.seeds.deadline(),
-            self.invoker.deadline(),
-            self.company.deadline(),
-            self.follower.deadline(),
-            self.work.deadline(self.clock),
-            self.heed.deadline(),
-            self.exec.deadline(),
-            self.doctor.deadline(),
-            self.duties.deadline(),
-            self.why.deadline(),
-            self.names.deadline(),
-            self.http.deadline(),
-            self.rpc.deadline(),
-            self.log.deadline(),
-            self.telemetry.deadline(),
-            self.discovery.as_ref().map(Discovery::deadline),
-            self.notifier.as_ref().and_then(Notifier::deadline),
-        ];
-        own.into_iter().chain([self.node.deadline()]).flatten().min()
+        // These have their turns at the beginning or the end of each input.
+        let notifier = self.notifier.as_ref().and_then(Notifier::deadline);
+        let others = [self.node.deadline(), self.log.deadline(), self.telemetry.deadline(), notifier];
+        others.into_iter().chain([self.parts_deadline()]).flatten().min()
     }
 
     /// The node inside this agent.
@@ -356,36 +335,6 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.own_tags.keep(cx);
             self.lifecycle.begin_start_join(cx);
-        });
-    }
-
-    /// Runs whatever is due in the agent's own parts.
-    fn on_time(&mut self, out: &mut Outbox) {
-        let now = self.clock.now;
-        if self.discovery.as_ref().is_some_and(|discovery| discovery.deadline() <= now) {
-            self.tell_discovery(mdns::Input::Tick, out);
-        }
-        with_cx!(self, out, |cx| {
-            self.lifecycle.on_tick(cx);
-            self.seeds.on_tick(cx);
-            self.invoker.on_tick(cx);
-            if let Some(contact) = self.company.look(self.reach.is_mute(), cx) {
-                self.invoker.on_contact(contact, cx);
-            }
-            self.follower.on_tick(self.company.doubt(), cx);
-            self.work.on_tick(self.heed.awaits_work(), cx);
-            self.exec.on_tick(cx);
-            self.doctor.on_tick(cx);
-            self.duties.on_tick(self.work.takes_work(), cx);
-            if self.lifecycle.is_clearing() && self.duties.are_over() {
-                self.lifecycle.on_cleared(cx);
-            }
-            self.why.on_tick(cx);
-            let own = || Own { out: self.work.reasons(), duties: self.duties.running().collect() };
-            self.heed.on_tick((&mut self.follower, &mut self.names), own, cx);
-            self.names.on_tick(cx);
-            self.http.on_tick(cx);
-            self.rpc.on_tick(cx);
         });
     }
 

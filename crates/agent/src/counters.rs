@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// Counters for `stats`: refused input, and handlers.
+/// Numbers and states that parts of the agent leave for those that report them.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Number of times that the node reported each note.
@@ -24,10 +24,6 @@ pub(crate) struct Counters {
     pub(crate) handlers: Vec<HandlerCounts>,
     /// The script that has run for the longest time: its start and its command.
     pub(crate) oldest_script: Option<(Instant, Text)>,
-    /// Children that were started so far; the next one gets this number.
-    pub(crate) children: u64,
-    /// Operations on files that follow the cluster so far; the next one gets this number.
-    pub(crate) file_steps: u64,
     /// Lines of `info` about each file that follows the cluster, and about each check of this host, by path or name.
     pub(crate) files: BTreeMap<String, String>,
     pub(crate) checks: BTreeMap<String, String>,

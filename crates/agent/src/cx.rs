@@ -9,8 +9,9 @@ use crate::config::{Config, LogFormat};
 use crate::counters::Counters;
 use crate::errand::{Errand, Waiter};
 use crate::escape;
-use crate::io::{ChildId, Clock, FileId, Outbox};
+use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
+use crate::owners::Owners;
 use crate::report::log::Log;
 use crate::report::telemetry::Telemetry;
 use crate::rpc::roster::Roster;
@@ -32,6 +33,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) journal: &'a Journal,
     pub(crate) roster: &'a mut Roster,
     pub(crate) counters: &'a mut Counters,
+    pub(crate) owners: &'a mut Owners,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,
     pub(crate) errands: &'a mut VecDeque<Errand>,
@@ -82,20 +84,6 @@ impl Cx<'_> {
             LogFormat::Text => self.out.print(text.as_bytes()),
             LogFormat::Json => self.out.print_error(text.as_bytes()),
         }
-    }
-
-    /// A number for the next child.
-    pub(crate) fn new_child(&mut self) -> ChildId {
-        let id = ChildId(self.counters.children);
-        self.counters.children += 1;
-        id
-    }
-
-    /// A number for the next operation on a file.
-    pub(crate) fn new_file(&mut self) -> FileId {
-        let id = FileId(self.counters.file_steps);
-        self.counters.file_steps += 1;
-        id
     }
 
     pub(crate) fn errand(&mut self, errand: Errand) {

@@ -3,7 +3,8 @@
 //! The agent carries them out in order before its next input, so no part calls another one.
 
 use crate::cluster::ending::Departure;
-use crate::duties::Asked;
+use crate::owners::CallOwner;
+use crate::survey::Survey;
 use crate::work::until::Drained;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -46,6 +47,10 @@ pub(crate) enum Errand {
     TellFound(Ticket, Body),
     /// Find out why this node was called failed, for this client.
     Why(Ticket, Text),
+    /// Ask other agents.
+    Survey(Box<Survey>),
+    /// Give the answers of other agents to the part that has asked.
+    Surveyed(Box<Survey>),
     /// Write the next changed file.
     KeepNext,
     /// Give the waiter this reply to a command that was not sent to the node.
@@ -124,10 +129,8 @@ pub(crate) enum Waiter {
     Doctor(DoctorCall),
     /// The lease with this number, for the packet that gives it back.
     Farewell(WantId),
-    /// The list of leases, for which a voter is called.
-    Voter(Asked),
-    /// The client who asks about failures, with the name of the node that is called.
-    Why(Ticket, Text),
+    /// The survey with this number, which calls this member.
+    Survey(u64, Text),
     /// The part that asks this member whether it has followed.
     Heed(Text),
     /// None: the outcome makes no difference.
@@ -142,6 +145,19 @@ pub(crate) enum Waiter {
     Rpc(Ticket, RequestKind),
     /// The log, for a handler's answer to a query: the name of the query and the size of the answer in bytes.
     Script(Text, u64),
+}
+
+impl Waiter {
+    /// Part that gets the news of a call which this waiter has begun.
+    pub(crate) fn call_owner(&self) -> Option<CallOwner> {
+        match self {
+            Waiter::Exec(_) => Some(CallOwner::Exec),
+            Waiter::Doctor(_) => Some(CallOwner::Doctor),
+            Waiter::Survey(..) => Some(CallOwner::Survey),
+            Waiter::Heed(_) => Some(CallOwner::Heed),
+            _ => None,
+        }
+    }
 }
 
 /// Purpose of a call of the doctor.

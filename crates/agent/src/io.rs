@@ -5,11 +5,15 @@
 //! is enough to replay it.
 
 mod conn;
+mod file;
 mod outbox;
 mod program;
 mod surroundings;
 
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
+#[doc(hidden)] // Its name in release 0.2.0.
+pub use self::file::FileContents as Held;
+pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::outbox::Outbox;
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
 pub use self::surroundings::{Service, ServiceState, Surroundings};
@@ -64,36 +68,6 @@ pub struct SaveId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FileId(pub u64);
 
-/// Operation on a file that other programs read.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub enum FileOp<'a> {
-    /// Read the whole file. It need not exist.
-    Read,
-    /// Write these contents, whatever the file holds. Only its owner may read a new file.
-    Keep(Contents<'a>),
-    /// Replace the file atomically. If it no longer holds `old`, it stays, and the answer is what it holds.
-    Replace {
-        /// Contents of the file when it was read; `None` if there was none.
-        old: Option<Contents<'a>>,
-        /// The new contents.
-        new: Contents<'a>,
-        /// Mode of a new file. An old one keeps its own.
-        mode: u32,
-    },
-    /// Remove the file, if it exists.
-    Remove,
-    /// Read the whole file and remove it, so that nobody reads it again. It need not exist.
-    Take,
-    /// Read the file if a process has a lock on it (`flock(2)`). Without one it counts as missing.
-    ReadLocked,
-    /// Read a template. That fails if it is the same file as its target.
-    ReadTemplate {
-        /// File that is made of the template.
-        #[serde(skip)]
-        target: &'a Path,
-    },
-}
-
 /// Kind of DNS lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum Lookup {
@@ -123,26 +97,6 @@ pub enum Kill {
     Politely,
     /// SIGKILL.
     AtOnce,
-}
-
-/// Contents of a file, possibly secret: `Debug` shows only their length.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Contents<'a>(#[serde(serialize_with = "raw")] pub &'a [u8]);
-
-impl fmt::Debug for Contents<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes", self.0.len())
-    }
-}
-
-/// Contents of a file that was read, possibly secret: `Debug` shows only their length.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held(#[serde(serialize_with = "raw")] pub Vec<u8>);
-
-impl fmt::Debug for Held {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Contents(&self.0).fmt(f)
-    }
 }
 
 /// A configuration file as it was read.
@@ -305,7 +259,7 @@ pub enum Input<'a> {
         /// Contents of a file that was read, if it exists, or that was not replaced because somebody else has changed it;
         /// or the operating system's error text with the path.
         #[serde(borrow)]
-        result: Result<Option<Held>, &'a str>,
+        result: Result<Option<FileContents>, &'a str>,
     },
     /// A program ended, or could not start. Comes exactly once per [`Action::Run`].
     ProgramEnded {
@@ -403,7 +357,7 @@ pub struct Process {
 }
 
 /// Operation on the events file. They are performed in order.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub enum KeepOp<'a> {
     /// Append these records.
     Append(Contents<'a>),
@@ -422,7 +376,7 @@ pub enum KeepOp<'a> {
 }
 
 /// Action that the driver performs for the agent.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub enum Action<'a> {
     /// Send a datagram.
     Send {

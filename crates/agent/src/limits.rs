@@ -409,9 +409,14 @@ pub const EXAM_TIME: Duration = Duration::from_secs(5);
 /// Time for which packets of a test are remembered whose question has not come.
 pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
-/// Time after which 'duties' tells what is known, though not all voters have answered. A call to a host that is gone
+/// Time after which a survey ends with what is known, though not all agents have answered. A call to a host that is gone
 /// would take longer.
-pub const LISTING: Duration = Duration::from_secs(2);
+pub const SURVEY_TIME: Duration = Duration::from_secs(2);
+#[doc(hidden)] // Their names in release 0.2.0.
+pub use self::{SURVEY_TIME as LISTING, SURVEY_TIME as WHY_TIME, SURVEYS as LISTINGS};
+
+/// Calls of one survey that are open at once: half of those that a node may have.
+pub const SURVEY_CALLS: usize = villein_core::limits::CALLS / 2;
 
 /// Members that a voter tells its list at once. Ten thousand hear it within 5 s.
 pub const SPREAD_AT_ONCE: usize = 100;
@@ -419,8 +424,8 @@ pub const SPREAD_AT_ONCE: usize = 100;
 /// Pause before it tells the next ones.
 pub const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
-/// Lists of leases that are being gathered at once. The oldest is answered early.
-pub const LISTINGS: usize = 64;
+/// Surveys that are under way at once. The oldest ends early.
+pub const SURVEYS: usize = 64;
 
 /// Leases that a voter tells for a list: more than anybody reads.
 pub const LEASES_LISTED: usize = 1000;
@@ -489,9 +494,6 @@ pub const WHY_RESTART: Duration = Duration::from_millis(500);
 
 /// Other agents that `why` asks. Those that accused the member are among them, because a suspicion has few accusers.
 pub const WHY_ASKED: usize = 8;
-
-/// Time after which `why` answers with what is known.
-pub const WHY_TIME: Duration = Duration::from_secs(2);
 
 /// Time within which agents hear of one and the same thing.
 pub const WHY_SAME: Duration = Duration::from_secs(10);

@@ -17,7 +17,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use villein_agent::io::{
-    Caller, ChildId, ChildStatus, ConfigFile, Conn, FileId, Held, ResolveId, SaveId, Signal, Sink, Socket,
+    Caller, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileId, ResolveId, SaveId, Signal, Sink,
+    Socket,
 };
 
 /// Something that happened outside, with its bytes.
@@ -104,7 +105,7 @@ pub enum Arrival {
         /// The request.
         id: FileId,
         /// Contents of a file that was read, if it exists, or the error text with the path.
-        result: Result<Option<Held>, String>,
+        result: Result<Option<FileContents>, String>,
     },
     /// The events file could not be written; the reason.
     KeepFailed(String),

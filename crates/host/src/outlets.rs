@@ -25,8 +25,8 @@ use std::sync::Arc;
 use std::time::Instant;
 use villein_agent::config::File;
 use villein_agent::io::{
-    ChildId, Clock, Contents, FileId, FileOp, Held, Input, KeepOp, Outbox, SaveId, ServiceState, Sink,
-    StoreOp,
+    ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
+    Sink, StoreOp,
 };
 use villein_agent::recording::Header;
 use villein_core::text::Secret;
@@ -61,36 +61,7 @@ pub struct Outlets {
 enum FileJob {
     Save(SaveId, PathBuf, Secret),
     ReadConfig(Vec<PathBuf>, Arc<File>),
-    Shared(FileId, PathBuf, SharedOp),
-}
-
-/// [`FileOp`] with bytes of its own.
-#[derive(Debug)]
-enum SharedOp {
-    Read,
-    Keep(Secret),
-    Replace { old: Option<Secret>, new: Secret, mode: u32 },
-    Remove,
-    Take,
-    ReadLocked,
-    ReadTemplate(PathBuf),
-}
-
-impl SharedOp {
-    fn of(op: FileOp<'_>) -> SharedOp {
-        let own = |bytes: Contents<'_>| Secret::from(bytes.0.to_vec());
-        match op {
-            FileOp::Read => SharedOp::Read,
-            FileOp::Keep(bytes) => SharedOp::Keep(own(bytes)),
-            FileOp::Replace { old, new, mode } => {
-                SharedOp::Replace { old: old.map(own), new: own(new), mode }
-            }
-            FileOp::Remove => SharedOp::Remove,
-            FileOp::Take => SharedOp::Take,
-            FileOp::ReadLocked => SharedOp::ReadLocked,
-            FileOp::ReadTemplate { target } => SharedOp::ReadTemplate(target.to_owned()),
-        }
-    }
+    Shared(FileId, PathBuf, OwnedFileOp),
 }
 
 impl FileJob {
@@ -116,22 +87,10 @@ impl FileJob {
                 let read = files::read_config(&paths).map(|read| read.files);
                 Arrival::ConfigRead(read.and_then(|files| interface::check(&files, &flags).map(|()| files)))
             }
-            FileJob::Shared(id, path, op) => {
-                let op = match &op {
-                    SharedOp::Read => FileOp::Read,
-                    SharedOp::Keep(bytes) => FileOp::Keep(Contents(bytes.reveal())),
-                    SharedOp::Replace { old, new, mode } => FileOp::Replace {
-                        old: old.as_ref().map(|old| Contents(old.reveal())),
-                        new: Contents(new.reveal()),
-                        mode: *mode,
-                    },
-                    SharedOp::Remove => FileOp::Remove,
-                    SharedOp::Take => FileOp::Take,
-                    SharedOp::ReadLocked => FileOp::ReadLocked,
-                    SharedOp::ReadTemplate(target) => FileOp::ReadTemplate { target },
-                };
-                Arrival::File { id, result: files::work_on(&path, op).map(|bytes| bytes.map(Held)) }
-            }
+            FileJob::Shared(id, path, op) => Arrival::File {
+                id,
+                result: files::work_on(&path, op.op()).map(|bytes| bytes.map(FileContents)),
+            },
         }
     }
 
@@ -188,7 +147,7 @@ impl Outlets {
     /// Does something with a file that other programs read too. The answer arrives later; if it is known now, it is
     /// returned.
     pub fn work_on(&mut self, id: FileId, path: &Path, op: FileOp<'_>) -> Option<Arrival> {
-        give(&mut self.shared, FileJob::Shared(id, path.to_owned(), SharedOp::of(op)), &self.inbox)
+        give(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
     }
 
     /// Changes the snapshot file. A failure arrives later, or is returned at once.

@@ -7,9 +7,10 @@ use crate::cluster::discovery::Discovery;
 use crate::cx::Cx;
 use crate::duties::Occasion;
 use crate::errand::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Ticket, Waiter, WorkErrand};
-use crate::exec::Exec;
+use crate::exec;
 use crate::handlers::answers;
 use crate::io::Outbox;
+use crate::survey::Topic;
 use villein_core::command::{Command, CommandId, Reply};
 use villein_core::io as node_io;
 use villein_core::text::Text;
@@ -22,16 +23,18 @@ impl Agent {
     }
 
     fn answer(&mut self, waiter: Waiter, reply: &Reply, out: &mut Outbox) {
+        if let (Reply::Calling { call }, Some(owner)) = (reply, waiter.call_owner()) {
+            self.owners.calls.insert(*call, owner);
+        }
         with_cx!(self, out, |cx| match waiter {
             Waiter::Join(number) => self.joins.on_reply(number, reply, cx),
             Waiter::Absence => self.lifecycle.on_announced(cx),
             Waiter::Leave => self.lifecycle.on_left(reply, cx),
-            Waiter::Exec(client) => self.exec.on_calling(client, reply, cx),
+            Waiter::Exec(client) => self.exec.asking.on_calling(client, reply, cx),
             Waiter::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
             Waiter::Farewell(want) => self.duties.on_sealed(want, reply, cx),
-            Waiter::Voter(asked) => self.duties.on_calling(asked, reply),
-            Waiter::Why(client, name) => self.why.on_calling(client, name, reply, cx),
-            Waiter::Heed(member) => self.heed.on_calling(&member, reply, cx),
+            Waiter::Survey(number, name) => self.surveys.on_calling(number, name, reply, cx),
+            Waiter::Heed(member) => self.heed.asking.on_calling(&member, reply, cx),
             Waiter::Nobody => {}
             Waiter::Http(conn) => self.http.on_reply(conn, reply, self.company.standing(), cx),
             Waiter::Work => self.work.on_told(reply, cx),
@@ -63,20 +66,20 @@ impl Agent {
                 }
                 Errand::Work(errand) => self.run_work_errand(errand, out),
                 Errand::Exec(client, asked) => {
-                    with_cx!(self, out, |cx| self.exec.ask(client, asked, cx));
+                    with_cx!(self, out, |cx| self.exec.asking.ask(client, asked, cx));
                 }
                 Errand::Stop(client) => with_cx!(self, out, |cx| {
-                    self.exec.stop(client, cx);
+                    self.exec.asking.stop(client, cx);
                     self.duties.give_back(client, cx);
                 }),
                 Errand::Lease(errand) => self.run_lease_errand(errand, out),
                 Errand::TellExec(client, records, more) => {
                     with_cx!(self, out, |cx| self.rpc.on_exec(client, &records, more, cx));
                 }
-                Errand::GoOnExec(call) => with_cx!(self, out, |cx| Exec::go_on(call, cx)),
+                Errand::GoOnExec(call) => with_cx!(self, out, |cx| exec::go_on(call, cx)),
                 Errand::Forget(conn) => with_cx!(self, out, |cx| {
-                    self.heed.forget(conn);
-                    self.exec.forget(conn, cx);
+                    self.heed.asking.forget(conn);
+                    self.exec.asking.forget(conn, cx);
                     self.duties.forget(conn, cx);
                 }),
                 Errand::Doctor(client, names) => self.examine(client, &names, out),
@@ -84,6 +87,11 @@ impl Agent {
                     with_cx!(self, out, |cx| self.rpc.on_found(client, &found, cx));
                 }
                 Errand::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, node, cx)),
+                Errand::Survey(survey) => with_cx!(self, out, |cx| self.surveys.add(*survey, cx)),
+                Errand::Surveyed(survey) => with_cx!(self, out, |cx| match survey.topic {
+                    Topic::Why(question) => question.answer(&survey.answers, cx),
+                    Topic::Duties(listing) => listing.answer(&survey.answers, cx),
+                }),
                 Errand::KeepNext => with_cx!(self, out, |cx| self.keeping.go_on(cx)),
                 Errand::Reply(waiter, reply) => self.answer(waiter, &reply, out),
                 Errand::Running => with_cx!(self, out, |cx| {
@@ -114,6 +122,9 @@ impl Agent {
         let id = CommandId(self.next_command);
         self.next_command += 1;
         self.waiters.insert(id, waiter);
+        if let Command::HangUp(call) = &command {
+            self.owners.calls.remove(call);
+        }
         let sets_tags = matches!(command, Command::SetTags(_));
         self.tell_node(node_io::Input::Command { id, command }, out);
         if sets_tags {
@@ -125,7 +136,7 @@ impl Agent {
         with_cx!(self, out, |cx| match errand {
             WorkErrand::Drain(client, drained) => self.work.drain(client, drained, cx),
             WorkErrand::Retire(client) => self.work.retire(client, cx),
-            WorkErrand::Heed(client, wanted) => self.heed.begin(client, &wanted, cx),
+            WorkErrand::Heed(client, wanted) => self.heed.asking.begin(client, &wanted, cx),
         });
     }
 

@@ -3,7 +3,7 @@
 use super::Agent;
 use crate::cx::Cx;
 use crate::escape;
-use crate::io::{Conn, Outbox, Socket};
+use crate::io::{Conn, ConnOp, Outbox, Socket};
 use villein_core::io::{self as node_io, StreamOp};
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -26,16 +26,16 @@ impl Agent {
                     match op {
                         StreamOp::Connect { to } => {
                             self.doctor.on_dial(id, to, self.clock.now);
-                            out.connect(conn, to);
+                            out.on(conn, ConnOp::Connect { to });
                         }
                         StreamOp::Write(bytes) => out.write(conn, bytes),
                         StreamOp::Close => {
                             self.doctor.on_dialed(id);
-                            out.close(conn);
+                            out.on(conn, ConnOp::Close);
                         }
                         StreamOp::Abort => {
                             self.doctor.on_dialed(id);
-                            out.abort(conn);
+                            out.on(conn, ConnOp::Abort);
                         }
                     }
                 }
@@ -75,26 +75,8 @@ impl Agent {
                 with_cx!(self, out, |cx| self.lifecycle.on_name_lost(votes, cx));
                 return;
             }
-            Event::Call { call, news } => {
-                with_cx!(self, out, |cx| {
-                    if !self.why.on_call(*call, news, cx)
-                        && !self.doctor.on_call(*call, news, cx)
-                        && !self.duties.on_call(*call, news, cx)
-                        && !self.heed.on_call(*call, news, cx)
-                    {
-                        self.exec.on_call(*call, news, cx);
-                    }
-                });
-                return;
-            }
-            Event::Told { from, body } => {
-                with_cx!(self, out, |cx| {
-                    if !self.duties.on_told(*from, body, cx) {
-                        self.doctor.on_told(*from, body, cx);
-                    }
-                });
-                return;
-            }
+            Event::Call { call, news } => return self.on_call(*call, news, out),
+            Event::Told { from, body } => return self.on_told(*from, body, out),
             Event::KeyringChanged { token, keys } => {
                 with_cx!(self, out, |cx| self.keeping.keep_keyring(*token, keys, cx));
                 return;

@@ -14,6 +14,7 @@ use crate::escape;
 use crate::handlers::script;
 use crate::io::{ChildId, Kill, Printed, Signal};
 use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE};
+use crate::owners::ChildOwner;
 use crate::report::banner;
 use villein_core::command::{Command, Outage, Reply};
 use villein_core::note::Level;
@@ -163,7 +164,7 @@ impl Lifecycle {
         let Some(service) = &cx.config.surroundings.service else {
             return self.decide(signal, graceful, "", cx);
         };
-        let (question, program) = (cx.new_child(), ending::question(service));
+        let (question, program) = (cx.owners.new_child(ChildOwner::Lifecycle), ending::question(service));
         cx.out.run(question, program);
         let until = cx.clock.now + ENDING_QUESTION;
         self.phase = Phase::Asking { signal, leaves: graceful, question, until };

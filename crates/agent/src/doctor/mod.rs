@@ -234,8 +234,8 @@ impl Doctor {
         }
     }
 
-    /// Handles what happens in a call. Returns whether the call is one of this part.
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
+    /// Handles what happens in a call.
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if let Some(&asking) = self.passed.get(&call) {
             if let CallNews::Heard { body, .. } = news {
                 cx.command(Waiter::Nobody, Command::Say { call: asking, body: body.clone() });
@@ -244,17 +244,15 @@ impl Doctor {
                 cx.command(Waiter::Nobody, Command::HangUp(asking));
             }
             self.passed.remove(&call);
-            return true;
+            return;
         }
         if let Some(test) = self.tests.values_mut().find(|test| test.calls.contains(&call)) {
-            test.on_call(call, news, cx);
-            return true;
+            return test.on_call(call, news, cx);
         }
         if let Some(visit) = self.visits.values_mut().find(|visit| visit.greeting == Some(call)) {
-            visit.on_greeting(news);
-            return true;
+            return visit.on_greeting(news);
         }
-        let CallNews::Heard { body, .. } = news else { return false };
+        let CallNews::Heard { body, .. } = news else { return };
         match Words::decode(body) {
             Some(Words::Examine(question)) => self.visit(Some(call), &question, cx),
             Some(Words::PassOn { node, question }) => pass_on(call, node, question, cx),
@@ -264,9 +262,8 @@ impl Doctor {
                 }
                 cx.command(Waiter::Nobody, Command::HangUp(call));
             }
-            _ => return false,
+            _ => {}
         }
-        true
     }
 
     /// Begins with what another agent asks for. Without a call, the answer is a datagram.

@@ -7,7 +7,8 @@
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::escape;
-use crate::io::{Contents, FileId, FileOp, Held as File};
+use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::owners::FileOwner;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -26,8 +27,7 @@ pub(super) struct Found {
 /// The files, and the operations on them that are under way.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
-    operations: u64,
-    under_way: BTreeMap<u64, Task>,
+    under_way: BTreeMap<FileId, Task>,
     found: Found,
     /// What the last voter has granted; empty if that is not known.
     memory: Vec<u8>,
@@ -45,8 +45,6 @@ enum Task {
 /// What has become of an operation.
 #[derive(Debug)]
 pub(super) enum News {
-    /// Other operations are still under way, or it was none of this part.
-    None,
     /// All files have been read.
     Read(Found),
     /// A number has been written, or not.
@@ -73,16 +71,15 @@ impl Disk {
     /// Writes down what this voter has granted. It does not vote any more.
     pub(super) fn leave(&mut self, memory: &[u8], cx: &mut Cx<'_>) {
         if let Some(path) = memory_path(cx.config) {
-            let id = self.begin(Task::TakeMemory);
+            let id = self.begin(Task::TakeMemory, cx);
             cx.out.file(id, path, FileOp::Keep(Contents(memory)));
         }
     }
 
-    fn begin(&mut self, task: Task) -> FileId {
-        self.operations += 1;
-        self.under_way.insert(self.operations, task);
-        // The part that writes files for other programs counts up from 0.
-        FileId(u64::MAX - self.operations)
+    fn begin(&mut self, task: Task, cx: &mut Cx<'_>) -> FileId {
+        let id = cx.owners.new_file(FileOwner::Voter);
+        self.under_way.insert(id, task);
+        id
     }
 
     /// Keeps a bound above the numbers of all leases. Without a file, the time of day takes its place.
@@ -102,7 +99,7 @@ impl Disk {
             Task::ReadLongest | Task::Longest(_) => path(cx.config, ".longest"),
         };
         let Some(path) = path else { return false };
-        let id = self.begin(task);
+        let id = self.begin(task, cx);
         let number = match task {
             Task::TakeMemory => {
                 cx.out.file(id, path, FileOp::Take);
@@ -119,18 +116,14 @@ impl Disk {
         true
     }
 
-    /// Handles the end of an operation; `None` if it is of another part.
+    /// Handles the end of an operation; `None` while others are under way.
     pub(super) fn on_file(
         &mut self,
         id: FileId,
-        result: &Result<Option<File>, &str>,
+        result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
     ) -> Option<News> {
-        let operation = u64::MAX - id.0;
-        if operation > u64::MAX / 2 {
-            return None;
-        }
-        let Some(task) = self.under_way.remove(&operation) else { return Some(News::None) };
+        let task = self.under_way.remove(&id)?;
         if let Err(why) = result {
             let why = escape::line(why.as_bytes());
             let text = match task {
@@ -148,9 +141,9 @@ impl Disk {
         }
         let kept = result.as_ref().ok().and_then(Option::as_ref);
         if let Task::TakeMemory = task {
-            self.memory = kept.map(|File(bytes)| bytes.clone()).unwrap_or_default();
+            self.memory = kept.map(|FileContents(bytes)| bytes.clone()).unwrap_or_default();
         }
-        let text = kept.map(|File(bytes)| String::from_utf8_lossy(bytes));
+        let text = kept.map(|FileContents(bytes)| String::from_utf8_lossy(bytes));
         let number = text.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         match task {
             Task::TakeMemory => {}
@@ -165,8 +158,7 @@ impl Disk {
                 return Some(News::Saved(Input::SavedTime(self.found.longest)));
             }
         }
-        let is_last = self.under_way.is_empty();
-        Some(if is_last { News::Read(self.found) } else { News::None })
+        self.under_way.is_empty().then_some(News::Read(self.found))
     }
 }
 

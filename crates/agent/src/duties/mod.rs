@@ -24,8 +24,7 @@ use self::absence::Absence;
 use self::clearing::Clearing;
 use self::disk::{Disk, Found, News};
 use self::guards::Guards;
-use self::listing::Listing;
-pub(crate) use self::listing::{Asked, Occasion};
+pub(crate) use self::listing::{Listing, Occasion};
 use self::offered::Offered;
 use self::offers::Offers;
 use self::spreading::Spreading;
@@ -34,8 +33,8 @@ use self::ways::Ways;
 use crate::cx::Cx;
 use crate::errand::{Errand, LeaseErrand, Ticket, Waiter};
 use crate::escape;
-use crate::io::{ChildId, ChildStatus, FileId, Held as File, Printed};
-use crate::words::Words;
+use crate::io::{FileContents, FileId};
+use crate::words::{KnownLeases, Words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -49,7 +48,7 @@ use villein_rpc::request::{Lock, Resume};
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
-const MARK: [u8; 8] = [0; 8];
+pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
 
 /// First word about a lease that this host holds, in `info`.
 pub(crate) const HELD: &str = "held";
@@ -73,11 +72,10 @@ pub(crate) struct Duties {
     /// Requests from before the file was read.
     early: Vec<(Ticket, Lock)>,
     disk: Disk,
-    offered: Offered,
+    pub(crate) offered: Offered,
     offers: Offers,
     absence: Absence,
     guards: Guards,
-    listing: Listing,
     spreading: Spreading,
     ways: Ways,
     /// Set when the agent is about to end.
@@ -110,7 +108,6 @@ impl Duties {
             offers: Offers::default(),
             absence: Absence::default(),
             guards: Guards::default(),
-            listing: Listing::default(),
             spreading: Spreading::default(),
             ways: Ways::default(),
             clearing: None,
@@ -366,9 +363,8 @@ impl Duties {
         self.offers.repeat(name, cx);
     }
 
-    /// Takes a message about leases. Returns whether it is one.
-    pub(crate) fn on_told(&mut self, sender: SocketAddr, body: &[u8], cx: &mut Cx<'_>) -> bool {
-        let Some(words) = body.strip_prefix(&MARK) else { return false };
+    /// Takes a message about leases.
+    pub(crate) fn on_told(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
         match Words::decode(words) {
             Some(Words::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
@@ -382,41 +378,28 @@ impl Duties {
             Some(Words::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
             _ => {}
         }
-        true
+    }
+
+    /// Knowledge of this host as a voter; `None` if it is none.
+    fn known(&self, cx: &Cx<'_>) -> Option<KnownLeases> {
+        listing::own(self.leases.as_ref()?, self.now(cx))
     }
 
     /// Begins to list all leases for this client.
-    pub(crate) fn list(&mut self, ticket: Ticket, occasion: Occasion, cx: &mut Cx<'_>) {
-        let own = self.leases.as_ref().and_then(|leases| listing::own(leases, self.now(cx)));
-        self.listing.begin((ticket, occasion), own, self.offers.known(cx), cx);
+    pub(crate) fn list(&self, ticket: Ticket, occasion: Occasion, cx: &mut Cx<'_>) {
+        Listing::begin((ticket, occasion), self.known(cx), self.offers.known(cx), cx);
     }
 
-    /// Handles the reply to a call that asks a voter.
-    pub(crate) fn on_calling(&mut self, asked: Asked, reply: &Reply) {
-        self.listing.on_calling(asked, reply);
-    }
-
-    /// Handles what happens in a call. Returns whether the call is one of this part.
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
-        if let CallNews::Heard { body, .. } = news
-            && let Some(question @ (Words::ListLeases | Words::ListDuties)) = Words::decode(body)
-        {
-            let known = self.leases.as_ref().and_then(|leases| listing::own(leases, self.now(cx)));
-            let body = match known {
-                Some(known) if question == Words::ListDuties => {
-                    Words::Duties(known, self.offers.known(cx)).encode()
-                }
-                known => Words::Leases(known).encode(),
-            };
-            cx.command(Waiter::Nobody, Command::Say { call, body });
-            return true;
-        }
-        self.listing.on_call(call, news, cx)
-    }
-
-    /// Handles the end of a program, which may be the guard of a duty.
-    pub(crate) fn on_ended(&mut self, child: (ChildId, &ChildStatus), errors: &Printed<'_>, cx: &mut Cx<'_>) {
-        self.offered.on_ended(child, errors, cx);
+    /// Answers another agent that lists the leases.
+    pub(crate) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let CallNews::Heard { body, .. } = news else { return };
+        let answer = match self.known(cx) {
+            Some(known) if Words::decode(body) == Some(Words::ListDuties) => {
+                Words::Duties(known, self.offers.known(cx))
+            }
+            known => Words::Leases(known),
+        };
+        cx.command(Waiter::Nobody, Command::Say { call, body: answer.encode() });
     }
 
     /// Does what is due. `takes_work` says whether an operator or a check has taken this host out.
@@ -431,7 +414,6 @@ impl Duties {
             self.absence.look(cx);
         }
         self.look_whether_over(cx);
-        self.listing.on_tick(cx);
         self.spreading.on_tick(cx);
     }
 
@@ -449,33 +431,27 @@ impl Duties {
         let own = [
             self.offered.deadline(),
             self.absence.deadline(),
-            self.listing.deadline(),
             self.spreading.deadline(),
             self.clearing_ends(),
         ];
         own.into_iter().chain([leases]).flatten().min()
     }
 
-    /// Handles the end of an operation on a file. Returns whether it was one of this part.
+    /// Handles the end of an operation on a file of this voter.
     pub(crate) fn on_file(
         &mut self,
         id: FileId,
-        result: &Result<Option<File>, &str>,
+        result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
-    ) -> bool {
-        if self.offered.on_file(id, result, cx) {
-            return true;
-        }
+    ) {
         match self.disk.on_file(id, result, cx) {
-            None => return false,
-            Some(News::None) => {}
+            None => {}
             Some(News::Read(found)) => {
                 self.found = Some(found);
                 self.start(cx);
             }
             Some(News::Saved(input)) => self.give(input, cx),
         }
-        true
     }
 }
 
@@ -517,7 +493,7 @@ fn tell(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
 
 /// A message about leases from this agent.
 fn packed(own: &[u8], message: &[u8]) -> Box<[u8]> {
-    [&MARK[..], &Words::Lease { from: own, message }.encode()].concat().into()
+    [&LEASE_MARK[..], &Words::Lease { from: own, message }.encode()].concat().into()
 }
 
 fn address(member: &Member) -> SocketAddr {

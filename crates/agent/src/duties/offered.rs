@@ -15,8 +15,9 @@ use crate::errand::{Errand, LeaseErrand, Ticket};
 use crate::escape;
 use crate::guard;
 use crate::handlers::ending::reason;
-use crate::io::{ChildId, ChildStatus, FileId, FileOp, Held, Kill, Printed, Program};
+use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Kill, Printed, Program};
 use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
+use crate::owners::{ChildOwner, FileOwner};
 use crc32fast::Hasher;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -94,15 +95,13 @@ fn fault(spec: &DutySpec) -> Option<(&'static str, String)> {
 
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
-pub(super) struct Offered {
+pub(crate) struct Offered {
     /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
     has_begun: bool,
     is_running: bool,
     /// Whether the agent runs and this host takes work, as of the last tick.
     is_open: bool,
     duties: Vec<Duty>,
-    /// Number of looks for guards of earlier agents.
-    looks: u64,
 }
 
 #[derive(Debug)]
@@ -150,7 +149,7 @@ impl Duty {
 
     fn start(&mut self, is_open: bool, cx: &mut Cx<'_>) {
         if let Some(spec) = &self.spec {
-            let (id, began) = (cx.new_child(), cx.clock.now);
+            let (id, began) = (cx.owners.new_child(ChildOwner::Guards), cx.clock.now);
             let is_ending = !(is_open && self.is_offered);
             cx.out.run(id, guard_of(spec, is_ending, cx));
             self.guard = Some(Guard::Started { id, began, is_ending });
@@ -234,8 +233,7 @@ impl Offered {
                     duty.start(self.is_open, cx);
                     continue;
                 }
-                let id = FileId(LOOKS + self.looks);
-                self.looks += 1;
+                let id = cx.owners.new_file(FileOwner::Guards);
                 cx.out.file(id, guard_file(folder, &duty.name), FileOp::ReadLocked);
                 duty.guard = Some(Guard::Sought(id));
             }
@@ -243,23 +241,22 @@ impl Offered {
         self.duties.retain(|duty| duty.is_offered || duty.guard.is_some() || duty.needs_guard(false));
     }
 
-    /// Handles the end of a look for the guard of an earlier agent. Returns whether it was one.
-    pub(super) fn on_file(
+    /// Handles the end of a look for the guard of an earlier agent.
+    pub(crate) fn on_file(
         &mut self,
         id: FileId,
-        result: &Result<Option<Held>, &str>,
+        result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
-    ) -> bool {
+    ) {
         let is_its = |guard: &mut Guard| matches!(guard, Guard::Sought(look) if *look == id);
         let sought = self.duties.iter_mut().find_map(|duty| duty.guard.take_if(is_its).map(|_| duty));
-        let Some(duty) = sought else { return (LOOKS..LOOKS * 2).contains(&id.0) };
+        let Some(duty) = sought else { return };
         if let Ok(Some(_)) = result {
             // It connects to this agent within moments, or ends.
             duty.next = cx.clock.now + GUARD_LOOK;
         } else if duty.needs_guard(self.is_open) {
             duty.start(self.is_open, cx);
         }
-        true
     }
 
     /// Takes note of a guard that speaks to this agent. It may be one that an earlier agent has started.
@@ -293,8 +290,8 @@ impl Offered {
         }
     }
 
-    /// Handles the end of a program, which may be a guard.
-    pub(super) fn on_ended(
+    /// Handles the end of a guard.
+    pub(crate) fn on_ended(
         &mut self,
         (id, status): (ChildId, &ChildStatus),
         errors: &Printed<'_>,

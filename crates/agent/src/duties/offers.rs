@@ -4,7 +4,7 @@
 //! offers when they change, and when a voter tells its list: at its start and every minute. Invariant: offers are only
 //! shown; no lease depends on them.
 
-use super::{Duties, MARK, address};
+use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::errand::Waiter;
 use crate::limits::{FINDING_NAMES, LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE};
@@ -48,7 +48,7 @@ impl Offers {
         let sum = crc32fast::hash(&words(0, &self.own));
         let none = self.own.is_empty().then_some(&[][..]);
         for part in self.own.chunks(OFFERS_AT_ONCE).chain(none) {
-            let body = [&MARK[..], &words(sum, part)].concat().into();
+            let body = [&LEASE_MARK[..], &words(sum, part)].concat().into();
             cx.command(Waiter::Nobody, Command::Tell { to, body });
         }
     }

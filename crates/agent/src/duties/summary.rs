@@ -2,11 +2,10 @@
 //!
 //! Invariant: a host counts as the holder of a lease only if a majority of the voters says so.
 
-use super::listing::Answer;
 use super::reasons;
 use crate::cx::Cx;
 use crate::limits::FINDING_NAMES;
-use crate::words::{KnownLease, Offer};
+use crate::words::{KnownLease, KnownLeases, Offer};
 use std::collections::BTreeMap;
 use villein_core::text::Text;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
@@ -24,31 +23,26 @@ pub(crate) const STARTED: &str = "voters have just started";
 pub(super) type Offered = BTreeMap<Text, BTreeMap<Text, Offer>>;
 
 /// Makes one list of what the voters know.
-pub(super) fn merged(voters: Vec<(Text, Answer)>, offers: &Offered, cx: &Cx<'_>) -> Duties {
+pub(super) fn merged(
+    voters: Vec<(Text, Result<KnownLeases, String>)>,
+    offers: &Offered,
+    cx: &Cx<'_>,
+) -> Duties {
     let majority = voters.len() / 2 + 1;
-    let lists = |list: u64| {
-        let same =
-            |(_, answer): &&(Text, Answer)| matches!(answer, Answer::Known(known) if known.list == list);
-        voters.iter().filter(same).count()
-    };
+    let lists = || voters.iter().filter_map(|(_, known)| Some(known.as_ref().ok()?.list));
     // The list that most voters have is the one that counts.
-    let known = voters.iter().filter_map(|(_, answer)| match answer {
-        Answer::Known(known) => Some(known.list),
-        _ => None,
-    });
-    let list = known.max_by_key(|list| lists(*list));
+    let list = lists().max_by_key(|list| lists().filter(|other| other == list).count());
     let mut told = Duties::default();
     let mut leases: BTreeMap<Text, Vec<KnownLease>> =
         offers.keys().map(|name| (name.clone(), Vec::new())).collect();
     for (node, answer) in voters {
         let why = match answer {
-            Answer::Awaited => "it does not answer".to_owned(),
-            Answer::Missing(why) => why,
-            Answer::Known(known) if Some(known.list) != list => {
+            Err(why) => why,
+            Ok(known) if Some(known.list) != list => {
                 "it has other voters or another lease time: lease_voters and lease_time must be the same on all hosts"
                     .to_owned()
             }
-            Answer::Known(known) => {
+            Ok(known) => {
                 for lease in known.leases {
                     leases.entry(lease.name.clone()).or_default().push(lease);
                 }

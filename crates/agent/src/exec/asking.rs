@@ -23,14 +23,14 @@ const TOO_MANY: &str = "this agent has too many commands under way: run fewer at
 
 /// Commands that clients of this agent have asked for.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(crate) struct Asking {
     calls: BTreeMap<StreamId, Ticket>,
     /// Commands that wait for the end of a restart.
     postponed: BTreeMap<Ticket, request::Exec>,
 }
 
 impl Asking {
-    pub(super) fn ask(&mut self, client: Ticket, asked: request::Exec, cx: &mut Cx<'_>) {
+    pub(crate) fn ask(&mut self, client: Ticket, asked: request::Exec, cx: &mut Cx<'_>) {
         let refuse = |why: &str, cx: &mut Cx<'_>| tell_end(client, ExecEnd::Refused(why.into()), cx);
         let length: usize = asked.command.iter().map(|word| word.len() + 1).sum();
         let input = asked.input.as_deref().unwrap_or_default();
@@ -66,14 +66,14 @@ impl Asking {
     }
 
     /// Asks the hosts whose restart is over.
-    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let due: Vec<_> = self.postponed.extract_if(.., |_, asked| !is_restarting(asked, cx)).collect();
         for (client, asked) in due {
             self.ask(client, asked, cx);
         }
     }
 
-    pub(super) fn on_calling(&mut self, client: Ticket, reply: &Reply, cx: &mut Cx<'_>) {
+    pub(crate) fn on_calling(&mut self, client: Ticket, reply: &Reply, cx: &mut Cx<'_>) {
         if let Reply::Calling { call } = reply {
             self.calls.insert(*call, client);
         } else {
@@ -81,7 +81,7 @@ impl Asking {
         }
     }
 
-    pub(super) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
         if self.postponed.remove(&client).is_some() {
             let why = "its agent is being restarted; the command will not begin";
             return tell_end(client, ExecEnd::Lost(why.into()), cx);
@@ -100,11 +100,7 @@ impl Asking {
         );
     }
 
-    pub(super) fn go_on(call: StreamId, cx: &mut Cx<'_>) {
-        say(call, &Words::GoOn, cx);
-    }
-
-    pub(super) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+    pub(crate) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
         self.postponed.retain(|client, _| client.conn != conn);
         self.calls.retain(|call, client| {
             let stays = client.conn != conn;
@@ -115,7 +111,7 @@ impl Asking {
         });
     }
 
-    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let Some(&client) = self.calls.get(&call) else { return };
         let end = match news {
             CallNews::Lost(why) => Some(ExecEnd::Lost(lost(why).into())),
@@ -149,6 +145,11 @@ impl Asking {
             tell_end(client, end, cx);
         }
     }
+}
+
+/// Asks for the next part of an output, because the client has room for it.
+pub(crate) fn go_on(call: StreamId, cx: &mut Cx<'_>) {
+    say(call, &Words::GoOn, cx);
 }
 
 fn is_restarting(asked: &request::Exec, cx: &Cx<'_>) -> bool {

@@ -10,6 +10,7 @@ use crate::escape;
 use crate::handlers::ending::{Enforced, Limit, failure};
 use crate::io::{ChildId, ChildStatus, Printed, Program};
 use crate::limits::EXEC_RUNNING;
+use crate::owners::ChildOwner;
 use crate::words::{Request, Words};
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -21,7 +22,7 @@ use villein_core::time::Instant;
 
 /// Commands that run here for others, or whose output is not sent yet.
 #[derive(Debug, Default)]
-pub(super) struct Running {
+pub(crate) struct Running {
     runs: Vec<Run>,
 }
 
@@ -42,7 +43,7 @@ struct Run {
 }
 
 impl Running {
-    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let run = self.runs.iter_mut().find(|run| run.call == Some(call));
         match (news, run) {
             (CallNews::Lost(_), Some(run)) => run.call = None,
@@ -78,7 +79,7 @@ impl Running {
             let body = Words::Refused(&why).encode();
             return cx.command(Waiter::Nobody, Command::Say { call, body });
         }
-        let child = cx.new_child();
+        let child = cx.owners.new_child(ChildOwner::Exec);
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
             user: cx.config.exec.user.as_ref().map(|user| user.to_vec()),
@@ -123,7 +124,7 @@ impl Running {
         Err(refused.to_owned())
     }
 
-    pub(super) fn on_ended(
+    pub(crate) fn on_ended(
         &mut self,
         (id, status): (ChildId, ChildStatus),
         output: &Printed<'_>,
@@ -137,7 +138,7 @@ impl Running {
     }
 
     /// Starts new commands, and ends those that somebody has stopped.
-    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         for run in &mut self.runs {
             if let Some((child, program)) = run.child.zip(run.program.take()) {
                 cx.log(Level::Info, "agent", &format!("Running {}", run.shown));
@@ -154,7 +155,7 @@ impl Running {
         self.runs.retain(Run::is_needed);
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.runs.iter().filter(|run| run.child.is_some()).filter_map(|run| run.limit.deadline()).min()
     }
 }

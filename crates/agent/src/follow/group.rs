@@ -14,6 +14,7 @@ use crate::handlers::command::Command;
 use crate::handlers::refusal::explained;
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
+use crate::owners::{ChildOwner, FileOwner};
 use std::path::PathBuf;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -235,7 +236,7 @@ impl Group {
                     Some(file) if running.purpose.spares(file, now) => Ok(now.unwrap_or_default().to_vec()),
                     Some(file) => match file.unread_template() {
                         Some(template) => {
-                            let id = cx.new_file();
+                            let id = cx.owners.new_file(FileOwner::Follower);
                             cx.out.file(id, template.to_owned(), FileOp::ReadTemplate { target: path });
                             running.awaited = Awaited::Template(id);
                             self.running = Some(running);
@@ -247,9 +248,11 @@ impl Group {
                 self.running = Some(running);
                 return self.go_on(Answer::Made(made), record, cx);
             }
-            Wish::Run(line) => Awaited::Command(Command::start(&line, FILE_COMMAND, cx)),
+            Wish::Run(line) => {
+                Awaited::Command(Command::start(ChildOwner::Follower, &line, FILE_COMMAND, cx))
+            }
             Wish::File(path, op) => {
-                let id = cx.new_file();
+                let id = cx.owners.new_file(FileOwner::Follower);
                 cx.out.file(id, path, op);
                 Awaited::File(id)
             }

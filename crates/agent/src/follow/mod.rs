@@ -30,7 +30,7 @@ use self::schedule::Urgency;
 use crate::cluster::company::Doubt;
 use crate::config::table::FileSpec;
 use crate::cx::Cx;
-use crate::io::{ChildId, ChildStatus, FileId, Held};
+use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -193,7 +193,12 @@ impl Follower {
     }
 
     /// Handles the end of an operation on a file.
-    pub(crate) fn on_file(&mut self, id: FileId, result: Result<Option<Held>, &str>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.record.on_file(id, &result, cx);
         for group in &mut self.groups {

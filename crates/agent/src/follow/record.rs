@@ -6,6 +6,7 @@
 use crate::cx::Cx;
 use crate::escape;
 use crate::io::{Contents, FileId, FileOp};
+use crate::owners::FileOwner;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -40,7 +41,7 @@ impl Record {
         });
         match &self.path {
             Some(path) => {
-                let id = cx.new_file();
+                let id = cx.owners.new_file(FileOwner::Follower);
                 cx.out.file(id, path.clone(), FileOp::Read);
                 self.awaited = Some(id);
             }
@@ -87,7 +88,7 @@ impl Record {
             bytes.extend_from_slice(path.as_os_str().as_bytes());
             bytes.push(b'\n');
         }
-        let id = cx.new_file();
+        let id = cx.owners.new_file(FileOwner::Follower);
         cx.out.file(id, list.clone(), FileOp::Keep(Contents(&bytes)));
         self.awaited = Some(id);
     }

@@ -3,6 +3,7 @@
 use super::ending::{Enforced, Limit, reason};
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, Spawn};
+use crate::owners::ChildOwner;
 use villein_core::gotext;
 use villein_core::time::{Duration, Instant};
 
@@ -16,8 +17,8 @@ pub(crate) struct Command {
 
 impl Command {
     /// Starts a command line in a shell.
-    pub(crate) fn start(line: &[u8], longest: Duration, cx: &mut Cx<'_>) -> Command {
-        let id = cx.new_child();
+    pub(crate) fn start(owner: ChildOwner, line: &[u8], longest: Duration, cx: &mut Cx<'_>) -> Command {
+        let id = cx.owners.new_child(owner);
         let spawn = Spawn {
             command: line.to_vec(),
             env: Vec::new(),

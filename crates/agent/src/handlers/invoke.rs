@@ -20,6 +20,7 @@ mod restore;
 mod run;
 
 use crate::counters::Exit;
+use crate::owners::ChildOwner;
 
 use self::keeper::Keeper;
 use self::lane::{Lane, Waiting};
@@ -232,7 +233,7 @@ impl Invoker {
             self.end(run, End { status: Some(&status), output: b"", output_total: 0 }, cx);
             return;
         };
-        let id = cx.new_child();
+        let id = cx.owners.new_child(ChildOwner::Handlers);
         self.runs.insert(id, run);
         self.keeper.started(number, lane_id, id, None);
         self.keeper.hand_over(Some((id, again)), cx);
@@ -279,6 +280,7 @@ mod tests {
         config: Config,
         node: Node,
         counters: Counters,
+        owners: crate::owners::Owners,
         log: Log,
         telemetry: Telemetry,
         errands: VecDeque<Errand>,
@@ -300,6 +302,7 @@ mod tests {
             Bench {
                 node: Node::new(config.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
                 counters: Counters::default(),
+                owners: crate::owners::Owners::default(),
                 log: Log::new(&config),
                 telemetry: Telemetry::new(&config),
                 errands: VecDeque::new(),
@@ -321,6 +324,7 @@ mod tests {
                 journal: &Journal::new("n".into()),
                 roster: &mut Roster::default(),
                 counters: &mut self.counters,
+                owners: &mut self.owners,
                 telemetry: &mut self.telemetry,
                 log: &mut self.log,
                 errands: &mut self.errands,

@@ -12,7 +12,7 @@ use villein_core::member::CallNews;
 
 /// Questions of other hosts. Their number is that of the calls that a node takes.
 #[derive(Debug, Default)]
-pub(super) struct Answering {
+pub(crate) struct Answering {
     questions: Vec<Question>,
 }
 
@@ -25,23 +25,17 @@ struct Question {
 }
 
 impl Answering {
-    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews) -> bool {
-        let before = self.questions.len();
-        match news {
-            CallNews::Heard { body, .. } => {
-                let Some(Words::Heed { node, out }) = Words::decode(body) else { return false };
-                let saying = Saying::new(node.into(), out.map(Into::into));
-                self.questions.push(Question { call, saying, told: String::new() });
-                true
-            }
-            CallNews::Lost(_) => {
-                self.questions.retain(|question| question.call != call);
-                self.questions.len() < before
-            }
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews) {
+        self.questions.retain(|question| question.call != call);
+        if let CallNews::Heard { body, .. } = news
+            && let Some(Words::Heed { node, out }) = Words::decode(body)
+        {
+            let saying = Saying::new(node.into(), out.map(Into::into));
+            self.questions.push(Question { call, saying, told: String::new() });
         }
     }
 
-    pub(super) fn on_tick(&mut self, (follower, names): (&mut Follower, &mut Names), cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, (follower, names): (&mut Follower, &mut Names), cx: &mut Cx<'_>) {
         self.questions.retain_mut(|question| {
             let obstacle = question.saying.obstacle(follower, names, cx);
             if obstacle.as_ref() != Some(&question.told) {

@@ -32,7 +32,7 @@ pub(crate) struct Own {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(crate) struct Asking {
     clients: BTreeMap<Ticket, Client>,
     inquiry: Option<Inquiry>,
 }
@@ -81,21 +81,21 @@ enum Step {
 }
 
 impl Asking {
-    pub(super) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
+    pub(crate) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
         let until = cx.clock.now + Duration::from_nanos(wanted.timeout);
         let client_of = Client { until, wants_work: wanted.work, wants_duties: wanted.duties };
         self.clients.insert(client, client_of);
     }
 
-    pub(super) fn awaits_work(&self) -> bool {
+    pub(crate) fn awaits_work(&self) -> bool {
         self.clients.values().any(|client| client.wants_work)
     }
 
-    pub(super) fn forget(&mut self, conn: u64) {
+    pub(crate) fn forget(&mut self, conn: u64) {
         self.clients.retain(|client, _| client.conn != conn);
     }
 
-    pub(super) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
+    pub(crate) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
         let other = self.inquiry.as_mut().and_then(|inquiry| inquiry.others.get_mut(name));
         match (other.filter(|other| other.step == Step::Calling), reply) {
             (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
@@ -106,10 +106,10 @@ impl Asking {
         }
     }
 
-    pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let others = self.inquiry.iter_mut().flat_map(|inquiry| inquiry.others.values_mut());
         let Some(other) = others.into_iter().find(|other| other.step == Step::Asked(call)) else {
-            return false;
+            return;
         };
         let answer = match news {
             CallNews::Heard { body, .. } => match Words::decode(body) {
@@ -121,7 +121,7 @@ impl Asking {
         match answer {
             Some(Some(obstacle)) => {
                 other.why = obstacle;
-                return true;
+                return;
             }
             Some(None) => other.step = Step::Heeded,
             None => {
@@ -130,10 +130,9 @@ impl Asking {
             }
         }
         cx.command(Waiter::Nobody, Command::HangUp(call));
-        true
     }
 
-    pub(super) fn on_tick(
+    pub(crate) fn on_tick(
         &mut self,
         (follower, names): (&mut Follower, &mut Names),
         own: impl FnOnce() -> Own,
@@ -177,7 +176,7 @@ impl Asking {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let until = self.clients.values().map(|client| client.until).min()?;
         let inquiry = self.inquiry.as_ref().and_then(|inquiry| inquiry.next);
         Some(inquiry.map_or(until, |due| due.min(until)))

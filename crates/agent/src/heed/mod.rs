@@ -14,22 +14,16 @@ pub(crate) use self::asking::Own;
 use self::answering::Answering;
 use self::asking::Asking;
 use crate::cx::Cx;
-use crate::errand::Ticket;
 use crate::follow::Follower;
 use crate::follow::host::OUT;
 use crate::names::Names;
-use villein_core::command::Reply;
-use villein_core::io::StreamId;
-use villein_core::member::CallNews;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_rpc::request;
 
 /// Both sides of this agent.
 #[derive(Debug, Default)]
 pub(crate) struct Heed {
-    asking: Asking,
-    answering: Answering,
+    pub(crate) asking: Asking,
+    pub(crate) answering: Answering,
 }
 
 /// What a host says of its work, and how far this agent has followed.
@@ -61,51 +55,5 @@ impl Saying {
             cx.node.changes()
         });
         follower.obstacle(&member, known, cx)
-    }
-}
-
-impl Heed {
-    /// Answers a client when all members have followed, or when its time is over.
-    pub(crate) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
-        self.asking.begin(client, wanted, cx);
-    }
-
-    /// Whether a client waits until this host takes work.
-    pub(crate) fn awaits_work(&self) -> bool {
-        self.asking.awaits_work()
-    }
-
-    /// Forgets the requests of a client that is gone.
-    pub(crate) fn forget(&mut self, conn: u64) {
-        self.asking.forget(conn);
-    }
-
-    /// Handles the reply to the call of this member.
-    pub(crate) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
-        self.asking.on_calling(name, reply, cx);
-    }
-
-    /// Handles what happens in a call. Returns whether the call is one of this part.
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
-        if call.is_dialed() {
-            self.asking.on_call(call, news, cx)
-        } else {
-            self.answering.on_call(call, news)
-        }
-    }
-
-    /// Looks who has followed. `own` is what else keeps this host from being what its clients wait for.
-    pub(crate) fn on_tick(
-        &mut self,
-        (follower, names): (&mut Follower, &mut Names),
-        own: impl FnOnce() -> Own,
-        cx: &mut Cx<'_>,
-    ) {
-        self.answering.on_tick((follower, names), cx);
-        self.asking.on_tick((follower, names), own, cx);
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.asking.deadline()
     }
 }

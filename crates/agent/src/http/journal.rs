@@ -10,6 +10,7 @@ use super::records::line;
 use crate::cx::Cx;
 use crate::io::{Contents, FileId, FileOp};
 use crate::limits::{HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_RECORDS};
+use crate::owners::FileOwner;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
@@ -78,7 +79,7 @@ impl Journal {
         if let Some(snapshot) = &cx.config.sources.merged.snapshot_path
             && snapshot.as_os_str() != "/dev/null"
         {
-            let (id, path) = (cx.new_file(), snapshot.with_added_extension("stream"));
+            let (id, path) = (cx.owners.new_file(FileOwner::Http), snapshot.with_added_extension("stream"));
             cx.out.file(id, path.clone(), FileOp::Take);
             (journal.reading, journal.path) = (Some(id), Some(path));
         }
@@ -118,7 +119,7 @@ impl Journal {
     /// Writes the file for the next agent.
     pub(super) fn close(&self, cx: &mut Cx<'_>) {
         if let (Some(path), None) = (&self.path, self.reading) {
-            let id = cx.new_file();
+            let id = cx.owners.new_file(FileOwner::Http);
             cx.out.file(id, path.clone(), FileOp::Keep(Contents(&self.file(cx.clock.unix_seconds))));
         }
     }

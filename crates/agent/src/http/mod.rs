@@ -23,7 +23,7 @@ use self::session::{Doing, Session};
 use crate::cluster::company::Standing;
 use crate::cx::Cx;
 use crate::errand::Waiter;
-use crate::io::{Conn, ConnEvent, FileId, Held};
+use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
@@ -196,11 +196,16 @@ impl Http {
     }
 
     /// Handles the end of an operation on a file, which may be the journal of the last agent.
-    pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<Held>, &str>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(journal) = self.journal.as_mut().filter(|journal| journal.reading() == Some(id)) else {
             return;
         };
-        let file = if let Ok(Some(Held(file))) = result { &file[..] } else { &[] };
+        let file = if let Ok(Some(FileContents(file))) = result { &file[..] } else { &[] };
         journal.resume(file, cx.clock.unix_seconds);
         for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
             self.catch_up(conn, cx);
@@ -220,7 +225,7 @@ impl Http {
             let text = "closed a stream of events over HTTP: its client does not read";
             cx.log_sparingly("slow http", (Level::Warn, "agent"), text);
             self.forget(conn, cx);
-            cx.out.abort(Conn::Http(conn));
+            cx.out.on(Conn::Http(conn), ConnOp::Abort);
         }
     }
 
@@ -324,13 +329,13 @@ impl Http {
             journal.close(cx);
         }
         for conn in std::mem::take(&mut self.sessions).into_keys() {
-            cx.out.close(Conn::Http(conn));
+            cx.out.on(Conn::Http(conn), ConnOp::Close);
         }
     }
 
     fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
         self.forget(conn, cx);
-        cx.out.close(Conn::Http(conn));
+        cx.out.on(Conn::Http(conn), ConnOp::Close);
     }
 
     /// Forgets a connection, and ends its query.

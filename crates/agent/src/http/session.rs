@@ -5,7 +5,7 @@
 use super::answer::{LAST_CHUNK, piece};
 use super::asking::Asking;
 use crate::cx::Cx;
-use crate::io::Conn;
+use crate::io::{Conn, ConnOp};
 use crate::limits::{HTTP_BACKLOG_BYTES, RPC_WINDOW_BYTES};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -91,7 +91,7 @@ impl Session {
         self.active_at = cx.clock.now;
         cx.out.write(Conn::Http(self.conn), bytes);
         if was_below && self.in_flight >= RPC_WINDOW_BYTES {
-            cx.out.drain(Conn::Http(self.conn));
+            cx.out.on(Conn::Http(self.conn), ConnOp::Drain);
         }
     }
 

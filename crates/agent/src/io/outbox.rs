@@ -1,8 +1,8 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
 use super::{
-    Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, Process, Program,
-    ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
+    Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Process,
+    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
 };
 use std::fmt;
 use std::net::SocketAddr;
@@ -20,47 +20,27 @@ pub struct Outbox {
 
 #[derive(Debug)]
 enum Entry {
+    /// Action that borrows nothing.
+    Plain(Action<'static>),
     Send(Socket, SocketAddr, Range<usize>),
-    Connect(Conn, SocketAddr),
     Write(Conn, Range<usize>),
-    Drain(Conn),
-    Pause(Conn),
-    Resume(Conn),
-    Close(Conn),
-    Abort(Conn),
     Resolve(ResolveId, String, u16, Lookup),
     Spawn(ChildId, Spawn),
-    Kill(ChildId, Kill),
     Save(SaveId, PathBuf, Range<usize>),
     Append(Range<usize>),
     Replace(Range<usize>),
-    Sync,
     ReadConfig(Vec<PathBuf>),
     Report(Sink, Range<usize>),
     Notify(Vec<ServiceState>),
     PrintError(Range<usize>),
     Print(Range<usize>),
-    Exit(u8),
-    File(FileId, PathBuf, FileEntry),
+    File(FileId, PathBuf, OwnedFileOp),
     Run(ChildId, Program),
     /// Records for the events file; with the child that is to be started after them, if there is one, and whether it has to
     /// prove its end.
     Keep(Option<(ChildId, bool)>, Range<usize>),
     KeepOnly(Range<usize>),
     Adopt(ChildId, Process),
-    Identify(Conn, u32),
-}
-
-/// [`FileOp`] with the places of its bytes.
-#[derive(Debug)]
-enum FileEntry {
-    Read,
-    Keep(Range<usize>),
-    Replace { old: Option<Range<usize>>, new: Range<usize>, mode: u32 },
-    Remove,
-    Take,
-    ReadLocked,
-    ReadTemplate(PathBuf),
 }
 
 impl Outbox {
@@ -71,67 +51,36 @@ impl Outbox {
 
     /// The actions, in order.
     pub fn actions(&self) -> impl Iterator<Item = Action<'_>> {
-        self.entries.iter().map(|entry| {
-            let on = |conn: &Conn, op| Action::Conn { conn: *conn, op };
-            match entry {
-                Entry::Send(socket, to, range) => {
-                    Action::Send { socket: *socket, to: *to, bytes: &self.bytes[range.clone()] }
-                }
-                Entry::Connect(conn, to) => on(conn, ConnOp::Connect { to: *to }),
-                Entry::Write(conn, range) => on(conn, ConnOp::Write(&self.bytes[range.clone()])),
-                Entry::Drain(conn) => on(conn, ConnOp::Drain),
-                Entry::Pause(conn) => on(conn, ConnOp::Pause),
-                Entry::Resume(conn) => on(conn, ConnOp::Resume),
-                Entry::Close(conn) => on(conn, ConnOp::Close),
-                Entry::Abort(conn) => on(conn, ConnOp::Abort),
-                Entry::Resolve(id, host, port, lookup) => {
-                    Action::Resolve { id: *id, host, port: *port, lookup: *lookup }
-                }
-                Entry::Kill(id, how) => Action::Kill { id: *id, how: *how },
-                Entry::Save(id, path, range) => {
-                    Action::Save { id: *id, path, bytes: Contents(&self.bytes[range.clone()]) }
-                }
-                Entry::Append(range) => Action::Store(StoreOp::Append(&self.bytes[range.clone()])),
-                Entry::Replace(range) => Action::Store(StoreOp::Replace(&self.bytes[range.clone()])),
-                Entry::Sync => Action::Store(StoreOp::Sync),
-                Entry::ReadConfig(paths) => Action::ReadConfig(paths),
-                Entry::Report(sink, range) => {
-                    Action::Report { sink: *sink, bytes: &self.bytes[range.clone()] }
-                }
-                Entry::Notify(states) => Action::Notify(states),
-                Entry::PrintError(range) => Action::PrintError(&self.bytes[range.clone()]),
-                Entry::Spawn(id, spawn) => Action::Spawn { id: *id, spawn },
-                Entry::Print(range) => Action::Print(&self.bytes[range.clone()]),
-                Entry::Exit(status) => Action::Exit(*status),
-                Entry::Run(id, program) => Action::Run { id: *id, program },
-                Entry::File(id, path, entry) => Action::File { id: *id, path, op: self.file_op(entry) },
-                Entry::Keep(child, range) => {
-                    let records = Contents(&self.bytes[range.clone()]);
-                    Action::Keep(match *child {
-                        None => KeepOp::Append(records),
-                        Some((id, proves_end)) => KeepOp::Start { id, records, proves_end },
-                    })
-                }
-                Entry::KeepOnly(range) => Action::Keep(KeepOp::Replace(Contents(&self.bytes[range.clone()]))),
-                Entry::Adopt(id, process) => Action::Adopt { id: *id, process },
-                Entry::Identify(conn, user) => on(conn, ConnOp::Identify { user: *user }),
+        self.entries.iter().map(|entry| match entry {
+            Entry::Plain(action) => *action,
+            Entry::Send(socket, to, range) => {
+                Action::Send { socket: *socket, to: *to, bytes: self.at(range) }
             }
+            Entry::Write(conn, range) => Action::Conn { conn: *conn, op: ConnOp::Write(self.at(range)) },
+            Entry::Resolve(id, host, port, lookup) => {
+                Action::Resolve { id: *id, host, port: *port, lookup: *lookup }
+            }
+            Entry::Save(id, path, range) => Action::Save { id: *id, path, bytes: Contents(self.at(range)) },
+            Entry::Append(range) => Action::Store(StoreOp::Append(self.at(range))),
+            Entry::Replace(range) => Action::Store(StoreOp::Replace(self.at(range))),
+            Entry::ReadConfig(paths) => Action::ReadConfig(paths),
+            Entry::Report(sink, range) => Action::Report { sink: *sink, bytes: self.at(range) },
+            Entry::Notify(states) => Action::Notify(states),
+            Entry::PrintError(range) => Action::PrintError(self.at(range)),
+            Entry::Spawn(id, spawn) => Action::Spawn { id: *id, spawn },
+            Entry::Print(range) => Action::Print(self.at(range)),
+            Entry::Run(id, program) => Action::Run { id: *id, program },
+            Entry::File(id, path, op) => Action::File { id: *id, path, op: op.op() },
+            Entry::Keep(child, range) => {
+                let records = Contents(self.at(range));
+                Action::Keep(match *child {
+                    None => KeepOp::Append(records),
+                    Some((id, proves_end)) => KeepOp::Start { id, records, proves_end },
+                })
+            }
+            Entry::KeepOnly(range) => Action::Keep(KeepOp::Replace(Contents(self.at(range)))),
+            Entry::Adopt(id, process) => Action::Adopt { id: *id, process },
         })
-    }
-
-    fn file_op<'a>(&'a self, entry: &'a FileEntry) -> FileOp<'a> {
-        let bytes = |range: &Range<usize>| Contents(&self.bytes[range.clone()]);
-        match entry {
-            FileEntry::Read => FileOp::Read,
-            FileEntry::Keep(range) => FileOp::Keep(bytes(range)),
-            FileEntry::Replace { old, new, mode } => {
-                FileOp::Replace { old: old.as_ref().map(bytes), new: bytes(new), mode: *mode }
-            }
-            FileEntry::Remove => FileOp::Remove,
-            FileEntry::Take => FileOp::Take,
-            FileEntry::ReadLocked => FileOp::ReadLocked,
-            FileEntry::ReadTemplate(target) => FileOp::ReadTemplate { target },
-        }
     }
 
     /// Whether there are no actions.
@@ -141,7 +90,7 @@ impl Outbox {
 
     /// Whether the last action ends the process.
     pub fn has_exit(&self) -> bool {
-        matches!(self.entries.last(), Some(Entry::Exit(_)))
+        matches!(self.entries.last(), Some(Entry::Plain(Action::Exit(_))))
     }
 
     /// Removes all actions and keeps the memory.
@@ -162,8 +111,9 @@ impl Outbox {
         self.entries.push(Entry::Send(socket, to, range));
     }
 
-    pub(crate) fn connect(&mut self, conn: Conn, to: SocketAddr) {
-        self.entries.push(Entry::Connect(conn, to));
+    /// Does something with a connection that needs no bytes.
+    pub(crate) fn on(&mut self, conn: Conn, op: ConnOp<'static>) {
+        self.entries.push(Entry::Plain(Action::Conn { conn, op }));
     }
 
     /// Writes to a connection. Consecutive writes to the same connection become one action.
@@ -175,32 +125,12 @@ impl Outbox {
         }
     }
 
-    pub(crate) fn drain(&mut self, conn: Conn) {
-        self.entries.push(Entry::Drain(conn));
-    }
-
-    pub(crate) fn pause(&mut self, conn: Conn) {
-        self.entries.push(Entry::Pause(conn));
-    }
-
-    pub(crate) fn resume(&mut self, conn: Conn) {
-        self.entries.push(Entry::Resume(conn));
-    }
-
-    pub(crate) fn close(&mut self, conn: Conn) {
-        self.entries.push(Entry::Close(conn));
-    }
-
-    pub(crate) fn abort(&mut self, conn: Conn) {
-        self.entries.push(Entry::Abort(conn));
-    }
-
     pub(crate) fn resolve(&mut self, id: ResolveId, host: String, port: u16, lookup: Lookup) {
         self.entries.push(Entry::Resolve(id, host, port, lookup));
     }
 
     pub(crate) fn kill(&mut self, id: ChildId, how: Kill) {
-        self.entries.push(Entry::Kill(id, how));
+        self.entries.push(Entry::Plain(Action::Kill { id, how }));
     }
 
     pub(crate) fn save(&mut self, id: SaveId, path: PathBuf, bytes: &[u8]) {
@@ -209,26 +139,14 @@ impl Outbox {
     }
 
     pub(crate) fn file(&mut self, id: FileId, path: PathBuf, op: FileOp<'_>) {
-        let entry = match op {
-            FileOp::Read => FileEntry::Read,
-            FileOp::Keep(bytes) => FileEntry::Keep(self.hold(bytes.0)),
-            FileOp::Replace { old, new, mode } => {
-                let old = old.map(|old| self.hold(old.0));
-                FileEntry::Replace { old, new: self.hold(new.0), mode }
-            }
-            FileOp::Remove => FileEntry::Remove,
-            FileOp::Take => FileEntry::Take,
-            FileOp::ReadLocked => FileEntry::ReadLocked,
-            FileOp::ReadTemplate { target } => FileEntry::ReadTemplate(target.to_owned()),
-        };
-        self.entries.push(Entry::File(id, path, entry));
+        self.entries.push(Entry::File(id, path, OwnedFileOp::of(op)));
     }
 
     pub(crate) fn store(&mut self, op: StoreOp<'_>) {
         let entry = match op {
             StoreOp::Append(lines) => Entry::Append(self.hold(lines)),
             StoreOp::Replace(lines) => Entry::Replace(self.hold(lines)),
-            StoreOp::Sync => Entry::Sync,
+            StoreOp::Sync => Entry::Plain(Action::Store(StoreOp::Sync)),
         };
         self.entries.push(entry);
     }
@@ -247,10 +165,6 @@ impl Outbox {
 
     pub(crate) fn adopt(&mut self, id: ChildId, process: Process) {
         self.entries.push(Entry::Adopt(id, process));
-    }
-
-    pub(crate) fn identify(&mut self, conn: Conn, user: u32) {
-        self.entries.push(Entry::Identify(conn, user));
     }
 
     pub(crate) fn read_config(&mut self, paths: Vec<PathBuf>) {
@@ -285,7 +199,11 @@ impl Outbox {
     }
 
     pub(crate) fn exit(&mut self, status: u8) {
-        self.entries.push(Entry::Exit(status));
+        self.entries.push(Entry::Plain(Action::Exit(status)));
+    }
+
+    fn at(&self, range: &Range<usize>) -> &[u8] {
+        &self.bytes[range.clone()]
     }
 
     fn hold(&mut self, bytes: &[u8]) -> Range<usize> {
@@ -313,7 +231,7 @@ mod tests {
         for (conn, bytes) in [(one, "a"), (one, "b"), (other, "c"), (one, "d")] {
             out.write(conn, bytes.as_bytes());
         }
-        out.pause(one);
+        out.on(one, ConnOp::Pause);
         out.write(one, b"e");
         out.begin_part();
         out.write(one, b"f");

@@ -3,7 +3,7 @@
 //! A resolver may send more questions before it has read the answers (RFC 7766). Invariant: a resolver that does not
 //! read costs one window of answers and one question, and is then not read either.
 
-use crate::io::{Conn, Outbox};
+use crate::io::{Conn, ConnOp, Outbox};
 use crate::limits::DNS_WINDOW_BYTES;
 use std::net::SocketAddr;
 use villein_core::time::Instant;
@@ -41,7 +41,7 @@ impl Stream {
     pub(super) fn on_drained(&mut self, out: &mut Outbox) {
         self.unsent = 0;
         if std::mem::take(&mut self.waits) {
-            out.resume(self.conn);
+            out.on(self.conn, ConnOp::Resume);
         }
     }
 
@@ -63,8 +63,8 @@ impl Stream {
             self.unsent += 2 + answer.len();
             if self.unsent > DNS_WINDOW_BYTES {
                 self.waits = true;
-                out.pause(self.conn);
-                out.drain(self.conn);
+                out.on(self.conn, ConnOp::Pause);
+                out.on(self.conn, ConnOp::Drain);
             }
         }
         let taken = self.input.len() - rest.len();
@@ -73,7 +73,7 @@ impl Stream {
     }
 
     pub(super) fn close(self, out: &mut Outbox) {
-        out.close(self.conn);
+        out.on(self.conn, ConnOp::Close);
     }
 }
 

@@ -3,7 +3,8 @@
 //! Does not decide what is shown. Invariant: the agent is made like the recorded one and gets exactly the same inputs.
 
 use crate::Agent;
-use crate::io::{Caller, Clock, Conn, ConnEvent, Input, Outbox};
+use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Input, Outbox};
+use crate::owners::FileOwner;
 use crate::recording::{Ending, Entry, Event, Header, Reader, Scribe};
 use villein_core::snapshot::Restored;
 
@@ -72,9 +73,14 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Agents of releases up to 0.2.0 did not know the users of their clients, and let each of them change keys.
+/// Translates what only recordings of releases up to 0.2.0 have.
 fn of_today(input: Input<'_>) -> Input<'_> {
     match input {
+        // A voter counted its files down from the last number but one.
+        Input::File { id: FileId(id), result } if id > u64::MAX / 2 => {
+            Input::File { id: FileOwner::Voter.id((u64::MAX - id).saturating_sub(1)), result }
+        }
+        // Agents did not know the users of their clients, and let each of them change keys.
         Input::Conn { conn: conn @ Conn::Rpc(_), event: ConnEvent::Accepted { from } } => {
             Input::Conn { conn, event: ConnEvent::Client { from, caller: Caller::Owner } }
         }

@@ -10,7 +10,7 @@ use crate::access::{Need, Who, is_on_socket};
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::errand::RequestKind;
-use crate::io::{Caller, Conn};
+use crate::io::{Caller, Conn, ConnOp};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::response::Joined;
@@ -86,7 +86,7 @@ impl Session {
         {
             self.user.held = Some(Box::new((seq, request)));
             self.wait(seq);
-            cx.out.identify(Conn::Rpc(self.conn), user);
+            cx.out.on(Conn::Rpc(self.conn), ConnOp::Identify { user });
             return Outcome::Held;
         }
         if self.may(need, cx.config) {

@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::cx::Cx;
 use crate::errand::{Errand, RequestKind, Ticket, Waiter};
 use crate::escape;
-use crate::io::{Caller, Conn, ConnEvent};
+use crate::io::{Caller, Conn, ConnEvent, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP,
     RPC_QUERIES,
@@ -179,7 +179,7 @@ impl Rpc {
 
     fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
         if self.forget(conn, cx) {
-            cx.out.close(Conn::Rpc(conn));
+            cx.out.on(Conn::Rpc(conn), ConnOp::Close);
         }
     }
 
@@ -196,7 +196,7 @@ impl Rpc {
     /// Closes all connections before the process ends.
     pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
         for conn in std::mem::take(&mut self.sessions).into_keys() {
-            cx.out.close(Conn::Rpc(conn));
+            cx.out.on(Conn::Rpc(conn), ConnOp::Close);
         }
     }
 

@@ -13,7 +13,7 @@ use super::streams::{Backlog, Monitor, Room, Stream};
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket};
-use crate::io::{Caller, Conn};
+use crate::io::{Caller, Conn, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
     RPC_WINDOW_BYTES,
@@ -163,7 +163,7 @@ impl Session {
         if full != self.paused {
             self.paused = full;
             let conn = Conn::Rpc(self.conn);
-            if full { cx.out.pause(conn) } else { cx.out.resume(conn) }
+            cx.out.on(conn, if full { ConnOp::Pause } else { ConnOp::Resume });
         }
     }
 
@@ -204,7 +204,7 @@ impl Session {
         self.in_flight += bytes.len();
         cx.out.write(Conn::Rpc(self.conn), bytes);
         if had_room && !self.has_room() {
-            cx.out.drain(Conn::Rpc(self.conn));
+            cx.out.on(Conn::Rpc(self.conn), ConnOp::Drain);
         }
     }
 

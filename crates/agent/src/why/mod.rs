@@ -1,8 +1,7 @@
 //! `villein why`: who heard a member last, who accused it, by what, and when it was called failed.
 //!
 //! The [`journal`] holds what this agent saw and heard. A suspicion names its accuser but not the evidence, so a few other
-//! agents are asked what they saw, those that accused the member first. Invariant: each request of a client is answered
-//! once, at the latest after [`WHY_TIME`].
+//! agents are asked what they saw, those that accused the member first.
 
 pub(crate) mod absence;
 pub(crate) mod journal;
@@ -10,11 +9,11 @@ pub(crate) mod journal;
 use self::journal::{Standout, Trace};
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket, Waiter};
-use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME, WHY_TIME};
+use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
+use crate::survey::{Answers, Survey, Topic};
 use crate::words::{Recalled, Sight, Words};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_core::command::{Command, Reply};
+use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
@@ -23,29 +22,24 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 
-/// Requests of clients that wait for other agents.
+/// Chooses the agents that are asked.
 #[derive(Debug)]
 pub(crate) struct Why {
     rng: Rng,
-    questions: BTreeMap<Ticket, Question>,
 }
 
 /// A request of a client.
 #[derive(Debug)]
-struct Question {
+pub(crate) struct Question {
+    client: Ticket,
     node: Text,
-    until: Instant,
-    /// Calls to other agents that have not answered, with their names.
-    calls: BTreeMap<StreamId, Text>,
-    /// Agents that have not answered, including those whose call has not begun.
-    left: usize,
     failures: usize,
     traces: Vec<Trace>,
 }
 
 impl Why {
     pub(crate) fn new(seed: [u8; 32]) -> Why {
-        Why { rng: Rng::new(seed), questions: BTreeMap::new() }
+        Why { rng: Rng::new(seed) }
     }
 
     /// Answers a client; without a name, it wants to know which members stand out.
@@ -65,47 +59,19 @@ impl Why {
         self.rng.shuffle(&mut others);
         others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         others.truncate(WHY_ASKED);
-        for other in &others {
-            let to = SocketAddr::new(other.addr.ip(), other.port);
-            let call = Command::Call { to, body: Words::Recall { node: &node }.encode() };
-            cx.command(Waiter::Why(client, other.name.clone()), call);
-        }
-        let failures = cx.journal.failures(&node, now);
-        let (until, left) = (now + WHY_TIME, others.len());
-        let question = Question { node, until, calls: BTreeMap::new(), left, failures, traces };
-        self.questions.insert(client, question);
-        self.on_tick(cx);
+        let question =
+            Question { client, node: node.clone(), failures: cx.journal.failures(&node, now), traces };
+        Survey::begin(
+            Topic::Why(question),
+            others.into_iter().map(|other| (other, Words::Recall { node: &node })),
+            cx,
+        );
     }
 
-    /// Handles the reply to a call that was begun.
-    pub(crate) fn on_calling(&mut self, client: Ticket, name: Text, reply: &Reply, cx: &mut Cx<'_>) {
-        if let Some(question) = self.questions.get_mut(&client) {
-            if let Reply::Calling { call } = *reply {
-                question.calls.insert(call, name);
-            } else {
-                question.left -= 1;
-                self.on_tick(cx);
-            }
-        }
-    }
-
-    /// Handles what happens in a call. Returns whether the call is one of this part.
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) -> bool {
-        let words = match news {
-            CallNews::Heard { body, .. } => Words::decode(body),
-            CallNews::Lost(_) => None,
-        };
-        if let Some(question) = self.questions.values_mut().find(|asked| asked.calls.contains_key(&call)) {
-            if let Some(Words::Recalled(answer)) = words {
-                question.take(answer, cx.clock.now);
-            }
-            question.calls.remove(&call);
-            question.left -= 1;
-            cx.command(Waiter::Nobody, Command::HangUp(call));
-            self.on_tick(cx);
-            return true;
-        }
-        let Some(Words::Recall { node }) = words else { return false };
+    /// Answers another agent.
+    pub(crate) fn on_call(call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let CallNews::Heard { body, .. } = news else { return };
+        let Some(Words::Recall { node }) = Words::decode(body) else { return };
         let now = cx.clock.now;
         let traces = cx.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
             let ago_ms = u64::try_from(now.since(trace.at).as_millis()).unwrap_or(u64::MAX);
@@ -114,27 +80,20 @@ impl Why {
         let failures = u32::try_from(cx.journal.failures(node, now)).unwrap_or(u32::MAX);
         let answer = Recalled { failures, traces: traces.collect() };
         cx.command(Waiter::Nobody, Command::Say { call, body: Words::Recalled(answer).encode() });
-        true
-    }
-
-    /// Answers the clients whose questions are over.
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        let now = cx.clock.now;
-        let is_over = |_: &Ticket, question: &mut Question| question.left == 0 || question.until <= now;
-        for (client, question) in self.questions.extract_if(.., is_over) {
-            for call in question.calls.keys() {
-                cx.command(Waiter::Nobody, Command::HangUp(*call));
-            }
-            cx.errand(Errand::TellFound(client, Body::Account(question.account(cx))));
-        }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.questions.values().map(|question| question.until).min()
     }
 }
 
 impl Question {
+    /// Answers the client.
+    pub(crate) fn answer(mut self, answers: &Answers, cx: &mut Cx<'_>) {
+        for body in answers.values().flatten() {
+            if let Some(Words::Recalled(answer)) = Words::decode(body) {
+                self.take(answer, cx.clock.now);
+            }
+        }
+        cx.errand(Errand::TellFound(self.client, Body::Account(self.account(cx))));
+    }
+
     /// Takes the answer of another agent.
     fn take(&mut self, answer: Recalled, now: Instant) {
         self.failures = self.failures.max(answer.failures as usize);

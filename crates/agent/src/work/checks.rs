@@ -10,6 +10,7 @@ use crate::escape;
 use crate::handlers::command::Command;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::{CHECK_AWAITED, CHECK_PAUSE};
+use crate::owners::ChildOwner;
 use crate::report::log::time_text;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -144,7 +145,8 @@ impl Checks {
             }
             if self.is_running && check.next <= cx.clock.now {
                 check.next = cx.clock.now + check.rule.every;
-                check.running = Some(Command::start(&check.rule.command, check.rule.timeout, cx));
+                check.running =
+                    Some(Command::start(ChildOwner::Checks, &check.rule.command, check.rule.timeout, cx));
             }
         }
         has_changed

@@ -13,6 +13,7 @@ use crate::handlers::handler::Handler;
 use crate::handlers::kept::{self, Kept, Script};
 use crate::io::Process;
 use crate::limits::HANDLER_INTERRUPTIONS;
+use crate::owners::ChildOwner;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::note::Level;
@@ -114,7 +115,7 @@ impl Invoker {
             self.next_lane += 1;
             (self.next_lane - 1, Arc::new(before.clone()))
         };
-        let id = cx.new_child();
+        let id = cx.owners.new_child(ChildOwner::Handlers);
         cx.out.adopt(id, process.clone());
         self.runs.insert(id, Run::new(lane, event, Some(process), cx.clock.now));
     }

@@ -1,0 +1,77 @@
+//! The part of the agent that each child, file operation and call belongs to, so that an answer goes to that part alone.
+//!
+//! Invariant: a child and a call are known from their start to their end. The number of a file operation names its owner,
+//! and each owner counts by itself, so that a recording still fits when another part gets more operations.
+
+use crate::io::{ChildId, FileId};
+use std::collections::BTreeMap;
+use villein_core::io::StreamId;
+
+/// Part that starts children.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChildOwner {
+    Handlers,
+    Follower,
+    Checks,
+    Exec,
+    Guards,
+    Lifecycle,
+}
+
+/// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FileOwner {
+    Follower,
+    Voter,
+    Guards,
+    Http,
+}
+
+/// Part that talks in calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallOwner {
+    Survey,
+    Doctor,
+    Duties,
+    Exec,
+    Heed,
+    Why,
+}
+
+/// Numbers that were given out, and their owners.
+#[derive(Debug, Default)]
+pub(crate) struct Owners {
+    next_child: u64,
+    next_file: BTreeMap<FileOwner, u64>,
+    pub(crate) children: BTreeMap<ChildId, ChildOwner>,
+    pub(crate) calls: BTreeMap<StreamId, CallOwner>,
+}
+
+impl Owners {
+    /// A number for the next child.
+    pub(crate) fn new_child(&mut self, owner: ChildOwner) -> ChildId {
+        let id = ChildId(self.next_child);
+        self.next_child += 1;
+        self.children.insert(id, owner);
+        id
+    }
+
+    /// A number for the next operation on a file.
+    pub(crate) fn new_file(&mut self, owner: FileOwner) -> FileId {
+        let next = self.next_file.entry(owner).or_default();
+        *next += 1;
+        owner.id(*next - 1)
+    }
+}
+
+impl FileOwner {
+    /// Number of an operation of this part, which has had so many before.
+    pub(crate) fn id(self, count: u64) -> FileId {
+        FileId((self as u64) << 56 | count)
+    }
+
+    pub(crate) fn of(id: FileId) -> Option<FileOwner> {
+        let all = [FileOwner::Follower, FileOwner::Voter, FileOwner::Guards, FileOwner::Http];
+        all.get((id.0 >> 56) as usize).copied()
+    }
+}
