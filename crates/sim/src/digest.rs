@@ -1,10 +1,11 @@
-//! One number for everything that nodes did: the time, the node and the bytes of each action, in their order.
+//! One number for everything that leaves the nodes: the time, the node and the bytes, in their order.
 //!
+//! Bytes for the network and the disk count; notes and events do not, so a type that is renamed changes no digest.
 //! Two runs of one seed have the same digest, on every machine and for every build profile. Runs that differ in a
 //! single byte have different digests, except with a probability of 2⁻⁶⁴.
 
 use crate::world::{Sight, Watcher, World};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use villein_core::io::{Action, StoreOp, StreamOp};
 
 /// Digest of the actions so far.
@@ -35,27 +36,22 @@ impl Digest {
         self.word(u64::from_le_bytes(last));
     }
 
-    fn action(&mut self, action: &Action<'_>) {
-        // Frequent and long actions go in as bytes, all others as their debug text.
-        match action {
-            Action::Send { to, bytes } => {
-                write!(self, "{to}").expect("a digest takes everything");
-                self.bytes(bytes);
-            }
-            Action::Stream { id, op: StreamOp::Write(bytes) } => {
-                write!(self, "{id:?}").expect("a digest takes everything");
-                self.bytes(bytes);
-            }
-            Action::Store(StoreOp::Append(bytes) | StoreOp::Replace(bytes)) => self.bytes(bytes),
-            other => write!(self, "{other:?}").expect("a digest takes everything"),
-        }
-    }
-}
-
-impl fmt::Write for Digest {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.bytes(text.as_bytes());
-        Ok(())
+    /// Adds what an action sends or stores, with its kind and its destination. Returns whether anything leaves the node.
+    fn action(&mut self, action: &Action<'_>) -> bool {
+        let (kind, to, bytes): (u64, _, &[u8]) = match *action {
+            Action::Send { to, bytes } => (0, Some(to), bytes),
+            Action::Stream { op: StreamOp::Connect { to }, .. } => (1, Some(to), &[]),
+            Action::Stream { op: StreamOp::Write(bytes), .. } => (2, None, bytes),
+            Action::Stream { op: StreamOp::Close | StreamOp::Abort, .. } => (3, None, &[]),
+            Action::Store(StoreOp::Append(bytes)) => (4, None, bytes),
+            Action::Store(StoreOp::Replace(bytes)) => (5, None, bytes),
+            Action::Store(StoreOp::Sync) => (6, None, &[]),
+            Action::Reply { .. } | Action::Event(_) | Action::Note(_) => return false,
+        };
+        self.word(kind);
+        self.bytes(to.map(|to| to.to_string()).unwrap_or_default().as_bytes());
+        self.bytes(bytes);
+        true
     }
 }
 
@@ -67,10 +63,11 @@ impl fmt::Display for Digest {
 
 impl Watcher for Digest {
     fn see(&mut self, world: &World, sight: &Sight<'_>) {
-        if let Sight::Action(host, action) = sight {
+        if let Sight::Action(host, action) = sight
+            && self.action(action)
+        {
             self.word(world.now().as_nanos());
             self.word(host.index() as u64);
-            self.action(action);
         }
     }
 }
