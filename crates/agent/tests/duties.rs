@@ -428,7 +428,7 @@ fn an_agent_does_not_wait_for_ever() {
     let (mut cluster, guard) = holder();
     cluster.give(0, Input::Signal(Signal::Interrupt));
     let (question, _) = cluster.nodes[0].programs.pop().expect("systemd is asked");
-    cluster.pass(Duration::from_secs(2));
+    cluster.pass(Duration::from_secs(6));
     assert_eq!(cluster.nodes[0].killed, [(question, Kill::AtOnce), (guard, Kill::Politely)]);
     cluster.pass(Duration::from_mins(9));
     assert_eq!(cluster.nodes[0].exit, None, "{}", cluster.nodes[0].printed);

@@ -113,7 +113,7 @@ fn a_stream_begins_with_the_state_and_goes_on_after_a_pause() {
 fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
     let mut cluster = Cluster::new([config_of("alpha", 1)]);
     cluster.browse(0, 1, NEAR, &get("/v1/events"));
-    cluster.nodes[0].reads = false;
+    cluster.nodes[0].drains = false;
     let body = "x".repeat(400);
     let fire = format!(
         "POST /v1/events/load?coalesce=false HTTP/1.1\r\nHost: localhost\r\nContent-Length: 400\r\n\r\n{body}"
@@ -132,7 +132,7 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
     assert!(
         cluster.log_since(0, 0).contains("closed a stream of events over HTTP: its client does not read")
     );
-    cluster.nodes[0].reads = true;
+    cluster.nodes[0].drains = true;
     cluster.browse(0, 2, NEAR, &get("/livez"));
     assert!(cluster.page(0, 2).starts_with("HTTP/1.1 200"));
 }

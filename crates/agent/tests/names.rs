@@ -119,7 +119,7 @@ fn framed(name: &str) -> Vec<u8> {
 
 /// Answers on a connection since the last call.
 fn answers(cluster: &mut Cluster, conn: u64) -> Vec<(RCODE, Vec<String>)> {
-    let written = cluster.nodes[0].answered.remove(&conn).unwrap_or_default();
+    let written = cluster.nodes[0].written.remove(&Conn::Dns(conn)).unwrap_or_default();
     let (mut rest, mut answers) = (&written[..], Vec::new());
     while let Some((length, after)) = rest.split_first_chunk::<2>() {
         let (answer, after) = after.split_at(usize::from(u16::from_be_bytes(*length)));

@@ -151,7 +151,8 @@ fn who_fires_an_event_is_answered_before_others_hear_of_it() {
     let (mut request, mut out) = (Vec::new(), Outbox::new());
     event("deploy").encode(7, &mut request);
     let input = Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(&request) };
-    lab.agent.begin(lab.clock(), input, &mut out);
+    let clock = lab.clock();
+    lab.agent.begin(clock, input, &mut out);
     let is_answer = |action: Action<'_>| matches!(action, Action::Conn { op: ConnOp::Write(_), .. });
     assert_eq!(
         out.actions().filter(|action| !matches!(action, Action::Store(_))).map(is_answer).collect::<Vec<_>>(),
@@ -886,7 +887,7 @@ fn keys_change_everywhere_and_who_does_not_answer_is_named() {
         let wanted = format!("[\n  \"{KEY}\",\n  \"{OTHER_KEY}\"\n]");
         assert_eq!(node.saved, [("ring.json".to_owned(), wanted)]);
     }
-    cluster.nodes[1].disk = Err("open ring.json: is a directory");
+    cluster.nodes[1].disk_error = Some("open ring.json: is a directory");
     let (error, report) = key_command(&mut cluster, &Request::UseKey(Key { key: OTHER_KEY.into() }));
     assert_eq!(error, "1/2 nodes reported failure");
     let why = report.messages[&b"beta"[..]].to_string();

@@ -1,6 +1,8 @@
 //! How an agent starts and ends, from the outside: what it prints, where, and with which status.
 
 mod runtime;
+#[expect(dead_code, unused_imports, reason = "the tests of clusters use the rest")]
+mod support;
 mod transcript;
 #[path = "agent_start/transcripts.rs"]
 mod transcripts;

@@ -5,12 +5,15 @@
 //! character and what to do. Invariant: nothing that is printed holds a key.
 
 mod runtime;
+#[expect(dead_code, unused_imports, reason = "the tests of clusters use the rest")]
+mod support;
 
+use crate::support::Spawned;
 use runtime::{Runtime, on_every_runtime};
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{ChildStdout, Command, Output, Stdio};
 
 /// First characters of the keys in these files.
 const SECRETS: [&str; 2] = ["Dwj5rss", "0f08f9a"];
@@ -195,9 +198,9 @@ fn validate_judges_files_as_people_save_them() {
 fn agents_refuse_files_with_a_remedy() {
     let mut wrong = Vec::new();
     for (flag, name, words) in REFUSED {
-        let mut agent = Running::new(Runtime::Smol, flag, name);
+        let mut agent = Started::new(Runtime::Smol, flag, name);
         let is_running = agent.said.contains("EventMemberJoin");
-        let status = if is_running { None } else { agent.child.wait().expect("it is our child").code() };
+        let status = if is_running { None } else { agent.child.0.wait().expect("it is our child").code() };
         let text = agent.end();
         let missing = missing(&text, words);
         if status != Some(1) || !missing.is_empty() {
@@ -227,24 +230,16 @@ on_every_runtime! {
 }
 
 /// An agent, which is killed when dropped.
-struct Running {
-    child: Child,
+struct Started {
+    child: Spawned,
     output: BufReader<ChildStdout>,
     /// Its output so far.
     said: String,
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Running {
+impl Started {
     /// Starts it with this file; it is ready, or has ended.
-    fn new(runtime: Runtime, flag: &str, name: &str) -> Running {
+    fn new(runtime: Runtime, flag: &str, name: &str) -> Started {
         let path = if flag == SNAPSHOT { copy(name, runtime.name()) } else { input(name) };
         let mut command = program();
         command.args(["agent", "-rpc-addr=127.0.0.1:0", &runtime.flag()]).stdout(Stdio::piped());
@@ -254,7 +249,7 @@ impl Running {
         }
         let mut child = command.spawn().expect("the program starts");
         let output = BufReader::new(child.stdout.take().expect("it is piped"));
-        let mut agent = Running { child, output, said: String::new() };
+        let mut agent = Started { child: Spawned(child), output, said: String::new() };
         while !agent.said.contains("EventMemberJoin")
             && agent.output.read_line(&mut agent.said).expect("the output is text") > 0
         {}
@@ -273,7 +268,7 @@ impl Running {
     /// Everything that it has said; who has answered a client has said what is to be said at the start.
     fn end(mut self) -> String {
         // It may have ended already.
-        let _ = self.child.kill();
+        let _ = self.child.0.kill();
         self.output.read_to_string(&mut self.said).expect("the output is text");
         check_secrets(&self.said);
         std::mem::take(&mut self.said)
@@ -287,7 +282,7 @@ fn agents_run_with_files_as_people_save_them(runtime: Runtime) {
         if name.starts_with("bind-") && runtime != Runtime::Smol {
             continue;
         }
-        let agent = Running::new(runtime, flag, name);
+        let agent = Started::new(runtime, flag, name);
         let members = agent.ask(&["members", "-format=json"]);
         let text = agent.end();
         if !members.is_empty() {
@@ -302,7 +297,7 @@ fn agents_run_with_files_as_people_save_them(runtime: Runtime) {
 }
 
 fn keys_are_changed_with_white_space_around_them(runtime: Runtime) {
-    let agent = Running::new(runtime, CONFIG, "key-trailing-space.json");
+    let agent = Started::new(runtime, CONFIG, "key-trailing-space.json");
     let key = "MDEyMzQ1Njc4OWFiY2RlZg==";
     let install = agent.ask(&["keys", &format!("-install= {key}\t")]);
     assert!(install.contains("Successfully installed key!"), "{install}");

@@ -1,14 +1,15 @@
 //! Several agents on a simulated network without delay. All have the same clock; the network can be split.
 
+use super::host::Host;
 use super::{START, owner, without_time};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::config::{Config, Machine, Recipe};
 use villein_agent::io::{
-    Action, Caller, ChildId, ChildStatus, Clock, Conn, ConnEvent, ConnOp, Contents, FileId, FileOp, Held,
-    Input, Kill, Lookup, Outbox, Program, ResolveId, SaveId, ServiceState, Socket, Spawn, StoreOp, StreamId,
+    Action, Caller, ChildStatus, Clock, Conn, ConnEvent, ConnOp, Input, Lookup, Outbox, Socket, StreamId,
 };
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
@@ -34,10 +35,11 @@ fn seed_of(place: usize) -> [u8; 32] {
 }
 
 /// All agents. Each is identified by its index, in the order of their start.
+#[derive(Default)]
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Place>,
-    now: Instant,
-    waiting: VecDeque<(usize, Delivery)>,
+    pub(super) now: Instant,
+    waiting: VecDeque<Delivery>,
     /// Maps each end of a stream to its other end.
     pipes: BTreeMap<(usize, StreamId), (usize, StreamId)>,
     accepted: u64,
@@ -54,82 +56,34 @@ pub(crate) struct Cluster {
     pub(crate) stalled: BTreeMap<(usize, StreamId), Vec<u8>>,
 }
 
-/// One agent with the results of its actions.
+/// One agent on its host.
 pub(crate) struct Place {
     pub(crate) agent: Agent,
     addr: SocketAddr,
-    /// Side of a split network: only agents on the same side reach each other.
-    pub(crate) side: u8,
-    /// Addresses to which this agent cannot send datagrams. Streams to them work.
-    pub(crate) unreachable: BTreeSet<SocketAddr>,
-    pub(crate) printed: String,
-    pub(crate) snapshot: Vec<u8>,
-    pub(crate) exit: Option<u8>,
-    /// Recording of the agent's inputs, if there is one.
-    recording: Option<(Scribe, Vec<u8>)>,
-    written: BTreeMap<u64, Vec<u8>>,
-    pub(crate) closed: Vec<u64>,
-    /// Bytes that HTTP clients got, and whether they read them.
-    pages: BTreeMap<u64, Vec<u8>>,
-    pub(crate) reads: bool,
-    /// Result of every attempt to save a file.
-    pub(crate) disk: Result<(), &'static str>,
-    pub(crate) saved: Vec<(String, String)>,
-    /// Files that other programs read, such as `/etc/hosts`.
-    pub(crate) files: BTreeMap<String, String>,
-    /// Those of them on which a process has a lock.
-    pub(crate) locked: BTreeSet<String>,
-    /// What a voter has written down for the next one.
-    pub(crate) memory: Option<Vec<u8>>,
-    /// Command lines that the agent has run.
-    pub(crate) ran: Vec<String>,
-    /// Programs that run, until a test ends them.
-    pub(crate) programs: Vec<(ChildId, Program)>,
-    pub(crate) killed: Vec<(ChildId, Kill)>,
-    /// Reports to the service manager, with their times.
-    pub(crate) notified: Vec<(Instant, Vec<ServiceState>)>,
-    /// Answers to DNS questions: datagrams, and what was written to each connection.
-    pub(crate) answers: Vec<Vec<u8>>,
-    pub(crate) answered: BTreeMap<u64, Vec<u8>>,
+    host: Host,
 }
 
-enum Delivery {
-    Datagram(SocketAddr, Vec<u8>),
-    SendFailed(SocketAddr),
-    Stream(StreamId, Happening),
-    Resolved(ResolveId, Option<Vec<SocketAddr>>),
-    Saved(SaveId, Result<(), &'static str>),
-    Drained(Conn),
-    /// The user of a client belongs to no group.
-    Identified(Conn),
-    Exited(ChildId, i32, Vec<u8>),
-    File(FileId, Option<Vec<u8>>),
+impl Deref for Place {
+    type Target = Host;
+
+    fn deref(&self) -> &Host {
+        &self.host
+    }
 }
 
-enum Happening {
-    Accepted(SocketAddr),
-    Connected,
-    Data(Vec<u8>),
-    End,
-    Failed(&'static str),
+impl DerefMut for Place {
+    fn deref_mut(&mut self) -> &mut Host {
+        &mut self.host
+    }
 }
+
+/// Something that is on its way to an agent.
+type Delivery = Box<dyn FnOnce(&mut Cluster)>;
 
 impl Cluster {
     /// Starts agents that do not know each other.
     pub(crate) fn new(configs: impl IntoIterator<Item = Config>) -> Cluster {
-        let mut cluster = Cluster {
-            nodes: Vec::new(),
-            now: Instant::ORIGIN,
-            waiting: VecDeque::new(),
-            pipes: BTreeMap::new(),
-            accepted: 0,
-            dialed: BTreeMap::new(),
-            names: BTreeMap::new(),
-            prints: BTreeMap::new(),
-            failing: BTreeSet::new(),
-            stalls_after: None,
-            stalled: BTreeMap::new(),
-        };
+        let mut cluster = Cluster::default();
         for config in configs {
             cluster.start(config, Restored::default());
         }
@@ -159,34 +113,13 @@ impl Cluster {
 
     /// Makes one more agent, which has not started.
     pub(crate) fn add(&mut self, config: Config, restored: Restored) -> usize {
-        let place = self.nodes.len();
-        let addr = config.advertised();
-        self.nodes.push(Place {
-            agent: Agent::new(config, seed_of(place), restored, self.now),
-            addr,
-            side: 0,
-            unreachable: BTreeSet::new(),
-            printed: String::new(),
-            snapshot: Vec::new(),
-            exit: None,
-            recording: None,
-            written: BTreeMap::new(),
-            closed: Vec::new(),
-            pages: BTreeMap::new(),
-            reads: true,
-            disk: Ok(()),
-            saved: Vec::new(),
-            files: BTreeMap::new(),
-            locked: BTreeSet::new(),
-            memory: None,
-            ran: Vec::new(),
-            programs: Vec::new(),
-            killed: Vec::new(),
-            notified: Vec::new(),
-            answers: Vec::new(),
-            answered: BTreeMap::new(),
-        });
-        place
+        self.add_seeded(config, restored, seed_of(self.nodes.len()))
+    }
+
+    pub(super) fn add_seeded(&mut self, config: Config, restored: Restored, seed: [u8; 32]) -> usize {
+        let (addr, host) = (config.advertised(), Host { is_answered: true, drains: true, ..Host::default() });
+        self.nodes.push(Place { agent: Agent::new(config, seed, restored, self.now), addr, host });
+        self.nodes.len() - 1
     }
 
     /// Starts one more agent with this snapshot, and records its inputs.
@@ -209,7 +142,7 @@ impl Cluster {
         bytes
     }
 
-    fn clock(&self) -> Clock {
+    pub(super) fn clock(&self) -> Clock {
         let unix_seconds = START + (self.now.as_nanos() / 1_000_000_000) as i64;
         Clock { now: self.now, unix_seconds, offset_seconds: 0 }
     }
@@ -217,147 +150,86 @@ impl Cluster {
     /// Gives an agent one input, and performs everything that follows from it.
     pub(crate) fn give(&mut self, place: usize, input: Input<'_>) {
         self.give_one(place, input);
-        while let Some((to, delivery)) = self.waiting.pop_front() {
-            let stream = |id, event| Input::Conn { conn: Conn::Gossip(id), event };
-            match delivery {
-                Delivery::Datagram(from, bytes) => {
-                    self.give_one(to, Input::Datagram { socket: Socket::Gossip, from, bytes: &bytes });
-                }
-                Delivery::SendFailed(addr) => {
-                    let why = "network is unreachable";
-                    self.give_one(to, Input::SendFailed { socket: Socket::Gossip, to: addr, why });
-                }
-                Delivery::Stream(id, Happening::Accepted(from)) => {
-                    self.give_one(to, stream(id, ConnEvent::Accepted { from }));
-                }
-                Delivery::Stream(id, Happening::Connected) => {
-                    self.give_one(to, stream(id, ConnEvent::Connected));
-                }
-                Delivery::Stream(id, Happening::Data(bytes)) if self.stalls_after == Some(0) => {
-                    self.stalled.entry((to, id)).or_default().extend(bytes);
-                }
-                Delivery::Stream(id, Happening::Data(bytes)) => {
-                    self.stalls_after = self.stalls_after.map(|left| left - 1);
-                    self.give_one(to, stream(id, ConnEvent::Data(&bytes)));
-                }
-                Delivery::Stream(id, Happening::End) => self.give_one(to, stream(id, ConnEvent::End)),
-                Delivery::Stream(id, Happening::Failed(why)) => {
-                    self.give_one(to, stream(id, ConnEvent::Failed(why)));
-                }
-                Delivery::Resolved(id, found) => {
-                    let result = found.map(Cow::Owned).ok_or("lookup: no such host");
-                    self.give_one(to, Input::Resolved { id, result });
-                }
-                Delivery::Saved(id, result) => self.give_one(to, Input::Saved { id, result }),
-                Delivery::Drained(conn) => {
-                    self.give_one(to, Input::Conn { conn, event: ConnEvent::Drained });
-                }
-                Delivery::Identified(conn) => {
-                    let event = ConnEvent::Identified { name: "alice", in_group: false };
-                    self.give_one(to, Input::Conn { conn, event });
-                }
-                Delivery::File(id, held) => {
-                    let result = Ok(held.map(Held));
-                    self.give_one(to, Input::File { id, result });
-                }
-                Delivery::Exited(id, status, output) => {
-                    let (status, output_total) = (ChildStatus::Exited(status), output.len() as u64);
-                    self.give_one(to, Input::ChildExited { id, status, output: &output, output_total });
-                }
-            }
+        while let Some(deliver) = self.waiting.pop_front() {
+            deliver(self);
         }
+    }
+
+    /// Gives an agent an input when all earlier ones are handled.
+    fn later(&mut self, at: usize, input: Input<'static>) {
+        self.then(move |cluster| cluster.give_one(at, input));
+    }
+
+    fn then(&mut self, deliver: impl FnOnce(&mut Cluster) + 'static) {
+        self.waiting.push_back(Box::new(deliver));
     }
 
     fn give_one(&mut self, at: usize, input: Input<'_>) {
         let (clock, mut out) = (self.clock(), Outbox::new());
         let node = &mut self.nodes[at];
-        if node.exit.is_none() {
-            if let Some((scribe, bytes)) = &mut node.recording {
-                scribe.put(clock, Event::Input(input.clone()), bytes);
-            }
-            node.agent.handle(clock, input, &mut out);
-            if let Some((scribe, _)) = &mut node.recording {
-                scribe.on_actions(&out);
-            }
+        if node.exit.is_some() {
+            return;
+        }
+        if let Some((scribe, bytes)) = &mut node.recording {
+            scribe.put(clock, Event::Input(input.clone()), bytes);
+        }
+        node.agent.handle(clock, input, &mut out);
+        if let Some((scribe, _)) = &mut node.recording {
+            scribe.on_actions(&out);
         }
         for action in out.actions() {
-            match action {
-                Action::Send { socket: Socket::Gossip, to, .. }
-                    if self.nodes[at].unreachable.contains(&to) =>
-                {
-                    self.waiting.push_back((at, Delivery::SendFailed(to)));
-                }
-                Action::Send { socket: Socket::Gossip, to, bytes } => {
-                    if let Some(to) = self.place_of(to, at) {
-                        let from = self.nodes[at].addr;
-                        self.waiting.push_back((to, Delivery::Datagram(from, bytes.to_vec())));
-                    }
-                }
-                Action::Send { socket: Socket::Dns, bytes, .. } => {
-                    self.nodes[at].answers.push(bytes.to_vec());
-                }
-                Action::Conn { conn: Conn::Dns(conn), op } => self.on_resolver(at, conn, op),
-                Action::Conn { conn: Conn::Http(conn), op } => self.on_browser(at, conn, op),
-                Action::Conn { conn: Conn::Gossip(id), op } => self.on_stream(at, id, op),
-                Action::Conn { conn: Conn::Rpc(conn), op } => self.on_client(at, conn, op),
-                Action::Resolve { id, host, lookup, .. } => {
-                    let found = self.names.get(&(host.to_owned(), lookup)).cloned();
-                    self.waiting.push_back((at, Delivery::Resolved(id, found)));
-                }
-                Action::Save { id, path, bytes } => {
-                    let file = (path.display().to_string(), String::from_utf8_lossy(bytes.0).into_owned());
-                    self.nodes[at].saved.push(file);
-                    self.waiting.push_back((at, Delivery::Saved(id, self.nodes[at].disk)));
-                }
-                Action::Store(StoreOp::Append(lines)) => self.nodes[at].snapshot.extend_from_slice(lines),
-                Action::Store(StoreOp::Replace(lines)) => self.nodes[at].snapshot = lines.to_vec(),
-                Action::Print(bytes) => {
-                    self.nodes[at].printed.push_str(&String::from_utf8_lossy(bytes));
-                }
-                Action::Spawn { id, spawn: Spawn { command, .. } } => {
-                    let output = self.prints.get(command).cloned().unwrap_or_default();
-                    let line = String::from_utf8_lossy(command).into_owned();
-                    let status = i32::from(self.failing.contains(&line));
-                    self.nodes[at].ran.push(line);
-                    self.waiting.push_back((at, Delivery::Exited(id, status, output)));
-                }
-                Action::Run { id, program } => self.nodes[at].programs.push((id, program.clone())),
-                Action::Kill { id, how } => self.nodes[at].killed.push((id, how)),
-                Action::File { id, path, op } => {
-                    let held = self.work_on(at, &path.display().to_string(), op);
-                    self.waiting.push_back((at, Delivery::File(id, held)));
-                }
-                Action::Notify(states) => self.nodes[at].notified.push((self.now, states.to_vec())),
-                Action::Exit(status) => self.nodes[at].exit = Some(status),
-                _ => {}
-            }
+            assert_eq!(self.nodes[at].exit, None, "nothing follows an exit: {action:?}");
+            self.perform(at, action);
         }
     }
 
-    /// Does something with a file that other programs read.
-    fn work_on(&mut self, at: usize, path: &str, op: FileOp<'_>) -> Option<Vec<u8>> {
-        let Place { files, locked, memory, .. } = &mut self.nodes[at];
-        let text = |bytes: Contents<'_>| String::from_utf8(bytes.0.to_vec()).expect("all of it is text");
-        match op {
-            FileOp::Read | FileOp::ReadTemplate { .. } => {
-                return files.get(path).cloned().map(String::into_bytes);
+    fn perform(&mut self, at: usize, action: Action<'_>) {
+        let (is_answered, socket) = (self.nodes[at].is_answered, Socket::Gossip);
+        match action {
+            Action::Send { socket: Socket::Gossip, to, .. } if self.nodes[at].unreachable.contains(&to) => {
+                self.later(at, Input::SendFailed { socket, to, why: "network is unreachable" });
             }
-            FileOp::Keep(bytes) if bytes.0.starts_with(b"villein votes") => *memory = Some(bytes.0.to_vec()),
-            FileOp::Keep(bytes) => drop(files.insert(path.to_owned(), text(bytes))),
-            FileOp::Replace { old, new, .. } => {
-                if files.get(path).cloned() != old.map(text) {
-                    return files.get(path).cloned().map(String::into_bytes);
-                }
-                files.insert(path.to_owned(), text(new));
+            Action::Send { socket: Socket::Gossip, to, bytes } if let Some(to) = self.place_of(to, at) => {
+                let (from, bytes) = (self.nodes[at].addr, bytes.to_vec());
+                self.then(move |cluster| {
+                    cluster.give_one(to, Input::Datagram { socket, from, bytes: &bytes });
+                });
             }
-            FileOp::Remove => drop(files.remove(path)),
-            FileOp::Take if path.ends_with("stream") => return files.remove(path).map(String::into_bytes),
-            FileOp::Take => return memory.take(),
-            FileOp::ReadLocked => {
-                return files.get(path).filter(|_| locked.contains(path)).cloned().map(String::into_bytes);
+            Action::Conn { conn: Conn::Gossip(id), op } => self.on_stream(at, id, op),
+            Action::Conn {
+                conn: conn @ (Conn::Rpc(number) | Conn::Dns(number) | Conn::Http(number)),
+                op,
+            } => {
+                self.on_client(at, (conn, number), op);
             }
+            Action::File { id, path, op } => {
+                let result = Ok(self.nodes[at].work_on(&path.display().to_string(), op));
+                self.later(at, Input::File { id, result });
+            }
+            Action::Resolve { id, host, lookup, .. } if is_answered => {
+                let found = self.names.get(&(host.to_owned(), lookup)).cloned();
+                self.later(
+                    at,
+                    Input::Resolved { id, result: found.map(Cow::Owned).ok_or("lookup: no such host") },
+                );
+            }
+            Action::Save { id, path, bytes } if is_answered => {
+                let file = (path.display().to_string(), String::from_utf8_lossy(bytes.0).into_owned());
+                self.nodes[at].saved.push(file);
+                self.later(at, Input::Saved { id, result: self.nodes[at].disk_error.map_or(Ok(()), Err) });
+            }
+            Action::Spawn { id, spawn } if is_answered => {
+                let output = self.prints.get(&spawn.command).cloned().unwrap_or_default();
+                let line = String::from_utf8_lossy(&spawn.command).into_owned();
+                let (status, output_total) =
+                    (ChildStatus::Exited(self.failing.contains(&line).into()), output.len() as u64);
+                self.nodes[at].ran.push(line);
+                self.then(move |cluster| {
+                    cluster.give_one(at, Input::ChildExited { id, status, output: &output, output_total });
+                });
+            }
+            action => self.nodes[at].perform(self.now, action),
         }
-        None
     }
 
     /// Index of the agent that `from` reaches at this address.
@@ -367,75 +239,65 @@ impl Cluster {
     }
 
     fn on_stream(&mut self, at: usize, id: StreamId, op: ConnOp<'_>) {
-        let far_end = self.pipes.get(&(at, id)).copied();
-        let delivery = match op {
+        let stream = |id, event| Input::Conn { conn: Conn::Gossip(id), event };
+        let far_end = self.pipes.get(&(at, id)).copied().filter(|far_end| self.pipes.contains_key(far_end));
+        match op {
             ConnOp::Connect { to } => {
                 *self.dialed.entry(to).or_default() += 1;
                 let Some(place) = self.place_of(to, at) else {
-                    let failed = Happening::Failed("connection refused");
-                    self.waiting.push_back((at, Delivery::Stream(id, failed)));
-                    return;
+                    return self.later(at, stream(id, ConnEvent::Failed("connection refused")));
                 };
                 let far_id = StreamId::accepted(self.accepted);
                 self.accepted += 1;
                 self.pipes.extend([((at, id), (place, far_id)), ((place, far_id), (at, id))]);
-                let accepted = Happening::Accepted(self.nodes[at].addr);
-                self.waiting.push_back((place, Delivery::Stream(far_id, accepted)));
-                self.waiting.push_back((at, Delivery::Stream(id, Happening::Connected)));
-                return;
+                self.later(place, stream(far_id, ConnEvent::Accepted { from: self.nodes[at].addr }));
+                self.later(at, stream(id, ConnEvent::Connected));
             }
-            ConnOp::Write(bytes) => Happening::Data(bytes.to_vec()),
+            ConnOp::Write(bytes) => {
+                let (Some((to, id)), bytes) = (far_end, bytes.to_vec()) else { return };
+                self.then(move |cluster| {
+                    if cluster.stalls_after == Some(0) {
+                        return cluster.stalled.entry((to, id)).or_default().extend(bytes);
+                    }
+                    cluster.stalls_after = cluster.stalls_after.map(|left| left - 1);
+                    cluster
+                        .give_one(to, Input::Conn { conn: Conn::Gossip(id), event: ConnEvent::Data(&bytes) });
+                });
+            }
             ConnOp::Close | ConnOp::Abort => {
                 self.pipes.remove(&(at, id));
-                Happening::End
+                if let Some((to, id)) = far_end {
+                    self.later(to, stream(id, ConnEvent::End));
+                }
             }
-            ConnOp::Drain | ConnOp::Pause | ConnOp::Resume | ConnOp::Identify { .. } => {
-                panic!("{op:?} is for clients")
-            }
-        };
-        if let Some((place, far_id)) = far_end
-            && self.pipes.contains_key(&(place, far_id))
-        {
-            self.waiting.push_back((place, Delivery::Stream(far_id, delivery)));
+            _ => panic!("{op:?} is for clients"),
         }
     }
 
-    fn on_client(&mut self, at: usize, conn: u64, op: ConnOp<'_>) {
+    fn on_client(&mut self, at: usize, (conn, number): (Conn, u64), op: ConnOp<'_>) {
+        let (host, is_rpc) = (&mut self.nodes[at].host, matches!(conn, Conn::Rpc(_)));
         match op {
             ConnOp::Write(bytes) => {
-                self.nodes[at].written.entry(conn).or_default().extend_from_slice(bytes);
+                assert!(
+                    host.is_answered || !host.closed.contains(&number),
+                    "nothing is written to a closed connection"
+                );
+                host.written.entry(conn).or_default().extend_from_slice(bytes);
             }
-            ConnOp::Drain => self.waiting.push_back((at, Delivery::Drained(Conn::Rpc(conn)))),
-            ConnOp::Identify { .. } => self.waiting.push_back((at, Delivery::Identified(Conn::Rpc(conn)))),
-            ConnOp::Close | ConnOp::Abort => self.nodes[at].closed.push(conn),
-            ConnOp::Connect { .. } | ConnOp::Pause | ConnOp::Resume => {}
-        }
-    }
-
-    fn on_resolver(&mut self, at: usize, conn: u64, op: ConnOp<'_>) {
-        match op {
-            ConnOp::Write(bytes) => {
-                self.nodes[at].answered.entry(conn).or_default().extend_from_slice(bytes);
+            ConnOp::Drain if host.drains => self.later(at, Input::Conn { conn, event: ConnEvent::Drained }),
+            ConnOp::Close | ConnOp::Abort => host.closed.push(number),
+            ConnOp::Pause if is_rpc => assert!(host.paused.insert(number), "a client is paused once"),
+            ConnOp::Resume if is_rpc => {
+                assert!(host.paused.remove(&number), "only a paused client is resumed");
             }
-            ConnOp::Drain => self.waiting.push_back((at, Delivery::Drained(Conn::Dns(conn)))),
-            ConnOp::Close | ConnOp::Abort => self.nodes[at].closed.push(conn),
-            ConnOp::Connect { .. } | ConnOp::Pause | ConnOp::Resume | ConnOp::Identify { .. } => {}
-        }
-    }
-
-    fn on_browser(&mut self, at: usize, conn: u64, op: ConnOp<'_>) {
-        let node = &mut self.nodes[at];
-        match op {
-            ConnOp::Write(bytes) => node.pages.entry(conn).or_default().extend_from_slice(bytes),
-            ConnOp::Drain if node.reads => {
-                self.waiting.push_back((at, Delivery::Drained(Conn::Http(conn))));
+            ConnOp::Identify { user } => {
+                let known =
+                    host.accounts.get(&user).copied().or(host.is_answered.then_some(("alice", false)));
+                let Some((name, in_group)) = known else { return };
+                self.later(at, Input::Conn { conn, event: ConnEvent::Identified { name, in_group } });
             }
-            ConnOp::Close | ConnOp::Abort => node.closed.push(conn),
-            ConnOp::Drain
-            | ConnOp::Connect { .. }
-            | ConnOp::Pause
-            | ConnOp::Resume
-            | ConnOp::Identify { .. } => {}
+            ConnOp::Connect { .. } => panic!("{op:?} is not for clients"),
+            ConnOp::Drain | ConnOp::Pause | ConnOp::Resume => {}
         }
     }
 
@@ -452,7 +314,8 @@ impl Cluster {
 
     /// Takes what an HTTP client has got since the last call.
     pub(crate) fn page(&mut self, at: usize, conn: u64) -> String {
-        String::from_utf8(self.nodes[at].pages.remove(&conn).unwrap_or_default()).expect("all of it is text")
+        String::from_utf8(self.nodes[at].written.remove(&Conn::Http(conn)).unwrap_or_default())
+            .expect("all of it is text")
     }
 
     /// Advances the time, with a tick at each deadline.
@@ -501,7 +364,7 @@ impl Cluster {
 
     fn greet(&mut self, at: usize, conn: u64) {
         self.request(at, conn, 0, &Request::Handshake(villein_rpc::request::Handshake { version: 1 }));
-        self.take(at, conn);
+        assert!(self.take(at, conn).ends_with(b"\x82\xa5Error\xa0\xa3Seq\x00"));
     }
 
     pub(crate) fn client_sends(&mut self, at: usize, conn: u64, bytes: &[u8]) {
@@ -516,7 +379,7 @@ impl Cluster {
 
     /// Takes the bytes that the agent has written to this client since the last call.
     pub(crate) fn take(&mut self, at: usize, conn: u64) -> Vec<u8> {
-        self.nodes[at].written.remove(&conn).unwrap_or_default()
+        self.nodes[at].written.remove(&Conn::Rpc(conn)).unwrap_or_default()
     }
 
     /// Makes the agent `from` join the agent `to`, and waits until all agents know of it.

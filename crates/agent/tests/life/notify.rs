@@ -26,7 +26,7 @@ fn members(alive: usize, failed: usize) -> ServiceState {
 
 /// Takes the reports since the last call.
 fn told(lab: &mut Lab) -> Vec<Vec<ServiceState>> {
-    std::mem::take(&mut lab.notified)
+    lab.notified.drain(..).map(|(_, states)| states).collect()
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn nobody_is_told_who_does_not_want_to_hear() {
     lab.signal(Signal::Interrupt);
     lab.pass(Duration::from_mins(1));
     assert_eq!(lab.exit, Some(0));
-    assert_eq!(lab.notified, [[]; 0]);
+    assert_eq!(lab.notified, []);
 }
 
 /// Without a watchdog, a service manager causes no wake-ups of an idle agent.

@@ -4,10 +4,11 @@
 //! runs is killed when the next one starts, as by the recorder.
 
 use crate::runtime::{Runtime, on_every_runtime};
+use crate::support::Spawned;
 use crate::transcript::{Case, Printed, Replay, Shell, Step};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,23 +24,15 @@ struct Stage {
     replay: Replay,
     folder: PathBuf,
     address: String,
-    running: Option<Running>,
+    running: Option<Started>,
 }
 
 /// An agent that goes on. It is killed when dropped.
-struct Running {
-    child: Child,
+struct Started {
+    child: Spawned,
     stdout: Receiver<Vec<u8>>,
     stderr: Receiver<Vec<u8>>,
     printed: Printed,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Stage {
@@ -106,7 +99,7 @@ impl Stage {
         let stdout = pieces(child.stdout.take().expect("it is piped"));
         let stderr = pieces(child.stderr.take().expect("it is piped"));
         let printed = Printed { exit: "running".to_owned(), ..Printed::default() };
-        self.running = Some(Running { child, stdout, stderr, printed });
+        self.running = Some(Started { child: Spawned(child), stdout, stderr, printed });
     }
 
     /// Judges an agent that ends by itself; one that does not is left to be killed.
@@ -115,7 +108,7 @@ impl Stage {
         while self.hear(deadline) {}
         let running = self.running.as_mut().expect("an agent was started");
         if Instant::now() < deadline {
-            let output = running.child.wait().expect("the child is ours");
+            let output = running.child.0.wait().expect("the child is ours");
             let stderr = running.stderr.iter().collect::<Vec<_>>().concat();
             let stdout = std::mem::take(&mut running.printed.stdout);
             running.printed = Printed::from(Output { status: output, stdout, stderr });

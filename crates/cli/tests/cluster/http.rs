@@ -2,21 +2,11 @@
 
 use crate::following::Net;
 use crate::namespaces::can_make_hosts;
-use crate::support::{Agent, Folder, Program, available, exists, run, wait_until};
+use crate::support::{Agent, Folder, Program, Spawned, available, exists, run, wait_until};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
-
-/// A program that is killed when dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use std::process::{Command, Stdio};
 
 fn can_run(programs: &[(&str, &str)]) -> bool {
     let missing = programs.iter().any(|(program, package)| {
@@ -102,7 +92,7 @@ fn prometheus_finds_and_asks_a_whole_cluster() {
     prometheus.arg(format!("--config.file={}", folder.path("prometheus.yml").display()));
     prometheus.arg(format!("--storage.tsdb.path={}", folder.path("data").display()));
     prometheus.args(["--web.listen-address=127.0.0.1:9090", "--log.level=error"]).stdin(Stdio::null());
-    let _prometheus = Running(prometheus.spawn().expect("it runs"));
+    let _prometheus = Spawned(prometheus.spawn().expect("it runs"));
     let ask = |query: &str| {
         let answer = fetch(&format!("http://127.0.0.1:9090/api/v1/query?query={query}"));
         let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
@@ -117,7 +107,7 @@ fn prometheus_finds_and_asks_a_whole_cluster() {
 
 /// A browser without a window, which is told what to do through two pipes.
 struct Browser {
-    _process: Running,
+    _process: Spawned,
     commands: File,
     answers: File,
     session: String,
@@ -141,7 +131,7 @@ impl Browser {
         let commands = File::options().write(true).open(&input).expect("it is a pipe");
         let answers = File::open(&output).expect("it is a pipe");
         let mut browser =
-            Browser { _process: Running(process), commands, answers, session: String::new(), number: 0 };
+            Browser { _process: Spawned(process), commands, answers, session: String::new(), number: 0 };
         let target = browser.tell("Target.createTarget", &json!({"url": url}));
         let wanted = json!({"targetId": target["targetId"], "flatten": true});
         let attached = browser.tell("Target.attachToTarget", &wanted);

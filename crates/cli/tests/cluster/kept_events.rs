@@ -166,6 +166,10 @@ fn an_agent_killed_at_any_moment_loses_and_doubles_nothing(runtime: Runtime) {
     for round in 0..ROUNDS {
         let mut agent = host.start(&[&handler]);
         ask_all(&agent, (0..EVENTS).map(|number| event(&format!("e{round}-{number}"), None)));
+        // A client is answered before the file is written.
+        let last = format!("e{round}-{}", EVENTS - 1);
+        let is_kept = || ["snapshot.events", "ran"].iter().any(|file| host.folder.read(file).contains(&last));
+        wait_until("all events are in the file", is_kept, || agent.output());
         // Somewhere in the middle.
         host.wait_for("ran", &format!("e{round}-{}.", round % 10), &agent);
         agent.signal("KILL");

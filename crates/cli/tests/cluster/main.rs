@@ -20,6 +20,7 @@ mod kept_events;
 mod lists;
 mod mixed;
 mod moves;
+mod names;
 mod namespaces;
 mod networks;
 mod notify;
@@ -39,6 +40,7 @@ mod runtimes;
 mod serfclient;
 mod service;
 mod snapshots;
+#[path = "../support/mod.rs"]
 mod support;
 mod systems;
 mod takeover;

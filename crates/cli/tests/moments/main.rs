@@ -11,7 +11,7 @@ mod clients;
 #[expect(dead_code, unused_macros, reason = "the tests of clusters use the rest")]
 mod runtime;
 mod site;
-#[path = "../cluster/support.rs"]
+#[path = "../support/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the tests of clusters use the rest")]
 mod support;
 

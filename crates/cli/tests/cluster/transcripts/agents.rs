@@ -1,6 +1,6 @@
 //! What agents print: how they start, with which addresses and names, how they join, and how they end.
 
-use super::{Host, Running};
+use super::{Host, Ongoing};
 use crate::namespaces::ip;
 use crate::support::Runtime;
 use crate::transcript::Replay;
@@ -138,7 +138,7 @@ pub(super) fn signals(runtime: Runtime) -> Vec<String> {
     let host = Host::new(runtime, "signals");
     let mut n2 = host.agent(N2);
     let mut replay = open(&host, "agent/signals");
-    let start = |replay: &mut Replay, until: &str| -> Running {
+    let start = |replay: &mut Replay, until: &str| -> Ongoing {
         let agent = replay.start();
         agent.wait_for(until);
         agent

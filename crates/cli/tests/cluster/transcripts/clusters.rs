@@ -1,6 +1,6 @@
 //! What clients print in the cluster of four agents that the transcripts cli/10 to cli/20 describe.
 
-use super::{Host, Running};
+use super::{Host, Ongoing};
 use crate::support::{Runtime, wait_until};
 use crate::transcript::{Case, Replay};
 
@@ -14,14 +14,14 @@ const AGENTS: [&str; 4] = [
 
 struct Cluster {
     host: Host,
-    agents: Vec<Running>,
+    agents: Vec<Ongoing>,
 }
 
 impl Cluster {
     /// All four, who know each other.
     fn new(runtime: Runtime, test: &str) -> Cluster {
         let host = Host::new(runtime, test);
-        let agents: Vec<Running> = AGENTS.iter().map(|line| host.agent(line)).collect();
+        let agents: Vec<Ongoing> = AGENTS.iter().map(|line| host.agent(line)).collect();
         for number in 1..=4 {
             let line = format!("serf members -status=alive -rpc-addr=127.0.0.{number}:7373");
             let count = || String::from_utf8_lossy(&host.run(&line).stdout).lines().count();
@@ -61,7 +61,7 @@ fn interrupted_query(replay: &mut Replay, cluster: &Cluster, case: Case) {
     const ASKED: &str = "Received event: query: load";
     let alpha = &cluster.agents[0];
     let before = alpha.stdout().matches(ASKED).count();
-    let query = Running::start(&replay.shell, case);
+    let query = Ongoing::start(&replay.shell, case);
     alpha.wait_for_times(ASKED, before + 1);
     if !query.case.expected.stdout.is_empty() {
         for answer in ["Response from 'beta'", "Ack from 'gamma'", "Ack from 'delta'", "Ack from 'beta'"] {
@@ -91,7 +91,7 @@ pub(super) fn views(runtime: Runtime) -> Vec<String> {
         if String::from_utf8_lossy(&case.expected.stdout).contains("interrupted") {
             // While beta is silent, there is something to wait for.
             cluster.agents[1].signal("STOP");
-            let test = Running::start(&reachability.shell, case);
+            let test = Ongoing::start(&reachability.shell, case);
             test.wait_for("Starting reachability test...");
             test.interrupt();
             reachability.settle(test);

@@ -1,6 +1,6 @@
 //! An encrypted cluster whose keys change, as cli/22-keys describes it.
 
-use super::{Host, Running};
+use super::{Host, Ongoing};
 use crate::support::{PATIENCE, Runtime};
 use crate::transcript::Replay;
 use std::time::Instant;
@@ -25,8 +25,8 @@ pub(super) fn keys(runtime: Runtime) -> Vec<String> {
     let start = Instant::now();
     let (list, install) = loop {
         beta.signal("STOP");
-        let asking = cases.clone().map(|case| Running::start(&replay.shell, case));
-        let [list, install] = asking.map(Running::end);
+        let asking = cases.clone().map(|case| Ongoing::start(&replay.shell, case));
+        let [list, install] = asking.map(Ongoing::end);
         let has_failed =
             !String::from_utf8_lossy(&host.run("serf members -name=beta").stdout).contains("alive");
         beta.signal("CONT");

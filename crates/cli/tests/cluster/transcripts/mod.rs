@@ -12,7 +12,7 @@ mod pairs;
 mod single;
 
 use crate::namespaces::{can_make_hosts, ip};
-use crate::support::{self, Folder, PATIENCE, Runtime, on_every_runtime, wait_until};
+use crate::support::{self, Folder, PATIENCE, Runtime, Spawned, on_every_runtime, wait_until};
 use crate::transcript::{Case, Printed, Replay, Shell, Step};
 use nix::sched::{CloneFlags, setns};
 use std::fs::{File, Permissions};
@@ -20,7 +20,7 @@ use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::{JoinHandle, ScopedJoinHandle};
 use std::time::{Duration, Instant};
@@ -86,8 +86,8 @@ impl Host {
     }
 
     /// Starts a command that the transcript does not show.
-    fn start(&self, line: &str) -> Running {
-        Running::start(&self.shell(), Case::of(line))
+    fn start(&self, line: &str) -> Ongoing {
+        Ongoing::start(&self.shell(), Case::of(line))
     }
 
     /// Runs a command that the transcript does not show.
@@ -96,7 +96,7 @@ impl Host {
     }
 
     /// Starts an agent that the transcript does not show, and waits until it runs.
-    fn agent(&self, line: &str) -> Running {
+    fn agent(&self, line: &str) -> Ongoing {
         let agent = self.start(line);
         agent.wait_for("agent: Serf agent starting");
         agent
@@ -138,16 +138,16 @@ impl Drop for Host {
 }
 
 /// A command of a transcript that has not ended. It is killed when dropped.
-struct Running {
+struct Ongoing {
     case: Case,
-    child: Child,
+    child: Spawned,
     stdout: Arc<Mutex<Vec<u8>>>,
     stderr: Arc<Mutex<Vec<u8>>>,
     readers: Vec<JoinHandle<()>>,
 }
 
-impl Running {
-    fn start(shell: &Shell, case: Case) -> Running {
+impl Ongoing {
+    fn start(shell: &Shell, case: Case) -> Ongoing {
         let mut command = shell.command(&case);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -156,7 +156,7 @@ impl Running {
             collect(child.stdout.take().expect("it is piped"), &stdout),
             collect(child.stderr.take().expect("it is piped"), &stderr),
         ];
-        Running { case, child, stdout, stderr, readers }
+        Ongoing { case, child: Spawned(child), stdout, stderr, readers }
     }
 
     fn stdout(&self) -> String {
@@ -184,7 +184,7 @@ impl Running {
     }
 
     fn wait_until_interruptible(&self) {
-        let path = format!("/proc/{}/status", self.child.id());
+        let path = format!("/proc/{}/status", self.child.0.id());
         let caught = || {
             let status = std::fs::read_to_string(&path).unwrap_or_default();
             // The shells on the way to the program catch it too.
@@ -201,11 +201,11 @@ impl Running {
     }
 
     fn signal(&self, signal: &str) {
-        support::signal(&self.child, signal);
+        support::signal(&self.child.0, signal);
     }
 
     fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("the child is ours").is_some()
+        self.child.0.try_wait().expect("the child is ours").is_some()
     }
 
     /// Waits until the process has ended.
@@ -218,7 +218,7 @@ impl Running {
         wait_until(
             &what,
             || {
-                status = self.child.try_wait().expect("the child is ours");
+                status = self.child.0.try_wait().expect("the child is ours");
                 status.is_some()
             },
             shown,
@@ -238,20 +238,6 @@ impl Running {
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            // Each look at the cluster is a client.
-            let output = self.stdout();
-            let lines: Vec<&str> = output.lines().filter(|line| !line.contains("Accepted client")).collect();
-            eprintln!("--- {} printed:\n{}", self.case.line, lines.join("\n"));
-        }
-    }
-}
-
 fn collect(mut from: impl Read + Send + 'static, into: &Arc<Mutex<Vec<u8>>>) -> JoinHandle<()> {
     let into = Arc::clone(into);
     std::thread::spawn(move || {
@@ -264,18 +250,18 @@ fn collect(mut from: impl Read + Send + 'static, into: &Arc<Mutex<Vec<u8>>>) -> 
 
 impl Replay {
     /// Starts the next command.
-    fn start(&mut self) -> Running {
+    fn start(&mut self) -> Ongoing {
         let case = self.take().expect("a command is left");
-        Running::start(&self.shell, case)
+        Ongoing::start(&self.shell, case)
     }
 
     /// Starts the next command and does `deeds` to it. Where these tell that the machine was too slow for them, which
     /// changes what is printed, they begin anew; not for ever.
-    fn start_in_time(&mut self, mut deeds: impl FnMut(&Running) -> bool) -> Running {
+    fn start_in_time(&mut self, mut deeds: impl FnMut(&Ongoing) -> bool) -> Ongoing {
         let case = self.take().expect("a command is left");
         let start = Instant::now();
         loop {
-            let running = Running::start(&self.shell, case.clone());
+            let running = Ongoing::start(&self.shell, case.clone());
             if deeds(&running) || start.elapsed() > PATIENCE {
                 return running;
             }
@@ -283,17 +269,17 @@ impl Replay {
     }
 
     /// Starts the next command with this line, which stands further on.
-    fn start_early(&mut self, line: &str) -> Running {
+    fn start_early(&mut self, line: &str) -> Ongoing {
         let is_it = |step: &Step| matches!(step, Step::Run(case) if case.line == line);
         let at = self.steps.iter().position(is_it).unwrap_or_else(|| panic!("no command {line}"));
         let Some(Step::Run(case)) = self.steps.remove(at) else { unreachable!("a command was found") };
         let case = self.with_difference(case);
-        Running::start(&self.shell, case)
+        Ongoing::start(&self.shell, case)
     }
 
     /// Waits until a command that goes on has printed what it should, and the files that follow are as they should
     /// be; not for ever.
-    fn watch(&mut self, running: &mut Running) {
+    fn watch(&mut self, running: &mut Ongoing) {
         let start = Instant::now();
         let expected = running.case.expected.clone();
         while start.elapsed() < PATIENCE / 3 {
@@ -307,7 +293,7 @@ impl Replay {
 
     /// Output of a running command at the moment when it was as expected, because the command may have printed more since.
     /// If there was no such moment, all of its output.
-    fn moment(&mut self, running: &Running) -> Printed {
+    fn moment(&mut self, running: &Ongoing) -> Printed {
         let expected = &running.case.expected;
         let all = running.printed(&expected.exit);
         if self.agree(&running.case, expected, &all) {
@@ -332,7 +318,7 @@ impl Replay {
     }
 
     /// Sees a command through: one that goes on until it has printed everything, another until it ends.
-    fn settle(&mut self, mut running: Running) {
+    fn settle(&mut self, mut running: Ongoing) {
         if running.case.expected.exit == "running" {
             self.check(&mut running);
         } else {
@@ -342,7 +328,7 @@ impl Replay {
     }
 
     /// Judges a command that goes on, when it has printed everything.
-    fn check(&mut self, running: &mut Running) {
+    fn check(&mut self, running: &mut Ongoing) {
         self.watch(running);
         let printed = if running.has_ended() {
             let exit = running.wait();

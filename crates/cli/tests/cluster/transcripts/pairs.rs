@@ -1,6 +1,6 @@
 //! Two and three agents: a monitor that watches, and members that are forced to leave although they are alive.
 
-use super::{Host, Running};
+use super::{Host, Ongoing};
 use crate::support::{Runtime, wait_until};
 use crate::transcript::Replay;
 
@@ -57,7 +57,7 @@ pub(super) fn forced_leave(runtime: Runtime) -> Vec<String> {
     const BETA: &str = "serf agent -node=beta -bind=127.0.0.2 -rpc-addr=127.0.0.2:7373 -join=127.0.0.1";
     let host = Host::new(runtime, "forced");
     let mut forced = Replay::open("cli/16b-force-leave-alive", &host.shell());
-    let start = |forced: &mut Replay, line| -> Running {
+    let start = |forced: &mut Replay, line| -> Ongoing {
         let agent = forced.start_early(line);
         agent.wait_for("agent: Serf agent starting");
         agent

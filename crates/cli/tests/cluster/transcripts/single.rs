@@ -1,6 +1,6 @@
 //! One agent, and what is no agent at all: bad connections, odd bytes, agents that die.
 
-use super::{Host, Running};
+use super::{Host, Ongoing};
 use crate::support::Runtime;
 use crate::transcript::{Case, Replay};
 use std::io::{Read, Write};
@@ -91,10 +91,10 @@ pub(super) fn lost_connection(runtime: Runtime) -> Vec<String> {
 }
 
 /// An agent, and a query that it has acknowledged and that goes on, which it does for five seconds.
-fn is_acknowledged(host: &Host, lost: &Replay, case: &Case) -> (Running, Running) {
+fn is_acknowledged(host: &Host, lost: &Replay, case: &Case) -> (Ongoing, Ongoing) {
     loop {
         let alpha = host.agent(ALPHA);
-        let mut waiting = Running::start(&lost.shell, case.clone());
+        let mut waiting = Ongoing::start(&lost.shell, case.clone());
         waiting.wait_until_interruptible();
         // Once this later query is acknowledged, the earlier one is too.
         host.start("serf query -timeout=5s later").wait_for("Ack from");
@@ -106,10 +106,10 @@ fn is_acknowledged(host: &Host, lost: &Replay, case: &Case) -> (Running, Running
 
 /// An agent, and a monitor that has seen its own join. That comes a second after the start, and on a busy machine the
 /// monitor may be later.
-fn sees_the_join(host: &Host, lost: &Replay, case: &Case) -> (Running, Running) {
+fn sees_the_join(host: &Host, lost: &Replay, case: &Case) -> (Ongoing, Ongoing) {
     loop {
         let alpha = host.agent(ALPHA);
-        let waiting = Running::start(&lost.shell, case.clone());
+        let waiting = Ongoing::start(&lost.shell, case.clone());
         alpha.wait_for("Accepted client");
         let log = alpha.stdout();
         if log.split_once("Accepted client").is_some_and(|(before, _)| !before.contains("Received event")) {

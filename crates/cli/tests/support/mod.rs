@@ -143,6 +143,23 @@ impl Drop for Folder {
     }
 }
 
+/// A child that is killed when dropped.
+pub(crate) struct Spawned(pub(crate) Child);
+
+impl Spawned {
+    pub(crate) fn of(command: &mut Command) -> Spawned {
+        Spawned(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
+    }
+}
+
+impl Drop for Spawned {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// A running agent. It is killed when dropped.
 pub(crate) struct Agent {
     child: Child,

@@ -1,0 +1,79 @@
+//! Programs find members by their names: `dig` asks an agent, and asks dnsmasq, which asks the agent.
+
+use crate::support::{Agent, Runtime, Spawned, available, exists, on_every_runtime, run, sorted, wait_until};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+on_every_runtime! {
+    members_have_names,
+}
+
+/// An agent that answers DNS, once it has started.
+fn agent(runtime: Runtime, name: &str, ip: &str, flags: &[&str]) -> Agent {
+    let agent = Agent::on_loopback(runtime, ip, name, &[&[&*format!("-dns-addr={ip}:7353")], flags].concat());
+    agent.wait_for(&format!("members have DNS names below cluster.internal, on {ip}:7353 for UDP and TCP\n"));
+    agent
+}
+
+fn is_here(program: &str) -> bool {
+    available(&format!("{program} (Debian's package of that name, for dig: `dnsutils`)"), exists(program))
+}
+
+/// Lines of a short answer, sorted.
+fn dig(server: &str, words: &[&str]) -> Vec<String> {
+    let mut command = Command::new("dig");
+    command.args([&format!("@{server}"), "-p", "7353", "+short", "+tries=1", "+time=5"]).args(words);
+    sorted(&run(&mut command).stdout)
+}
+
+/// Asks until the answer is the wanted one.
+fn finds(server: &str, words: &[&str], wanted: &[&str]) {
+    wait_until(
+        &format!("{words:?} are {wanted:?}"),
+        || dig(server, words) == wanted,
+        || dig(server, words).join(" "),
+    );
+}
+
+fn members_have_names(runtime: Runtime) {
+    if !is_here("dig") {
+        return;
+    }
+    let [one, two, resolver] = [1, 2, 3].map(|last| runtime.here(&format!("127.79.0.{last}")));
+    let _alpha = agent(runtime, "alpha", &one, &["-tag=role=web", "-tag=port=8080"]);
+    let join = format!("-join={one}");
+    let beta = agent(runtime, "beta.example", &two, &["-tag=role=web", "-tag=port=8081", &join]);
+    let both = [&*one, &*two];
+    for server in both {
+        finds(server, &["web.role.cluster.internal"], &both);
+        for transport in ["+notcp", "+tcp"] {
+            assert_eq!(dig(server, &[transport, "Beta.cluster.internal"]), [&*two]);
+            assert_eq!(dig(server, &[transport, "-x", &one]), ["alpha.cluster.internal."]);
+        }
+        assert_eq!(dig(server, &["beta.cluster.internal", "TXT"]), [r#""port=8081" "role=web""#]);
+        let services = ["1 1 8080 alpha.cluster.internal.", "1 1 8081 beta.cluster.internal."];
+        assert_eq!(dig(server, &["web.role.cluster.internal", "SRV"]), services);
+    }
+    if is_here("dnsmasq") {
+        let _dnsmasq = dnsmasq(&resolver, &one);
+        finds(&resolver, &["web.role.cluster.internal"], &both);
+        assert_eq!(dig(&resolver, &["+tcp", "beta.cluster.internal"]), [&*two]);
+        assert_eq!(dig(&resolver, &["gamma.cluster.internal"]), [""; 0]);
+        drop(beta);
+        finds(&resolver, &["web.role.cluster.internal"], &[&one]);
+    }
+}
+
+/// Starts dnsmasq with the example for operators, which asks the agent at `server`.
+fn dnsmasq(ip: &str, server: &str) -> Spawned {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist/examples/dns/villein.conf");
+    let example = fs::read_to_string(example).expect("the example is there");
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("dnsmasq-{ip}.conf"));
+    fs::write(&file, example.replace("127.0.0.1#7353", &format!("{server}#7353")))
+        .expect("the folder is ours");
+    let mut command = Command::new("dnsmasq");
+    command.args(["--no-daemon", "--no-resolv", "--no-hosts", "--bind-interfaces", "--port=7353"]);
+    command.args([format!("--conf-file={}", file.display()), format!("--listen-address={ip}")]);
+    Spawned::of(command.stderr(Stdio::null()))
+}
