@@ -7,7 +7,7 @@
 use super::decode::{Problem, decode};
 use super::odd::odd;
 use super::origin::Origins;
-use super::table::{CheckSpec, DutySpec, File, FileSpec};
+use super::table::{CheckSpec, DutySpec, File, FileSpec, Record};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
 use crate::config::keeping;
 use crate::duties::offered;
@@ -217,51 +217,34 @@ pub fn log_level(file: &File) -> Result<Level, String> {
 
 /// Format of the log.
 pub fn log_format(file: &File) -> Result<LogFormat, String> {
-    match file.log_format.as_deref() {
-        None | Some(b"text") => Ok(LogFormat::Text),
-        Some(b"json") => Ok(LogFormat::Json),
-        Some(_) => {
-            let name = file.log_format.clone().unwrap_or_default();
-            Err(format!("Invalid log format: {name}. Valid log formats are: [text json]"))
-        }
-    }
+    one_of(
+        file.log_format.as_ref(),
+        &[("text", LogFormat::Text), ("json", LogFormat::Json)],
+        ("log format", " log formats"),
+    )
 }
 
 /// Whether this node uses Villein's own dialect with other Villein nodes.
-fn native(file: &File) -> Result<bool, String> {
-    match file.dialect.as_deref() {
-        None | Some(b"auto") => Ok(true),
-        Some(b"serf") => Ok(false),
-        Some(_) => {
-            let name = file.dialect.clone().unwrap_or_default();
-            Err(format!("Invalid dialect: {name}. Valid dialects are: [auto serf]"))
-        }
-    }
+pub(super) fn native(file: &File) -> Result<bool, String> {
+    one_of(file.dialect.as_ref(), &[("auto", true), ("serf", false)], ("dialect", " dialects"))
 }
 
 /// Users whose RPC clients may change something.
 pub fn rpc_changes(file: &File) -> Result<Changes, String> {
-    match file.rpc_changes.as_deref() {
-        None | Some(b"anybody") => Ok(Changes::Anybody),
-        Some(b"group") => Ok(Changes::Group),
-        Some(_) => {
-            let name = file.rpc_changes.clone().unwrap_or_default();
-            Err(format!("Invalid rpc_changes: {name}. Valid are: [anybody group]"))
-        }
-    }
+    one_of(
+        file.rpc_changes.as_ref(),
+        &[("anybody", Changes::Anybody), ("group", Changes::Group)],
+        ("rpc_changes", ""),
+    )
 }
 
 /// Event loop that the operator chose.
 pub fn runtime(file: &File) -> Result<Runtime, String> {
-    match file.runtime.as_deref() {
-        None | Some(b"auto") => Ok(Runtime::Auto),
-        Some(b"smol") => Ok(Runtime::Smol),
-        Some(b"glommio") => Ok(Runtime::Glommio),
-        Some(_) => {
-            let name = file.runtime.clone().unwrap_or_default();
-            Err(format!("Invalid runtime: {name}. Valid runtimes are: [auto smol glommio]"))
-        }
-    }
+    one_of(
+        file.runtime.as_ref(),
+        &[("auto", Runtime::Auto), ("smol", Runtime::Smol), ("glommio", Runtime::Glommio)],
+        ("runtime", " runtimes"),
+    )
 }
 
 /// Syslog facility, if the log also goes to syslog.
@@ -270,7 +253,7 @@ pub fn syslog(file: &File) -> Result<Option<Facility>, String> {
     facility.map_err(|why| format!("Syslog setup failed: {why}"))
 }
 
-fn facility(file: &File) -> Result<Facility, String> {
+pub(super) fn facility(file: &File) -> Result<Facility, String> {
     let name = file.syslog_facility.as_ref().map_or_else(|| "LOCAL0".to_owned(), Text::to_string);
     let name = name.to_uppercase();
     let found = FACILITIES.iter().find(|(known, _)| *known == name);
@@ -284,6 +267,11 @@ pub fn key(file: &File) -> Result<Option<Given>, String> {
         Ok(bytes) => Ok(bytes.map(|bytes| Key::from_bytes(&bytes))),
         Err(error) => Err(format!("Invalid encryption key: {error}")),
     }
+}
+
+/// Keyring of that key alone.
+pub(super) fn own_keyring(file: &File) -> Result<Option<Keyring>, String> {
+    key(file)?.map(keyring).transpose()
 }
 
 /// Timing profile.
@@ -412,22 +400,7 @@ pub fn problems(file: &File) -> Vec<Problem> {
         let error = Handler::from_spec(spec).err()?;
         Some((format!("event_handlers[{index}]"), error.to_string()))
     });
-    let others = [
-        ("log_level", log_level(file).err()),
-        ("log_format", log_format(file).err()),
-        ("runtime", runtime(file).err()),
-        ("rpc_changes", rpc_changes(file).err()),
-        ("dialect", native(file).err()),
-        ("syslog_facility", facility(file).err()),
-        ("encrypt_key", key(file).and_then(|key| key.map(keyring).transpose()).err()),
-        ("profile", profile(file).err()),
-        ("protocol", protocol(file).err()),
-        ("user_event_size_limit", event_limit(file).err()),
-        ("long_event_size_limit", long_event_limit(file).err()),
-        ("label", label(file).err()),
-        ("dns_domain", dns_domain(file).err()),
-    ];
-    let others = others.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
+    let others = file.refusals().map(|(key, reason)| (key.to_owned(), reason));
     let others = others.chain(follow::faults(&file.files)).chain(work::checks::faults(&file.checks));
     let others = others.chain(offered::faults(file));
     let others = others.chain(allowed(file).err().map(|(at, why)| (format!("exec.allow[{at}]"), why)));
@@ -451,7 +424,7 @@ pub fn conflicts(file: &File) -> Vec<Problem> {
 }
 
 /// Version of the Serf protocol to speak.
-fn protocol(file: &File) -> Result<u8, String> {
+pub(super) fn protocol(file: &File) -> Result<u8, String> {
     let version = file.protocol.unwrap_or(5);
     let refused = |why: &str| Err(format!("Protocol version '{version}' {why}. Must be in range: [2, 5]"));
     match u8::try_from(version) {
@@ -461,7 +434,7 @@ fn protocol(file: &File) -> Result<u8, String> {
     }
 }
 
-fn event_limit(file: &File) -> Result<Option<usize>, String> {
+pub(super) fn event_limit(file: &File) -> Result<Option<usize>, String> {
     match file.user_event_size_limit.map(size) {
         Some(limit) if limit > limits::USER_EVENT => {
             Err(format!("user event size limit exceeds limit of {} bytes", limits::USER_EVENT))
@@ -470,7 +443,7 @@ fn event_limit(file: &File) -> Result<Option<usize>, String> {
     }
 }
 
-fn long_event_limit(file: &File) -> Result<Option<usize>, String> {
+pub(super) fn long_event_limit(file: &File) -> Result<Option<usize>, String> {
     match file.long_event_size_limit.map(size) {
         Some(limit) if limit > limits::LONG_EVENT => {
             Err(format!("long event size limit exceeds limit of {} bytes", limits::LONG_EVENT))
@@ -502,13 +475,22 @@ fn check_tags(tags: &Tags, protocol: u8) -> Result<(), String> {
     Ok(())
 }
 
-fn label(file: &File) -> Result<Text, String> {
+pub(super) fn label(file: &File) -> Result<Text, String> {
     let label = file.label.clone().unwrap_or_default();
     let (length, bound) = (label.len(), limits::LABEL);
     if length > bound {
         return Err(format!("the label has {length} bytes, at most {bound} are possible"));
     }
     Ok(label)
+}
+
+/// Meaning of a word that must be one of these; the first is the default. `one` and `all` name them in the error.
+fn one_of<T: Copy>(word: Option<&Text>, words: &[(&str, T)], (one, all): (&str, &str)) -> Result<T, String> {
+    let Some(word) = word else { return Ok(words[0].1) };
+    words.iter().find(|(known, _)| *word == *known).map(|(_, meaning)| *meaning).ok_or_else(|| {
+        let names: Vec<&str> = words.iter().map(|(name, _)| *name).collect();
+        format!("Invalid {one}: {word}. Valid{all} are: [{}]", names.join(" "))
+    })
 }
 
 /// Value of a boolean that is false by default.
@@ -877,21 +859,51 @@ mod tests {
             |problems: Vec<Problem>| problems.into_iter().map(|problem| problem.key).collect::<Vec<_>>();
         let alone = [
             "event_handlers[1]",
-            "log_level",
-            "log_format",
-            "syslog_facility",
             "encrypt_key",
+            "label",
             "profile",
             "protocol",
             "user_event_size_limit",
             "long_event_size_limit",
-            "label",
             "dns_domain",
+            "log_level",
+            "log_format",
+            "syslog_facility",
         ];
         assert_eq!(keys(problems(&file)), alone);
         // The size of the tags depends on the protocol version, which is invalid here.
         assert_eq!(keys(conflicts(&file)), ["mdns.interface", "node_name", "tags_file"]);
         let file = File { protocol: None, ..file };
         assert_eq!(keys(conflicts(&file)), ["mdns.interface", "node_name", "tags", "tags_file"]);
+    }
+
+    /// The table has a default as people read it, and the code has its value.
+    #[test]
+    fn each_default_of_the_table_is_the_one_in_force() {
+        use crate::config::{Found, SETTINGS, Sources, table::Slot};
+        let in_force = |merged: File| {
+            let machine = Machine { os: String::new(), arch: String::new(), cpu_count: 1, pid: 1 };
+            let config = Config::of(
+                Sources { merged, ..Sources::default() },
+                Found::new(([10, 0, 0, 1], 7946).into(), machine),
+            );
+            format!("{:?}", Config { sources: Sources::default(), ..config.expect("a default is valid") })
+        };
+        let mut written = File::default();
+        for (setting, slot) in written.slots() {
+            match (slot, setting.default) {
+                (Slot::Text(place), word) if !word.is_empty() && !word.contains(' ') => {
+                    *place = Some(word.into());
+                }
+                (Slot::Flag(place) | Slot::Switch(place), word) => *place = word.parse().ok(),
+                (Slot::Number(place) | Slot::Positive(place), word) => *place = word.parse().ok(),
+                (Slot::Duration(place), text) => {
+                    *place = text.split(';').find_map(|time| villein_core::gotext::parse_duration(time).ok());
+                }
+                _ => {}
+            }
+        }
+        assert!(written.keys_for_a_restart(&File::default()).len() > SETTINGS.len() / 3);
+        assert_eq!(in_force(written), in_force(File::default()));
     }
 }

@@ -1,7 +1,8 @@
 //! Table of settings: each has one row, and everything about it except its use is in that row.
 //!
 //! A row gives a setting its key in files, its flag, its kind (the type, and how several sources are merged), its
-//! default as people read it, whether a reload changes it, and its line of help. The fields of [`File`], the flags of
+//! default as people read it, whether a reload changes it, the function of `settings` that checks its value, and its line of
+//! help. The fields of [`File`], the flags of
 //! `agent` with their help, the completions and the page on configuration are made from it. Lists of objects, such as
 //! `files`, have a table of their own keys. Invariant: each key and each flag is here once.
 
@@ -68,6 +69,11 @@ pub trait Record: Clone + Default {
 
     /// All keys, each with the place of its value.
     fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)>;
+
+    /// Keys whose values the check in their row refuses, with the reasons.
+    fn refusals(&self) -> impl Iterator<Item = (&'static str, String)> {
+        std::iter::empty()
+    }
 }
 
 /// Type of a field, by the kind of its setting.
@@ -91,7 +97,7 @@ macro_rules! field {
 macro_rules! settings {
     ($(#[doc = $about:literal])+ $record:ident: $($group:literal: { $(
         $(#[doc = $help:literal])+
-        $field:ident: $kind:ident { $($column:ident: $value:literal),* },
+        $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(checked by $check:ident)?,
     )+ })+) => {
         $(#[doc = $about])+
         ///
@@ -114,6 +120,11 @@ macro_rules! settings {
             fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)> {
                 Self::KEYS.iter().zip([$($( Slot::$kind(&mut self.$field), )+)+])
             }
+
+            fn refusals(&self) -> impl Iterator<Item = (&'static str, String)> {
+                let reasons = [$($( None$(.or(super::settings::$check(self).err()))?, )+)+];
+                Self::KEYS.iter().zip(reasons).filter_map(|(setting, reason)| Some((setting.key, reason?)))
+            }
         }
     };
 }
@@ -135,9 +146,9 @@ settings! {
         /// File that keeps the events which wait for handlers, so that they run after a restart; /dev/null keeps none
         events_file: Path { flag: "-events-file=PATH", default: "beside that of -snapshot" },
         /// Event loop of the agent: smol (epoll), glommio (io_uring, or smol where that is denied), or auto, which is smol
-        runtime: Text { flag: "-runtime=NAME", default: "auto" },
+        runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by runtime,
         /// How members are spoken to: auto (shorter and sooner where both sides can), or serf (as agents of Serf do)
-        dialect: Text { flag: "-dialect=NAME", default: "auto" },
+        dialect: Text { flag: "-dialect=NAME", default: "auto" } checked by native,
     }
     "Addresses": {
         /// Address to listen on for gossip; "private" listens on a private address of this host only
@@ -153,7 +164,7 @@ settings! {
         /// Token that RPC clients must present, and HTTP clients too
         rpc_auth: Secret {},
         /// Whose RPC clients may change something and read the log: anybody, or group for root, the group villein and the user of exec. Keys and exec are never for anybody
-        rpc_changes: Text { default: "anybody", reload: true },
+        rpc_changes: Text { default: "anybody", reload: true } checked by rpc_changes,
         /// Address to listen on for HTTP, HOST:PORT or unix:PATH; can be given several times
         http_addr: Texts { flag: "-http-addr=ADDRESS" },
         /// Token with which HTTP clients may read, and change nothing
@@ -187,7 +198,7 @@ settings! {
     }
     "Encryption and separation": {
         /// Key for encrypting the gossip, in base64; 'keygen' makes one
-        encrypt_key: Secret { flag: "-encrypt=KEY" },
+        encrypt_key: Secret { flag: "-encrypt=KEY" } checked by own_keyring,
         /// File with the keys for encrypting the gossip; changed keys are kept in it. If it is not there yet, it is made with the key of -encrypt
         keyring_file: Path { flag: "-keyring-file=PATH" },
         /// Accept only encrypted gossip if there is a key
@@ -195,19 +206,19 @@ settings! {
         /// Encrypt all gossip if there is a key
         gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" },
         /// Separates clusters on one network: only nodes with the same label understand each other
-        label: Text { flag: "-label=NAME" },
+        label: Text { flag: "-label=NAME" } checked by label,
         /// Accept gossip without the label, and none with it: whoever receives it for this node has checked and removed it
         skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" },
     }
     "Gossip": {
         /// Timing: lan, wan, local
-        profile: Text { flag: "-profile=NAME", default: "lan" },
+        profile: Text { flag: "-profile=NAME", default: "lan" } checked by profile,
         /// How long a member may be silent until it counts as failed, at least 1s; a shorter freeze is forgiven
         failure_after_ns: Duration { key: "failure_after", flag: "-failure-after=DURATION", default: "2.5s; wan 15s, local 2s" },
         /// How long this host may stay off after a shutdown until it counts as failed; with 0 a shutdown is a leave
         away_time_ns: Duration { key: "away_time", default: "10m", reload: true },
         /// Protocol version to speak, 2 to 5
-        protocol: Positive { flag: "-protocol=NUMBER", default: "5" },
+        protocol: Positive { flag: "-protocol=NUMBER", default: "5" } checked by protocol,
         /// How long to wait for a message to reach the cluster, at least 1s
         broadcast_timeout_ns: Duration { key: "broadcast_timeout", flag: "-broadcast-timeout=DURATION", default: "5s" },
         /// Send gossip without compression
@@ -227,9 +238,9 @@ settings! {
         /// Let in only names of letters, digits, '-', '_' and '.'
         validate_node_names: Flag { default: "false" },
         /// Longest user event in bytes, at most 9216
-        user_event_size_limit: Number { default: "512" },
+        user_event_size_limit: Number { default: "512" } checked by event_limit,
         /// Longest user event in bytes where all members run Villein
-        long_event_size_limit: Number { default: "65536" },
+        long_event_size_limit: Number { default: "65536" } checked by long_event_limit,
         /// Longest query in bytes
         query_size_limit: Number { default: "1024" },
         /// Longest answer to a query in bytes
@@ -243,7 +254,7 @@ settings! {
         /// Address to answer DNS on, HOST:PORT
         dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
         /// Domain below which members have names in DNS
-        dns_domain: Text { default: "cluster.internal" },
+        dns_domain: Text { default: "cluster.internal" } checked by dns_domain,
     }
     "One host at a time": {
         /// Names of 1, 3, 5 or 7 hosts that vote on who holds a duty or a lock; the same on all hosts
@@ -271,13 +282,13 @@ settings! {
     }
     "Log and metrics": {
         /// Lowest level of log lines to print: trace, debug, info, warn, err
-        log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true },
+        log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true } checked by log_level,
         /// How log lines are printed: text, or json on standard output and all else on standard error
-        log_format: Text { flag: "-log-format=FORMAT", default: "text" },
+        log_format: Text { flag: "-log-format=FORMAT", default: "text" } checked by log_format,
         /// Also send the log to syslog
         enable_syslog: Flag { flag: "-syslog", default: "false" },
         /// Facility of the lines in syslog
-        syslog_facility: Text { default: "LOCAL0" },
+        syslog_facility: Text { default: "LOCAL0" } checked by facility,
         /// Address that gets metrics in the format of statsd, HOST:PORT
         statsd_addr: Text {},
         /// Address that gets metrics in the format of statsite, HOST:PORT
