@@ -3,12 +3,12 @@
 //! This file only dispatches: it gives inputs to the parts and to the node, and gives the node's actions to the parts.
 //! Then it has the errands carried out that parts leave for each other (`errands`), until none is left.
 
-use crate::cluster::company::Company;
+use crate::cluster::certainty::Certainty;
 use crate::cluster::discovery::Discovery;
 use crate::cluster::join::Joins;
 use crate::cluster::lifecycle::Lifecycle;
-use crate::cluster::reach::Reach;
 use crate::cluster::seeds::Seeds;
+use crate::cluster::send_failures::SendFailures;
 use crate::config::Config;
 use crate::config::keeping::Keeping;
 use crate::config::own_tags::OwnTags;
@@ -84,8 +84,8 @@ pub struct Agent {
     invoker: Invoker,
     rpc: Rpc,
     discovery: Option<Discovery>,
-    reach: Reach,
-    company: Company,
+    send_failures: SendFailures,
+    certainty: Certainty,
     follower: Follower,
     work: Work,
     heed: Heed,
@@ -112,7 +112,7 @@ macro_rules! with_cx {
             clock: $agent.clock,
             config: &$agent.config,
             node: &$agent.node,
-            doubt: $agent.company.doubt(),
+            doubt: $agent.certainty.doubt(),
             journal: &$agent.journal,
             roster: &mut $agent.roster,
             counters: &mut $agent.counters,
@@ -148,7 +148,7 @@ impl Agent {
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             seeds: Seeds::new(&restored.seeds, healing_seed),
-            company: Company::new(&config, &restored),
+            certainty: Certainty::new(&config, &restored),
             follower: Follower::new(&restored),
             work,
             heed: Heed::default(),
@@ -178,7 +178,7 @@ impl Agent {
             invoker: Invoker::new(&config.handlers, events_seed),
             rpc: Rpc::default(),
             discovery,
-            reach: Reach::new(&config),
+            send_failures: SendFailures::new(&config),
             keeping: Keeping::default(),
             own_tags,
             reloading: Reloading::new(&config),
@@ -207,7 +207,7 @@ impl Agent {
         self.tend_log(out);
         self.begin_interval();
         if !matches!(input, Input::SendFailed { .. }) {
-            with_cx!(self, out, |cx| self.reach.look(cx));
+            with_cx!(self, out, |cx| self.send_failures.look(cx));
         }
         self.is_tick = matches!(input, Input::Tick);
         match input {
@@ -223,7 +223,7 @@ impl Agent {
                 self.on_child(id, status, [Printed { first: &[], last, total }, Printed::default()], out);
             }
             Input::ProgramEnded { id, status, output, errors } => {
-                self.on_child(id, status, [output, errors], out)
+                self.on_child(id, status, [output, errors], out);
             }
             Input::ChildOutput { id, beginning } => self.invoker.on_output(id, beginning),
             Input::ChildStarted { .. } => {}
@@ -349,7 +349,7 @@ impl Agent {
             }
             Socket::Mdns(via) => self.tell_discovery(mdns::Input::Packet { via, from, bytes }, out),
             Socket::Dns => {
-                let is_sure = self.company.doubt().is_none();
+                let is_sure = self.certainty.doubt().is_none();
                 with_cx!(self, out, |cx| self.names.on_datagram((from, bytes), is_sure, cx));
             }
         }
@@ -357,7 +357,7 @@ impl Agent {
 
     fn on_send_failed(&mut self, socket: Socket, (to, why): (SocketAddr, &str), out: &mut Outbox) {
         match socket {
-            Socket::Gossip => with_cx!(self, out, |cx| self.reach.on_failed(to, why, cx)),
+            Socket::Gossip => with_cx!(self, out, |cx| self.send_failures.on_failed(to, why, cx)),
             Socket::Mdns(via) => self.tell_discovery(mdns::Input::Failed { via, to, reason: why }, out),
             Socket::Dns => with_cx!(self, out, |cx| Names::on_send_failed(to, why, cx)),
         }
@@ -368,11 +368,11 @@ impl Agent {
             Conn::Gossip(id) => self.on_gossip_stream(id, event, out),
             Conn::Rpc(conn) => with_cx!(self, out, |cx| self.rpc.on_conn(conn, event, cx)),
             Conn::Http(conn) => {
-                let standing = self.company.standing();
+                let standing = self.certainty.standing();
                 with_cx!(self, out, |cx| self.http.on_conn(conn, event, standing, cx));
             }
             Conn::Dns(conn) => {
-                let is_sure = self.company.doubt().is_none();
+                let is_sure = self.certainty.doubt().is_none();
                 with_cx!(self, out, |cx| self.names.on_conn(conn, event, is_sure, cx));
             }
         }
@@ -422,7 +422,7 @@ impl Agent {
                 discovery.relocate(now);
             }
         }
-        with_cx!(self, out, |cx| self.reach.on_address_lost(lost, now, cx));
+        with_cx!(self, out, |cx| self.send_failures.on_address_lost(lost, now, cx));
     }
 
     fn on_sink_failed(&mut self, sink: Sink, why: &str, out: &mut Outbox) {

@@ -4,7 +4,7 @@
 //! next input. So each part borrows only itself, and the effects have one order.
 
 use crate::access::is_on_socket;
-use crate::cluster::company::Doubt;
+use crate::cluster::certainty::Doubt;
 use crate::config::{Config, LogFormat};
 use crate::counters::Counters;
 use crate::errand::{Errand, Waiter};

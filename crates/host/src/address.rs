@@ -3,6 +3,13 @@
 //! Decides which part is the host and which is the port, and the error messages. A bare IPv6 address is a host. White
 //! space around the text is ignored. Invariant: the parsed port is a number, even if the text had the name of a
 //! service.
+//!
+//! The modules below say what such addresses mean on this machine.
+
+pub mod announced;
+pub mod interface;
+pub mod moves;
+pub mod place;
 
 use crate::resolve::lookup;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -11,7 +11,7 @@ use crate::inbox::{Sender, inbox};
 use crate::late::Late;
 use crate::listener::Listener;
 use crate::machine;
-use crate::moves::{self, Told};
+use crate::moves::{self, Announced};
 use crate::multicast::{Membership, Pair};
 use crate::os_words;
 use crate::outlets::Outlets;
@@ -169,12 +169,12 @@ impl Boot {
 
     /// Has the agent follow its host to another address. Where the kernel does not tell about addresses, as in some
     /// sandboxes, the agent stays where it was.
-    pub fn watch_address(&self, told: Told) {
+    pub fn watch_address(&self, told: Announced) {
         let _ = moves::watch(told, self.late(), None);
     }
 
     /// The same for an agent that listens on a private address alone, at this port.
-    pub(crate) fn watch_private_address(&self, told: Told, port: u16) {
+    pub(crate) fn watch_private_address(&self, told: Announced, port: u16) {
         let _ = moves::watch(told, self.late(), Some(port));
     }
 

@@ -218,30 +218,30 @@ fn is_anybody_in(group: Pid) -> bool {
 }
 
 /// A child that runs.
-struct Running {
+struct Script {
     pid: Pid,
     group: Option<Group>,
     ends: Ends,
-    entry: Option<events::Running>,
+    entry: Option<events::OpenEntry>,
 }
 
-impl Running {
+impl Script {
     /// Notes a child that has been started. From now on its group can be told to end.
-    fn new(pid: Pid, group: Option<Group>, ends: Ends, entry: Option<events::Running>) -> Running {
+    fn new(pid: Pid, group: Option<Group>, ends: Ends, entry: Option<events::OpenEntry>) -> Script {
         if let Some(group) = &group {
             group.is_led_by(pid);
         }
-        Running { pid, group, ends, entry }
+        Script { pid, group, ends, entry }
     }
 }
 
 /// Descriptors that descendants of a child may keep open after its end.
-struct Held {
+struct OpenPipes {
     output: Option<PipeReader>,
     feeder: Option<JoinHandle<io::Result<()>>>,
 }
 
-impl Held {
+impl OpenPipes {
     fn is_free(&self) -> bool {
         self.output.is_none() && self.feeder.as_ref().is_none_or(JoinHandle::is_finished)
     }
@@ -259,27 +259,22 @@ impl Held {
 }
 
 impl Nursery {
-    fn start(
-        &self,
-        spawn: &Spawn,
-        group: Option<Group>,
-        entry: Option<events::Entry>,
-    ) -> io::Result<Running> {
+    fn start(&self, spawn: &Spawn, group: Option<Group>, entry: Option<events::Entry>) -> io::Result<Script> {
         let plain = || shell::start(spawn, &self.waited, &self.private);
         let Some(entry) = entry else {
             let (pid, ends) = plain()?;
-            return Ok(Running::new(pid, group, ends, None));
+            return Ok(Script::new(pid, group, ends, None));
         };
         let trace = entry.wait();
         // Where no file can be made, the script runs all the same.
         let (pid, ends) =
             shell::start_with(spawn, &self.waited, &self.private, Some(&trace)).or_else(|_| plain())?;
         let entry = entry.runs(trace, pid, &ends.output);
-        Ok(Running::new(pid, group, ends, Some(entry)))
+        Ok(Script::new(pid, group, ends, Some(entry)))
     }
 
     /// Reports the end of a child, and waits until all of its descriptors are closed.
-    fn report(&self, id: ChildId, seen: (ChildStatus, BoundedOutput, Option<Held>), place: Arc<()>) {
+    fn report(&self, id: ChildId, seen: (ChildStatus, BoundedOutput, Option<OpenPipes>), place: Arc<()>) {
         let (status, said, held) = seen;
         let (first, last, total) = said.into_parts();
         let held = held.filter(|held| !held.is_free());
@@ -302,8 +297,8 @@ impl Nursery {
 }
 
 /// Waits for the end of a child, and gathers its output.
-fn see(running: io::Result<Running>, waited: &Waited) -> (ChildStatus, BoundedOutput, Option<Held>) {
-    let Running { pid, group, ends: Ends { mut output, feeder }, entry } = match running {
+fn see(running: io::Result<Script>, waited: &Waited) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
+    let Script { pid, group, ends: Ends { mut output, feeder }, entry } = match running {
         Ok(running) => running,
         Err(error) => return (ChildStatus::NotStarted(os_words(&error)), BoundedOutput::default(), None),
     };
@@ -317,7 +312,7 @@ fn see(running: io::Result<Running>, waited: &Waited) -> (ChildStatus, BoundedOu
     if let Some(entry) = entry {
         entry.ended();
     }
-    (status, said, Some(Held { output: (!is_closed).then_some(output), feeder }))
+    (status, said, Some(OpenPipes { output: (!is_closed).then_some(output), feeder }))
 }
 
 /// Waits until a child has exited and its group is empty if it was told to end, and only then reaps it.
@@ -330,7 +325,7 @@ fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatu
 }
 
 /// Waits for the end of a process that is no child of this agent, and gathers its output.
-fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<Held>) {
+fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
     let (pid, mut said) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
     // The descriptor is of this process if the process still runs afterwards.
     let exit = exit_of(pid);
@@ -343,7 +338,7 @@ fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutp
     }
     let held = process::output(process).and_then(|mut output| {
         let is_closed = attend(exit.as_ref(), || !process::runs(process), &mut output, &mut said);
-        (!is_closed).then_some(Held { output: Some(output), feeder: None })
+        (!is_closed).then_some(OpenPipes { output: Some(output), feeder: None })
     });
     while process::runs(process) {
         match &exit {

@@ -286,7 +286,7 @@ impl Entry {
     }
 
     /// Adds the process of the child.
-    pub(crate) fn runs(self, trace: Trace, pid: Pid, output: impl AsFd) -> Running {
+    pub(crate) fn runs(self, trace: Trace, pid: Pid, output: impl AsFd) -> OpenEntry {
         let Entry { id, store, starting, running, .. } = self;
         let is_known = process::describe(pid, output, &trace.path).map(|process| {
             lock(&store).tell(id, Some(process));
@@ -296,20 +296,20 @@ impl Entry {
             let _ = fs::remove_file(&trace.path);
         }
         drop(starting);
-        Running { id, store, trace: trace.path, _place: running }
+        OpenEntry { id, store, trace: trace.path, _place: running }
     }
 }
 
 /// Entry of a child that runs.
 #[derive(Debug)]
-pub(crate) struct Running {
+pub(crate) struct OpenEntry {
     id: ChildId,
     store: Shared,
     trace: PathBuf,
     _place: Arc<()>,
 }
 
-impl Running {
+impl OpenEntry {
     /// Adds that the child has ended.
     pub(crate) fn ended(self) {
         lock(&self.store).tell(self.id, None);

@@ -15,7 +15,6 @@
 
 mod accounts;
 pub mod address;
-pub mod announced;
 mod attributes;
 pub mod bind;
 pub mod boot;
@@ -33,20 +32,17 @@ pub mod events;
 pub mod files;
 mod hosts;
 pub mod inbox;
-pub mod interface;
 mod late;
 pub mod limits;
 mod links;
 pub mod listener;
 mod listing;
 pub mod machine;
-pub mod moves;
 pub mod multicast;
 pub mod notify;
 mod orphans;
 pub mod outlets;
 mod output;
-pub mod place;
 pub mod port;
 pub mod process;
 mod program;
@@ -68,6 +64,7 @@ mod zone;
 /// Whether the C library is linked into this program. It cannot look up hosts, users and groups then.
 pub const IS_STATIC: bool = cfg!(target_feature = "crt-static");
 
+pub use address::{announced, interface, moves, place};
 #[cfg(feature = "conformance")]
 pub use links::checks::connections;
 pub use process::boot as boot_id;

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use villein_agent::io::{PROGRAM_OUTPUT, Program};
 
 /// A program that runs.
-pub(crate) struct Running {
+pub(crate) struct RunningProgram {
     pub(crate) pid: Pid,
     /// `None` for a program that prints to the agent's standard error.
     outputs: Option<[Output; 2]>,
@@ -52,7 +52,7 @@ fn lock(heard: &Mutex<BoundedOutput>) -> MutexGuard<'_, BoundedOutput> {
     heard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Running {
+impl RunningProgram {
     /// What the program has printed. It has exited, and its outputs are closed soon, unless a descendant holds them.
     pub(crate) fn printed(self) -> [(Vec<u8>, Vec<u8>, u64); 2] {
         let Some(outputs) = self.outputs else { return Default::default() };
@@ -65,7 +65,7 @@ impl Running {
 }
 
 /// Starts a program. Its input is in the pipe, or a thread writes the rest.
-pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::Result<Running> {
+pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::Result<RunningProgram> {
     let Some((name, words)) = program.words.split_first() else {
         return Err(io::Error::other("no program is named"));
     };
@@ -103,10 +103,10 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
     };
     let pid = waited.start(begin).map_err(named)?;
     if program.prints {
-        return Ok(Running { pid, outputs: None });
+        return Ok(RunningProgram { pid, outputs: None });
     }
     let outputs = [Output::read(output, place.clone())?, Output::read(errors, place.clone())?];
-    Ok(Running { pid, outputs: Some(outputs) })
+    Ok(RunningProgram { pid, outputs: Some(outputs) })
 }
 
 /// Has a command run for this user, with all of the user's groups.

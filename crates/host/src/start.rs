@@ -22,7 +22,7 @@ use crate::files::{self, ConfigRead};
 use crate::late::Taken;
 use crate::listener::{Listener, UNIX};
 use crate::machine;
-use crate::moves::Told;
+use crate::moves::Announced;
 use crate::multicast;
 use crate::notify::{self, ServiceManager};
 use crate::os_words;
@@ -232,7 +232,7 @@ fn start_with<L>(
 /// Has the agent follow its host from this address to another one, as far as the settings allow that.
 fn follow_address(boot: &Boot, place: &Place, (ip, port): (IpAddr, u16)) {
     let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
-    let told = Told { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
+    let told = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
     if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
 }
 

@@ -36,7 +36,7 @@ impl Agent {
             Waiter::Survey(number, name) => self.surveys.on_calling(number, name, reply, cx),
             Waiter::Heed(member) => self.heed.asking.on_calling(&member, reply, cx),
             Waiter::Nobody => {}
-            Waiter::Http(conn) => self.http.on_reply(conn, reply, self.company.standing(), cx),
+            Waiter::Http(conn) => self.http.on_reply(conn, reply, self.certainty.standing(), cx),
             Waiter::Work => self.work.on_told(reply, cx),
             Waiter::Reload => {
                 if let Reply::Failed(why) = reply {
@@ -86,7 +86,7 @@ impl Agent {
                 Errand::TellFound(client, found) => {
                     with_cx!(self, out, |cx| self.rpc.on_found(client, &found, cx));
                 }
-                Errand::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, node, cx)),
+                Errand::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, &node, cx)),
                 Errand::Survey(survey) => with_cx!(self, out, |cx| self.surveys.add(*survey, cx)),
                 Errand::Surveyed(survey) => with_cx!(self, out, |cx| match survey.topic {
                     Topic::Why(question) => question.answer(&survey.answers, cx),
@@ -95,7 +95,7 @@ impl Agent {
                 Errand::KeepNext => with_cx!(self, out, |cx| self.keeping.go_on(cx)),
                 Errand::Reply(waiter, reply) => self.answer(waiter, &reply, out),
                 Errand::Running => with_cx!(self, out, |cx| {
-                    self.company.begin();
+                    self.certainty.begin();
                     self.seeds.begin(cx);
                     self.follower.begin(cx);
                     self.work.begin(cx);
@@ -209,10 +209,10 @@ impl Agent {
 
     fn on_join_ended(&mut self, ended: Ended, out: &mut Outbox) {
         if ended.result.is_ok() {
-            self.company.on_joined(ended.missed);
+            self.certainty.on_joined(ended.missed);
         }
         if ended.purpose == Purpose::Retry || (ended.purpose == Purpose::Early && ended.result.is_ok()) {
-            self.company.on_tried();
+            self.certainty.on_tried();
         }
         with_cx!(self, out, |cx| {
             // Multicast discovery finds its hosts again by itself, so they are not kept as seeds.

@@ -18,7 +18,7 @@ impl Agent {
         for action in node_out.actions() {
             match action {
                 node_io::Action::Send { to, bytes } => {
-                    self.reach.on_sent(self.clock.now, to);
+                    self.send_failures.on_sent(self.clock.now, to);
                     out.send(Socket::Gossip, to, bytes);
                 }
                 node_io::Action::Stream { id, op } => {
@@ -108,7 +108,7 @@ impl Agent {
             // On one connection, the log lines that led to an event come before the event.
             self.rpc.pump_monitors(cx);
             self.rpc.on_event(event, cx);
-            self.http.on_event(event, self.company.standing(), cx);
+            self.http.on_event(event, self.certainty.standing(), cx);
         });
     }
 }

@@ -35,12 +35,12 @@ timers! {
     agent.lifecycle.deadline() => agent.lifecycle.on_tick(cx),
     agent.seeds.deadline() => agent.seeds.on_tick(cx),
     agent.invoker.deadline() => agent.invoker.on_tick(cx),
-    agent.company.deadline() => {
-        if let Some(contact) = agent.company.look(agent.reach.is_mute(), cx) {
+    agent.certainty.deadline() => {
+        if let Some(contact) = agent.certainty.look(agent.send_failures.is_mute(), cx) {
             agent.invoker.on_contact(contact, cx);
         }
     },
-    agent.follower.deadline() => agent.follower.on_tick(agent.company.doubt(), cx),
+    agent.follower.deadline() => agent.follower.on_tick(agent.certainty.doubt(), cx),
     agent.work.deadline(agent.clock) => agent.work.on_tick(agent.heed.asking.awaits_work(), cx),
     None => agent.exec.asking.on_tick(cx),
     agent.exec.running.deadline() => agent.exec.running.on_tick(cx),

@@ -2,10 +2,10 @@
 //! and how it starts and ends.
 
 pub mod address;
-pub(crate) mod company;
+pub(crate) mod certainty;
 pub(crate) mod discovery;
 pub(crate) mod ending;
 pub(crate) mod join;
 pub(crate) mod lifecycle;
-pub(crate) mod reach;
 pub(crate) mod seeds;
+pub(crate) mod send_failures;

@@ -18,5 +18,5 @@ pub(crate) use self::asking::go_on;
 #[derive(Debug, Default)]
 pub(crate) struct Exec {
     pub(crate) asking: asking::Asking,
-    pub(crate) running: running::Running,
+    pub(crate) running: running::Runner,
 }

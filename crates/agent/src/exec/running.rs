@@ -22,7 +22,7 @@ use villein_core::time::Instant;
 
 /// Commands that run here for others, or whose output is not sent yet.
 #[derive(Debug, Default)]
-pub(crate) struct Running {
+pub(crate) struct Runner {
     runs: Vec<Run>,
 }
 
@@ -42,7 +42,7 @@ struct Run {
     output: Option<Output>,
 }
 
-impl Running {
+impl Runner {
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let run = self.runs.iter_mut().find(|run| run.call == Some(call));
         match (news, run) {

@@ -8,7 +8,7 @@ use super::record::Record;
 use super::round::{Answer, Change, End, Plan, Round, Wish};
 use super::rule::FileRule;
 use super::schedule::{Schedule, Urgency};
-use crate::cluster::company::Doubt;
+use crate::cluster::certainty::Doubt;
 use crate::cx::Cx;
 use crate::handlers::command::Command;
 use crate::handlers::refusal::explained;
@@ -25,7 +25,7 @@ pub(super) struct Group {
     reader: Reader,
     pub(super) files: Vec<Followed>,
     schedule: Schedule,
-    running: Option<Running>,
+    running: Option<OpenRound>,
     /// Whether the next round waits for more than its time.
     is_held: bool,
     /// Time at which the files are looked at, although no member has changed.
@@ -52,7 +52,7 @@ impl Reader {
 
 /// A round that is under way, and what it waits for.
 #[derive(Debug)]
-struct Running {
+struct OpenRound {
     round: Round,
     awaited: Awaited,
     purpose: Purpose,
@@ -113,7 +113,7 @@ impl Group {
 
     /// Ends a command that takes too long.
     pub(super) fn on_tick(&mut self, record: &mut Record, cx: &mut Cx<'_>) {
-        if let Some(Running { awaited: Awaited::Command(command), .. }) = &mut self.running
+        if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
             && let Some(result) = command.on_tick(cx)
         {
             self.go_on(Answer::Ran(result), record, cx);
@@ -144,7 +144,7 @@ impl Group {
     /// Time at which the next round, if any may begin, or the next step to end a command is due.
     pub(super) fn deadline(&self, may_begin: bool) -> Option<Instant> {
         match &self.running {
-            Some(Running { awaited: Awaited::Command(command), .. }) => command.deadline(),
+            Some(OpenRound { awaited: Awaited::Command(command), .. }) => command.deadline(),
             // The end of a doubt comes with an input.
             None if may_begin && !self.is_held => {
                 self.schedule.due().into_iter().chain(self.next_look()).min()
@@ -173,7 +173,7 @@ impl Group {
             Reader::Anybody(_) => None,
         };
         let round = Round::new(self.files.iter().map(plan), reload);
-        let running = Running { round, awaited: Awaited::File(FileId(0)), purpose };
+        let running = OpenRound { round, awaited: Awaited::File(FileId(0)), purpose };
         self.pursue(running, record, cx);
     }
 
@@ -186,10 +186,10 @@ impl Group {
         cx: &mut Cx<'_>,
     ) {
         match &self.running {
-            Some(Running { awaited: Awaited::File(awaited), .. }) if *awaited == id => {
+            Some(OpenRound { awaited: Awaited::File(awaited), .. }) if *awaited == id => {
                 self.go_on(Answer::Done(result.clone()), record, cx);
             }
-            Some(Running { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
+            Some(OpenRound { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
                 let Wish::Make(path, now) = round.wish() else { return };
                 let made = match self.files.iter_mut().find(|file| file.rule.plan.path == path) {
                     Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
@@ -209,7 +209,7 @@ impl Group {
         record: &mut Record,
         cx: &mut Cx<'_>,
     ) {
-        if let Some(Running { awaited: Awaited::Command(command), .. }) = &self.running
+        if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
             && command.id == id
         {
             let result = command.ended(status, &[]).map_err(|ending| explained(ending, output));
@@ -227,7 +227,7 @@ impl Group {
     }
 
     /// Does what a round wants.
-    fn pursue(&mut self, mut running: Running, record: &mut Record, cx: &mut Cx<'_>) {
+    fn pursue(&mut self, mut running: OpenRound, record: &mut Record, cx: &mut Cx<'_>) {
         running.awaited = match running.round.wish() {
             Wish::Make(path, now) => {
                 let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);

@@ -27,7 +27,7 @@ use self::host::OUT;
 use self::record::Record;
 use self::rule::FileRule;
 use self::schedule::Urgency;
-use crate::cluster::company::Doubt;
+use crate::cluster::certainty::Doubt;
 use crate::config::table::FileSpec;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};

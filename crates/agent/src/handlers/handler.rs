@@ -9,7 +9,7 @@
 
 mod meant;
 
-use crate::cluster::company::Contact;
+use crate::cluster::certainty::Contact;
 use crate::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE, HANDLER_QUEUE_MAX};
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -25,7 +25,7 @@ use crate::owners::ChildOwner;
 use self::keeper::Keeper;
 use self::lane::{Lane, Waiting};
 use self::run::{End, Run};
-use crate::cluster::company::Contact;
+use crate::cluster::certainty::Contact;
 use crate::cx::Cx;
 use crate::handlers::answers::{HandlerAnswers, HandlerOutput};
 use crate::handlers::handler::{EventFilter, Handler};

@@ -3,7 +3,7 @@
 //! All bytes pass through unchanged, except that tabs and newlines are escaped in the columns of member lines. Tags are
 //! sorted by name, so equal events make equal processes.
 
-use crate::cluster::company::Contact;
+use crate::cluster::certainty::Contact;
 use crate::escape;
 use crate::handlers::handler::{Handler, MEMBER_KINDS};
 use crate::io::Spawn;

@@ -20,7 +20,7 @@ use self::records::line;
 use self::request::{Method, Request};
 use self::routes::Next;
 use self::session::{Doing, Session};
-use crate::cluster::company::Standing;
+use crate::cluster::certainty::Standing;
 use crate::cx::Cx;
 use crate::errand::Waiter;
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};

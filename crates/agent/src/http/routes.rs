@@ -7,7 +7,7 @@ use super::metrics;
 use super::records::{self, line};
 use super::request::{Method, Request};
 use crate::access::Need;
-use crate::cluster::company::Standing;
+use crate::cluster::certainty::Standing;
 use crate::cx::Cx;
 use crate::follow::contents::Form;
 use crate::follow::host::Host;

@@ -43,27 +43,27 @@ impl Why {
     }
 
     /// Answers a client; without a name, it wants to know which members stand out.
-    pub(crate) fn begin(&mut self, client: Ticket, node: Text, cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, client: Ticket, node: &Text, cx: &mut Cx<'_>) {
         if node.is_empty() {
             return cx.errand(Errand::TellFound(client, Body::Findings(findings(cx))));
         }
         let now = cx.clock.now;
-        let traces = cx.journal.recall(&node, addr_of(&node, cx), now);
+        let traces = cx.journal.recall(node, addr_of(node, cx), now);
         let mut others: Vec<Member> = cx
             .node
             .members()
             .filter(|member| member.status == Status::Alive && member.versions.take_calls())
-            .filter(|member| member.name != node && *member.name != *cx.node.name())
+            .filter(|member| member.name != *node && *member.name != *cx.node.name())
             .filter(|member| cx.node.absence(&member.name).is_none())
             .collect();
         self.rng.shuffle(&mut others);
         others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         others.truncate(WHY_ASKED);
         let question =
-            Question { client, node: node.clone(), failures: cx.journal.failures(&node, now), traces };
+            Question { client, node: node.clone(), failures: cx.journal.failures(node, now), traces };
         Survey::begin(
             Topic::Why(question),
-            others.into_iter().map(|other| (other, Words::Recall { node: &node })),
+            others.into_iter().map(|other| (other, Words::Recall { node })),
             cx,
         );
     }

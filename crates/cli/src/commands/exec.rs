@@ -4,7 +4,7 @@
 //! which hosts are asked (`who`) and when (`rollout`, `spare`). If it dies, nothing more is started, and what runs goes on.
 //! `results` folds equal results and prints them. Invariant: each host that matched is in the output once.
 
-mod lead;
+mod dispatcher;
 mod results;
 mod rollout;
 mod spare;
@@ -22,7 +22,7 @@ use villein_rpc::Text;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 
-use self::lead::Lead;
+use self::dispatcher::Dispatcher;
 use self::results::Printer;
 use self::rollout::Rollout;
 use self::spare::Spare;
@@ -70,7 +70,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     }
     let who = Who::new(args, members.clone())?;
     let rollout = Rollout::new(who.asked.clone(), args, most.min(AT_ONCE))?;
-    let mut lead = Lead {
+    let mut lead = Dispatcher {
         request: Exec { command: args.words.clone(), input, user: user(), ..Exec::default() },
         time_limit: (time_limit > 0).then(|| Duration::from_nanos(time_limit)),
         rollout,

@@ -168,25 +168,25 @@ fn order(args: &LockArgs) -> Result<Order, &'static str> {
 mod tests {
     use super::*;
 
+    fn typed(line: &str) -> LockArgs {
+        use clap::{Args, FromArgMatches};
+        let matches = LockArgs::augment_args(clap::Command::new("lock"))
+            .get_matches_from(format!("lock {line}").split(' '));
+        LockArgs::from_arg_matches(&matches).expect("it is right")
+    }
+
     #[test]
     fn a_guard_gets_all_that_was_typed() {
-        let typed = "-try -quiet -ends-in=1m -at-least=2s -at-most=2 -priority=-3 -take-back -stop=a=b -fence=f -check=c -check-interval=2s -grace=1ms \
-                     -rpc-addr=127.0.0.1:1 web -- echo -n --";
-        let typed: Vec<OsString> = typed.split_ascii_whitespace().map(OsString::from).collect();
-        let first = guard::GuardArgs::read(&typed).expect("it is right").lock;
-        let second = guard::GuardArgs::read(&words(&first)).expect("it is right").lock;
-        assert_eq!(format!("{first:?}"), format!("{second:?}"));
-        assert_eq!(command(&second).iter().map(Text::to_string).collect::<Vec<_>>(), ["echo", "-n", "--"]);
-        let request = request(&second).expect("it is right");
-        let expected = Lock {
-            name: "web".into(),
-            at_most: 2,
-            priority: -3,
-            take_back: true,
-            ends_in: 60_000_000_000,
-            ..Lock::default()
-        };
-        assert_eq!(request, expected);
+        let args = typed(
+            "--try=true --ends-in=1m --at-least=2s --at-most=2 --priority=-3 --stop=a=b --grace=1ms web echo",
+        );
+        let order = Order::decode(order(&args).expect("it is right").encode().as_bytes()).expect("it is one");
+        let request = order.request("web".into());
+        assert_eq!(
+            (request.at_most, request.priority, request.wait, request.ends_in),
+            (2, -3, false, 60_000_000_000)
+        );
+        assert_eq!((order.at_least, order.grace, order.stop), (2_000_000_000, 1_000_000, Some("a=b".into())));
     }
 
     #[test]
@@ -197,8 +197,7 @@ mod tests {
             ("-at-most=65", false),
             ("-priority=3000000000", false),
         ] {
-            let args = guard::GuardArgs::read(&[flag.into(), "x".into()]).expect("it is a number");
-            assert_eq!(request(&args.lock).is_ok(), is_right, "{flag}");
+            assert_eq!(order(&typed(&format!("-{flag} x"))).is_ok(), is_right, "{flag}");
         }
     }
 }

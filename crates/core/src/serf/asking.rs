@@ -29,7 +29,7 @@ const QUERY_PROTOCOL: u8 = 4;
 /// The queries of this node, by Lamport time.
 #[derive(Clone, Debug)]
 pub(super) struct Asking {
-    running: BTreeMap<u64, Running>,
+    running: BTreeMap<u64, OpenQuery>,
     /// Queries that ended before their time: the id, and the time until which answers may still come.
     ended: BTreeMap<u64, (u32, Instant)>,
 }
@@ -56,7 +56,7 @@ impl Client {
 }
 
 #[derive(Clone, Debug)]
-struct Running {
+struct OpenQuery {
     id: u32,
     deadline: Instant,
     /// Nodes that acknowledged; `None` if no acks were requested.
@@ -70,7 +70,7 @@ struct Running {
     client: Client,
 }
 
-impl Running {
+impl OpenQuery {
     /// Records a response. Returns whether it was the last one that was awaited.
     fn settle(&mut self, from: &Text) -> bool {
         let has_all =
@@ -109,7 +109,7 @@ impl Asking {
     }
 
     /// Ends a running query. Late responses are recognized until its time is over.
-    fn end(&mut self, ltime: u64, now: Instant) -> Option<Running> {
+    fn end(&mut self, ltime: u64, now: Instant) -> Option<OpenQuery> {
         let running = self.running.remove(&ltime)?;
         if now < running.deadline {
             self.ended.retain(|_, (_, deadline)| now <= *deadline);
@@ -206,7 +206,7 @@ impl Serf {
             awaited.map_or_else(|note| (Some(note), BTreeSet::new()), |awaited| (None, awaited));
         let (deadline, acked) = (cx.now + timeout, params.ack.then(BTreeSet::new));
         let (answered, linger) = (BTreeSet::new(), params.linger);
-        let running = Running { id: key.id, deadline, acked, answered, awaited, linger, client };
+        let running = OpenQuery { id: key.id, deadline, acked, answered, awaited, linger, client };
         self.asking.running.insert(ltime, running);
         if let Some(note) = refused {
             // The other nodes would only report the same error.
@@ -282,7 +282,7 @@ impl Serf {
 
     /// Ends a query of which the application wants no more answers.
     pub(super) fn end_query(&mut self, key: QueryKey, cx: &mut Cx<'_>) {
-        let is_users = |running: &&Running| matches!(running.client, Client::Application(_));
+        let is_users = |running: &&OpenQuery| matches!(running.client, Client::Application(_));
         if self.asking.running.get(&key.ltime).filter(is_users).is_some_and(|running| running.id == key.id) {
             self.timers.cancel(Due::Query(key.ltime));
             self.on_query_over(key.ltime, cx);
@@ -291,7 +291,7 @@ impl Serf {
 
     /// Ends a query, because its time is over or all awaited responses have come.
     pub(super) fn on_query_over(&mut self, ltime: u64, cx: &mut Cx<'_>) {
-        let Some(Running { id, client, awaited, .. }) = self.asking.end(ltime, cx.now) else { return };
+        let Some(OpenQuery { id, client, awaited, .. }) = self.asking.end(ltime, cx.now) else { return };
         match client {
             Client::Application(_) => {
                 let key = QueryKey { ltime, id };
@@ -334,7 +334,7 @@ mod tests {
 
     fn asking(acks: bool) -> Asking {
         let mut asking = Asking::new();
-        let running = Running {
+        let running = OpenQuery {
             id: 7,
             deadline: Instant::from_nanos(100),
             acked: acks.then(BTreeSet::new),
@@ -410,12 +410,12 @@ mod tests {
         let running = self::asking(false).running.remove(&3).unwrap();
         let deadline = at(1000);
         for ltime in 4..4 + limits::ENDED_QUERIES as u64 {
-            asking.running.insert(ltime, Running { deadline, ..running.clone() });
+            asking.running.insert(ltime, OpenQuery { deadline, ..running.clone() });
             asking.end(ltime, NOW);
         }
         assert_eq!(asking.ended.len(), limits::ENDED_QUERIES);
         assert_eq!(asking.collect(&response("a", 0), NOW), Collected::Unexpected);
-        asking.running.insert(9999, Running { deadline: at(3000), ..running.clone() });
+        asking.running.insert(9999, OpenQuery { deadline: at(3000), ..running.clone() });
         asking.end(9999, at(1001));
         assert_eq!(asking.ended.len(), 1);
         // No answers can come to a query whose time is over.

@@ -112,7 +112,7 @@ impl Entry {
     }
 
     /// Fingerprint of what is known about the member. Not every node knows the members that are gone, so these count
-    /// only if `gone` is set. Members of an earlier life do not count.
+    /// only if `departed` is set. Members of an earlier life do not count.
     pub(super) fn fingerprint(&self, name: &[u8], gone: bool) -> u64 {
         if self.memory != Memory::Found {
             return 0;

@@ -5,8 +5,8 @@
 //! list of its status, and no other member is in a list.
 
 use super::clock::Clock;
+use super::departed::Gone;
 use super::entry::{Entry, Memory, Phase};
-use super::gone::Gone;
 use super::intents::{By, Intents, Kind, Said, Upsert};
 use crate::identity::Identity;
 use crate::limits;

@@ -5,7 +5,7 @@
 //! counted once, with its answer or as silent.
 
 use super::asking::Client;
-use super::handing::Newcomers;
+use super::key_handover::Newcomers;
 use super::{Due, Serf};
 use crate::command::{CommandError, CommandId, KeyReport, KeyRequest, QueryParams, Reply};
 use crate::cx::Cx;

@@ -1,8 +1,8 @@
 //! Checks of connections: how many there may be, what they may cost, and that they leave nothing behind.
 
 use super::lab::{
-    Acks, HELLO, Held, LOOPBACK, OK, PATIENCE, Running, ask, deaf, handshake, listen, patient, ping, read,
-    read_answers, read_to_end, reset, see_the_end, stream_ack, stream_ping, udp, write_until_full,
+    Acks, AgentThread, HELLO, LOOPBACK, OK, PATIENCE, Resources, ask, deaf, handshake, listen, patient, ping,
+    read, read_answers, read_to_end, reset, see_the_end, stream_ack, stream_ping, udp, write_until_full,
 };
 use super::streams::{STATS, long_request, state_of};
 use super::{Check, Run};
@@ -34,7 +34,7 @@ pub(super) const CHECKS: &[Check] = &[
 fn a_client_that_does_not_read(run: Run) {
     /// Requests in one piece.
     const PILE: usize = 20;
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let mut client = deaf(agent.rpc);
     client.write_all(&handshake()).expect("the agent listens");
     // Sends as many requests as the agent takes while its answers are not read. They fill the agent's buffers and those
@@ -55,7 +55,7 @@ fn large_requests_and_datagrams(run: Run) {
     const CLIENTS: usize = 4;
     const REQUESTS: usize = 16;
     const PAYLOAD: usize = 900 << 10;
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let source = UdpSocket::bind((LOOPBACK, 0)).expect("a free port");
     let head = [
         &b"\x82\xa7Command\xa5event\xa3Seq\x02"[..],
@@ -89,7 +89,7 @@ fn large_requests_and_datagrams(run: Run) {
 }
 
 fn garbage_from_a_client(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let mut other = agent.greeted();
     for garbage in [&b"\xc1\xc1\xc1\xc1"[..], b"GET / HTTP/1.0\r\n\r\n", &[0x93; 4096]] {
         let mut client = agent.client();
@@ -105,7 +105,7 @@ fn garbage_from_a_client(run: Run) {
 pub(super) fn a_refused_join(run: Run) {
     // The socket is bound but does not listen: no other program gets the port, and connections are refused.
     let nobody = UdpSocket::bind((LOOPBACK, 0)).and_then(|socket| socket.local_addr()).expect("a free port");
-    let agent = Running::start(run, "alpha", |config| config.start_join = vec![nobody.to_string()]);
+    let agent = AgentThread::start(run, "alpha", |config| config.start_join = vec![nobody.to_string()]);
     let (status, text) = agent.end();
     assert_eq!(status, 1);
     assert!(text.contains(&format!("dial tcp {nobody}: connect: connection refused")), "{text}");
@@ -133,13 +133,13 @@ impl BlackHole {
 }
 
 fn connects_that_hang(run: Run) {
-    let agent = Running::ready_with(run, "alpha", |config| {
+    let agent = AgentThread::ready_with(run, "alpha", |config| {
         config.node.profile.tcp_timeout = Duration::from_millis(300);
     });
     let (hole, mute) = (BlackHole::new(), listen());
     let mute_addr = mute.local_addr().expect("it is bound");
     let mut client = agent.rpc_client();
-    let held = Held::at_rest();
+    let held = Resources::at_rest();
     for _ in 0..2 {
         // These are more than the agent dials at once. The last ones wait until earlier ones have timed out.
         let hanging = std::iter::repeat_n(hole.addr, 40).chain([mute_addr]);
@@ -159,7 +159,7 @@ fn connects_that_hang(run: Run) {
 }
 
 /// Opens more connections than are allowed, all of them before any peer sends a byte.
-fn crowd(agent: &Running) -> Vec<TcpStream> {
+fn crowd(agent: &AgentThread) -> Vec<TcpStream> {
     (0..ACCEPTED_STREAMS + 200).map(|_| agent.peer()).collect()
 }
 
@@ -176,8 +176,8 @@ fn are_served(crowd: &mut [TcpStream]) {
 }
 
 fn places_of_peers(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
-    let held = Held::at_rest();
+    let agent = AgentThread::ready_with(run, "alpha", patient);
+    let held = Resources::at_rest();
     let mut first = crowd(&agent);
     are_served(&mut first);
     // The peers that got an answer do not close their connections, and yet new ones find a place.
@@ -185,7 +185,7 @@ fn places_of_peers(run: Run) {
     are_served(&mut second);
     let ours = first.len() + second.len();
     let most = held.descriptors + ours + limits::GOSSIP_CONNECTIONS;
-    let now = Held::now().descriptors;
+    let now = Resources::now().descriptors;
     assert!(now <= most, "{now} descriptors, of which {ours} are not the agent's");
     // The closed connections must not show up elsewhere either: RPC clients are still served.
     agent.greeted();
@@ -198,8 +198,8 @@ fn places_of_peers(run: Run) {
 
 fn places_of_clients(run: Run) {
     const CLIENTS: usize = RPC_CONNECTIONS + 2 * (limits::RPC_CONNECTIONS - RPC_CONNECTIONS);
-    let agent = Running::ready(run, "alpha");
-    let held = Held::at_rest();
+    let agent = AgentThread::ready(run, "alpha");
+    let held = Resources::at_rest();
     let mut clients: Vec<TcpStream> = (0..CLIENTS).map(|_| agent.greeted()).collect();
     let (gone, served) = clients.split_at_mut(CLIENTS - RPC_CONNECTIONS);
     for client in gone {
@@ -210,7 +210,7 @@ fn places_of_clients(run: Run) {
         read_answers(client, OK, 1);
     }
     let most = held.descriptors + CLIENTS + limits::RPC_CONNECTIONS;
-    let now = Held::now().descriptors;
+    let now = Resources::now().descriptors;
     assert!(now <= most, "{now} descriptors, of which {CLIENTS} are not the agent's");
     assert_eq!(ask(agent.peer(), &stream_ping(3)), stream_ack(3));
     drop(clients);
@@ -220,7 +220,7 @@ fn places_of_clients(run: Run) {
 }
 
 /// Behaviour of one of the thousand clients.
-type Deed = fn(&Running, &[u8]);
+type Deed = fn(&AgentThread, &[u8]);
 
 /// Everything that a peer or a client may do with a connection before it drops it.
 const DEEDS: &[Deed] = &[
@@ -270,10 +270,10 @@ fn a_thousand_connections(run: Run) {
     const CONNECTIONS: usize = 1000;
     /// Connections at the same time.
     const HANDS: usize = 4;
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let state = state_of(&agent);
     let mut witness = agent.greeted();
-    let held = Held::at_rest();
+    let held = Resources::at_rest();
     thread::scope(|scope| {
         for hand in 0..HANDS {
             let (agent, state) = (&agent, &state);
@@ -317,10 +317,10 @@ impl Drop for Exhausted {
 
 fn without_descriptors(run: Run) {
     const PINGS: u32 = 20;
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let (source, mut acks) = (udp(), Acks::new());
     let mut other = agent.greeted();
-    let held = Held::at_rest();
+    let held = Resources::at_rest();
     let socket = || Raw::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     let clients = [(agent.rpc, socket()), (agent.gossip, socket())];
     let exhausted = Exhausted::new();

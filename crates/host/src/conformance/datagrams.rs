@@ -1,6 +1,6 @@
 //! Checks of datagrams: a runtime loses none and keeps their order, and a flood does not stop it.
 
-use super::lab::{Acks, Running, codec, config, eventually, ping, udp};
+use super::lab::{Acks, AgentThread, codec, config, eventually, ping, udp};
 use super::{Check, Run};
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -85,7 +85,7 @@ impl Prober {
 }
 
 fn in_order_and_none_lost(run: Run) {
-    let agent = Running::ready_with(run, "alpha", |config| {
+    let agent = AgentThread::ready_with(run, "alpha", |config| {
         let profile = &mut config.node.profile;
         (profile.probe_interval, profile.probe_timeout, profile.gossip_interval) = (OFTEN, OFTEN / 2, OFTEN);
         // The member that does not answer stays suspect, and is probed all the time.
@@ -154,7 +154,7 @@ fn wait_for_a_probe(ghost: &UdpSocket) {
 
 fn a_refusal(run: Run) {
     // A silent member would be suspect for ever.
-    let agent = Running::ready_with(run, "alpha", |config| config.node.profile.suspicion_mult = 1 << 20);
+    let agent = AgentThread::ready_with(run, "alpha", |config| config.node.profile.suspicion_mult = 1 << 20);
     let ghost = udp();
     announce("ghost", &ghost, &Prober::new(agent.gossip));
     agent.screen.wait_for("EventMemberJoin: ghost");
@@ -164,7 +164,7 @@ fn a_refusal(run: Run) {
 }
 
 fn a_flood(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let source = udp();
     for number in 0..20_000_u32 {
         // The system may drop datagrams, which does not matter here.

@@ -2,8 +2,8 @@
 
 use super::connections::BlackHole;
 use super::lab::{
-    Extras, Held, OK, Running, deaf, handshake, patient, ping, read, see_the_end, stream_ack, stream_ping,
-    udp, write_until_full,
+    AgentThread, Extras, OK, Resources, deaf, handshake, patient, ping, read, see_the_end, stream_ack,
+    stream_ping, udp, write_until_full,
 };
 use super::streams::{STATS, state_of};
 use super::{Check, Run};
@@ -34,7 +34,7 @@ pub(super) const CHECKS: &[Check] = &[
 pub(super) const LAST_CHECKS: &[Check] = &[("signals of the system arrive", real_signals)];
 
 fn a_signal_ends_the_agent(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     agent.signal(Signal::Terminate);
     let (status, text) = agent.end();
     assert_eq!(status, 1);
@@ -43,13 +43,13 @@ fn a_signal_ends_the_agent(run: Run) {
 }
 
 fn a_graceful_leave(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     agent.signal(Signal::Interrupt);
     assert_eq!(agent.end().0, 0);
 }
 
 fn a_leave_over_rpc(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let mut client = agent.greeted();
     client.write_all(b"\x82\xa7Command\xa5leave\xa3Seq\x09").expect("the agent listens");
     assert_eq!(read(&mut client, OK.len() + 1), [OK, b"\x09"].concat());
@@ -62,7 +62,7 @@ fn what_the_next_one_needs(run: Run) {
     for round in 0..50 {
         let (snapshot, _) = Snapshot::open(&path).expect("nobody has it any more");
         let kept = Kept { snapshot: Some(snapshot), ..Kept::default() };
-        let agent = Running::start_with(run, "alpha", Extras { kept, ..Extras::default() }, |config| {
+        let agent = AgentThread::start_with(run, "alpha", Extras { kept, ..Extras::default() }, |config| {
             config.node.snapshot = true;
             config.node.leave_propagate_delay = Duration::ZERO;
             // Until a child runs its own program, it has copies of all open descriptors.
@@ -90,7 +90,7 @@ fn what_is_kept(run: Run) {
     let path = temporary("snapshot");
     let (snapshot, _) = Snapshot::open(&path).expect("the directory can be written");
     let extras = Extras { kept: Kept { snapshot: Some(snapshot), ..Kept::default() }, ..Extras::default() };
-    let agent = Running::start_with(run, "alpha", extras, |config| config.node.snapshot = true);
+    let agent = AgentThread::start_with(run, "alpha", extras, |config| config.node.snapshot = true);
     agent.screen.wait_for("EventMemberJoin: alpha");
     let line = format!("alive: alpha {}\n", agent.gossip);
     agent.stop();
@@ -107,13 +107,13 @@ pub(super) fn temporary(what: &str) -> PathBuf {
 
 fn work_in_flight(run: Run) {
     // A runtime may keep some descriptors of its event loop until the process ends, as a process usually has only one.
-    let before = Held::now();
-    Running::ready(run, "idle").stop();
+    let before = Resources::now();
+    AgentThread::ready(run, "idle").stop();
     let left = before.threads_come_back().descriptors - before.descriptors;
     for (signal, status) in [(Signal::Terminate, 1), (Signal::Interrupt, 0)] {
-        let held = Held::now();
+        let held = Resources::now();
         end_in_the_middle(run, signal, status);
-        Held { descriptors: held.descriptors + left, ..held }.comes_back();
+        Resources { descriptors: held.descriptors + left, ..held }.comes_back();
     }
 }
 
@@ -123,7 +123,7 @@ fn end_in_the_middle(run: Run, signal: Signal, status: u8) {
     let busy = temporary("busy");
     fs::write(&busy, "").expect("the directory can be written");
     let script = format!("member-join=while [ -e {} ]; do sleep 0.02; done", busy.display());
-    let agent = Running::ready_with(run, "alpha", |config| {
+    let agent = AgentThread::ready_with(run, "alpha", |config| {
         patient(config);
         config.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
     });
@@ -179,11 +179,11 @@ fn end_in_the_middle(run: Run, signal: Signal, status: u8) {
 
 fn real_signals(run: Run) {
     let extras = || Extras { signals: true, ..Extras::default() };
-    let agent = Running::start_with(run, "alpha", extras(), |_| {});
+    let agent = AgentThread::start_with(run, "alpha", extras(), |_| {});
     agent.screen.wait_for("==> Log data will now stream in");
     // Linux delivers a signal to the thread with the given number if it can. So each signal interrupts the event loop
     // while it waits.
-    let interrupt = |agent: &Running, number| {
+    let interrupt = |agent: &AgentThread, number| {
         signal::kill(Pid::from_raw(agent.tid.as_raw()), number).expect("this process may signal itself");
     };
     for times in 1..=5 {
@@ -198,7 +198,7 @@ fn real_signals(run: Run) {
     assert_eq!(status, 1);
     assert!(text.contains("==> Caught signal: terminated\n"), "{text}");
 
-    let agent = Running::start_with(run, "alpha", extras(), |_| {});
+    let agent = AgentThread::start_with(run, "alpha", extras(), |_| {});
     agent.screen.wait_for("==> Log data will now stream in");
     interrupt(&agent, Number::SIGINT);
     assert_eq!(agent.end().0, 0);

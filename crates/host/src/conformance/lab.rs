@@ -85,7 +85,7 @@ pub(super) struct Extras {
 
 /// Agent on its own thread.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(super) struct AgentThread {
     pub(super) screen: Screen,
     pub(super) turns: Arc<AtomicU64>,
     pub(super) gossip: SocketAddr,
@@ -96,9 +96,9 @@ pub(super) struct Running {
     thread: JoinHandle<io::Result<u8>>,
 }
 
-impl Running {
-    pub(super) fn start(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> Running {
-        Running::start_with(run, name, Extras::default(), change)
+impl AgentThread {
+    pub(super) fn start(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> AgentThread {
+        AgentThread::start_with(run, name, Extras::default(), change)
     }
 
     pub(super) fn start_with(
@@ -106,7 +106,7 @@ impl Running {
         name: &str,
         extras: Extras,
         change: impl FnOnce(&mut Config),
-    ) -> Running {
+    ) -> AgentThread {
         let gossip = bind::gossip(LOOPBACK, 0).expect("there are free ports");
         let rpc = bind::rpc("127.0.0.1:0").expect("there are free ports");
         let rpc_addr = rpc.listener.local_addr().expect("it is bound");
@@ -127,16 +127,16 @@ impl Running {
             run(boot)
         });
         let tid = begun.recv().expect("the thread begins");
-        Running { screen, turns, gossip: gossip_addr, rpc: rpc_addr, tid, inbox, thread }
+        AgentThread { screen, turns, gossip: gossip_addr, rpc: rpc_addr, tid, inbox, thread }
     }
 
     /// Starts an agent, and waits until its start is complete.
-    pub(super) fn ready(run: Run, name: &str) -> Running {
-        Running::ready_with(run, name, |_| {})
+    pub(super) fn ready(run: Run, name: &str) -> AgentThread {
+        AgentThread::ready_with(run, name, |_| {})
     }
 
-    pub(super) fn ready_with(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> Running {
-        let agent = Running::start(run, name, change);
+    pub(super) fn ready_with(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> AgentThread {
+        let agent = AgentThread::start(run, name, change);
         agent.screen.wait_for("==> Log data will now stream in");
         agent
     }
@@ -147,7 +147,7 @@ impl Running {
 
     /// Waits until the agent has ended. Returns its exit status and everything that it printed.
     pub(super) fn end(self) -> (u8, String) {
-        let Running { screen, thread, .. } = self;
+        let AgentThread { screen, thread, .. } = self;
         assert!(eventually(|| thread.is_finished()), "the agent does not end:\n{}", screen.text());
         let status = thread.join().expect("a runtime does not panic").expect("its sockets can be waited for");
         (status, screen.text())
@@ -401,23 +401,23 @@ pub(super) fn read_request(stream: &mut TcpStream) -> Vec<u8> {
 
 /// Number of descriptors and threads of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct Resources {
     pub(super) descriptors: usize,
     pub(super) threads: usize,
 }
 
-impl Held {
-    pub(super) fn now() -> Held {
-        Held { descriptors: descriptors().len(), threads: threads().len() }
+impl Resources {
+    pub(super) fn now() -> Resources {
+        Resources { descriptors: descriptors().len(), threads: threads().len() }
     }
 
     /// Counts when nothing has changed for a while. An agent that has just started does not have all its descriptors
     /// yet, and one that has just answered still has the connection open.
-    pub(super) fn at_rest() -> Held {
+    pub(super) fn at_rest() -> Resources {
         const WHILE: Duration = Duration::from_millis(50);
-        let (mut last, mut since) = (Held::now(), Instant::now());
+        let (mut last, mut since) = (Resources::now(), Instant::now());
         let is_at_rest = eventually(|| {
-            let now = Held::now();
+            let now = Resources::now();
             if now != last {
                 (last, since) = (now, Instant::now());
             }
@@ -428,16 +428,16 @@ impl Held {
     }
 
     /// Waits until there are no more threads than in `self`, so that their descriptors are closed, and counts then.
-    pub(super) fn threads_come_back(self) -> Held {
-        Held { descriptors: usize::MAX, ..self }.comes_back();
-        Held::now()
+    pub(super) fn threads_come_back(self) -> Resources {
+        Resources { descriptors: usize::MAX, ..self }.comes_back();
+        Resources::now()
     }
 
     /// Waits until the process holds no more than `self`.
     pub(super) fn comes_back(self) {
-        let mut last = Held::now();
+        let mut last = Resources::now();
         let is_back = eventually(|| {
-            last = Held::now();
+            last = Resources::now();
             last.descriptors <= self.descriptors && last.threads <= self.threads
         });
         let (descriptors, threads) = (descriptors(), threads());

@@ -1,7 +1,7 @@
 //! Checks of names, multicast and handlers.
 
 use super::endings::temporary;
-use super::lab::{Extras, LOOPBACK, Running, eventually};
+use super::lab::{AgentThread, Extras, LOOPBACK, eventually};
 use super::{Check, Run};
 use crate::interface::Interface;
 use crate::multicast;
@@ -24,9 +24,10 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 fn two_agents(run: Run) {
-    let alpha = Running::ready(run, "alpha");
+    let alpha = AgentThread::ready(run, "alpha");
     let port = alpha.gossip.port();
-    let beta = Running::start(run, "beta", |config| config.start_join = vec![format!("localhost:{port}")]);
+    let beta =
+        AgentThread::start(run, "beta", |config| config.start_join = vec![format!("localhost:{port}")]);
     beta.screen.wait_for("Join completed. Synced with 1 initial agents");
     beta.screen.wait_for("EventMemberJoin: alpha 127.0.0.1");
     alpha.screen.wait_for("EventMemberJoin: beta 127.0.0.1");
@@ -56,7 +57,7 @@ fn multicast_discovery(run: Run) {
         let start = |name: &str| {
             let multicast = open().expect("the port is shared");
             let extras = Extras { multicast, ..Extras::default() };
-            Running::start_with(run, name, extras, |config| {
+            AgentThread::start_with(run, name, extras, |config| {
                 let cluster = format!("conformance-{}", process::id());
                 let host_name = "localhost".to_owned();
                 config.discover = Some(Discover { cluster, host_name, families: vec![family] });
@@ -81,7 +82,7 @@ fn children_and_sleep(run: Run) {
     const TURNS: u64 = 30;
     let handler =
         Handler::parse(b"member-join=echo \"$SERF_EVENT heard by $SERF_SELF_NAME\"; cat").expect("a handler");
-    let agent = Running::start(run, "alpha", |config| config.handlers = vec![handler]);
+    let agent = AgentThread::start(run, "alpha", |config| config.handlers = vec![handler]);
     agent.screen.wait_for("member-join heard by alpha");
     let before = agent.turns.load(Ordering::Relaxed);
     // This does not wait for an event: the agent is observed for exactly this time.
@@ -98,7 +99,7 @@ fn children_in_turn(run: Run) {
     const NEVER: Duration = Duration::from_hours(24);
     let path = temporary("events");
     let script = format!("user=echo \"$SERF_USER_EVENT $(cat)\" >> {}", path.display());
-    let agent = Running::ready_with(run, "alpha", |config| {
+    let agent = AgentThread::ready_with(run, "alpha", |config| {
         let profile = &mut config.node.profile;
         (profile.probe_interval, profile.push_pull_interval) = (NEVER, NEVER);
         config.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
@@ -123,7 +124,7 @@ fn a_script_out_of_time(run: Run) {
     // message.
     let command = b"{timeout=100ms}member-join=echo started; sleep 1000 & sleep 1000";
     let handler = Handler::parse(command).expect("a handler");
-    let agent = Running::start(run, "alpha", |config| config.handlers = vec![handler]);
+    let agent = AgentThread::start(run, "alpha", |config| config.handlers = vec![handler]);
     agent.screen.wait_for("timed out after 100ms: started");
     agent.stop();
 }

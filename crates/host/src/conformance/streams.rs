@@ -4,7 +4,7 @@
 //! read as one, and the check covers less; it never fails for that reason.
 
 use super::lab::{
-    HELLO, Held, OK, PATIENCE, Running, ask, deaf, handshake, listen, patient, read, read_answers,
+    AgentThread, HELLO, OK, PATIENCE, Resources, ask, deaf, handshake, listen, patient, read, read_answers,
     read_request, read_to_end, reset, stream_ack, stream_ping, write_until_full,
 };
 use super::{Check, Run};
@@ -42,18 +42,18 @@ pub(super) fn long_request() -> Vec<u8> {
 }
 
 /// Returns the state that an agent sends to a peer without any state.
-pub(super) fn state_of(agent: &Running) -> Vec<u8> {
+pub(super) fn state_of(agent: &AgentThread) -> Vec<u8> {
     let mut nothing = Vec::new();
     encode_push_pull(false, iter::empty(), b"", &mut nothing);
     ask(agent.peer(), &nothing)
 }
 
 fn requests_of_peers(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     // The agent's own state contains nothing new for it, so all its answers are equal.
     let state = state_of(&agent);
     assert!(matches!(decode_stream(&state), Ok(StreamMessage::PushPull(_))));
-    in_two_pieces(&agent, &state, &state, Running::peer);
+    in_two_pieces(&agent, &state, &state, AgentThread::peer);
     let mut peer = agent.peer();
     for byte in &state {
         peer.write_all(&[*byte]).expect("the agent listens");
@@ -64,7 +64,7 @@ fn requests_of_peers(run: Run) {
 }
 
 fn requests_of_clients(run: Run) {
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let talk = [&handshake()[..], MEMBERS, STATS].concat();
     let hear = |mut client: TcpStream| {
         client.write_all(&talk).expect("the agent listens");
@@ -76,12 +76,12 @@ fn requests_of_clients(run: Run) {
     client.write_all(MEMBERS).expect("the agent listens");
     client.shutdown(Shutdown::Write).expect("the connection is there");
     let members = [HELLO, &read_to_end(&mut client)].concat();
-    in_two_pieces(&agent, &[&handshake()[..], MEMBERS].concat(), &members, Running::client);
+    in_two_pieces(&agent, &[&handshake()[..], MEMBERS].concat(), &members, AgentThread::client);
     agent.stop();
 }
 
 /// Sends the same request on many connections, each time cut at another place, and checks the answers.
-fn in_two_pieces(agent: &Running, request: &[u8], answer: &[u8], connect: fn(&Running) -> TcpStream) {
+fn in_two_pieces(agent: &AgentThread, request: &[u8], answer: &[u8], connect: fn(&AgentThread) -> TcpStream) {
     /// Connections at the same time.
     const MANY: usize = 100;
     let cuts: Vec<usize> = (1..=request.len()).collect();
@@ -105,7 +105,7 @@ fn in_two_pieces(agent: &Running, request: &[u8], answer: &[u8], connect: fn(&Ru
 }
 
 fn answers_of_peers(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let (listener, length) = (listen(), state_of(&agent).len());
     let joins = join_often(&agent, &listener, length + 2);
     for cut in 1..=length {
@@ -135,7 +135,7 @@ fn answers_of_peers(run: Run) {
 
 /// Has the agent join the listener `times` times, and returns the results.
 fn join_often(
-    agent: &Running,
+    agent: &AgentThread,
     listener: &TcpListener,
     times: usize,
 ) -> thread::JoinHandle<Vec<Result<i32, String>>> {
@@ -163,7 +163,7 @@ fn accept_only(listener: &TcpListener) -> TcpStream {
 
 fn requests_in_pieces_and_piles(run: Run) {
     const PILE: usize = 5000;
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let mut client = agent.client();
     for byte in handshake() {
         client.write_all(&[byte]).expect("the agent listens");
@@ -181,7 +181,7 @@ fn requests_in_pieces_and_piles(run: Run) {
 /// Sends more bytes of requests than the agent keeps, and causes more answers than it writes while they are not read.
 fn a_long_pipeline(run: Run) {
     const PILE: usize = 5000;
-    let agent = Running::ready(run, "alpha");
+    let agent = AgentThread::ready(run, "alpha");
     let mut client = agent.greeted();
     let mut pile = client.try_clone().expect("a socket can be shared");
     let writer = thread::spawn(move || {
@@ -199,7 +199,7 @@ fn large_states(run: Run) {
         patient(config);
         (config.node.user_event_size_limit, config.node.udp_buffer_size) = (9 << 10, 10 << 10);
     };
-    let alpha = Running::ready_with(run, "alpha", roomy);
+    let alpha = AgentThread::ready_with(run, "alpha", roomy);
     // No two pieces of the payload are equal.
     let mut contents = Rng::new([3; 32]);
     let payload: Vec<u8> = iter::repeat_with(|| contents.u64() as u8).take(PAYLOAD).collect();
@@ -232,7 +232,7 @@ fn large_states(run: Run) {
     assert_eq!(events(&state), EVENTS);
     assert!(state.len() > EVENTS * PAYLOAD);
 
-    let beta = Running::ready_with(run, "beta", roomy);
+    let beta = AgentThread::ready_with(run, "beta", roomy);
     let mut writer = beta.peer();
     let mut rest = &state[..];
     while !rest.is_empty() {
@@ -244,7 +244,7 @@ fn large_states(run: Run) {
     assert_eq!(events(&state_of(&beta)), EVENTS, "all of the state has been understood");
 
     // The state also travels between two agents.
-    let gamma = Running::start(run, "gamma", |config| {
+    let gamma = AgentThread::start(run, "gamma", |config| {
         roomy(config);
         (config.start_join, config.replay_on_join) = (vec![alpha.gossip.to_string()], true);
     });
@@ -263,7 +263,7 @@ fn large_states(run: Run) {
 }
 
 fn half_closed(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let mut client = agent.client();
     client.write_all(&handshake()).expect("the agent listens");
     client.shutdown(Shutdown::Write).expect("the connection is there");
@@ -301,11 +301,11 @@ fn half_closed(run: Run) {
 }
 
 fn broken_off(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let state = state_of(&agent);
-    let held = Held::at_rest();
+    let held = Resources::at_rest();
     for (connect, request) in
-        [(Running::peer as fn(&Running) -> TcpStream, state), (Running::client, handshake())]
+        [(AgentThread::peer as fn(&AgentThread) -> TcpStream, state), (AgentThread::client, handshake())]
     {
         for cut in 0..request.len() {
             let mut stream = connect(&agent);
@@ -320,9 +320,9 @@ fn broken_off(run: Run) {
 }
 
 fn resets(run: Run) {
-    let agent = Running::ready_with(run, "alpha", patient);
+    let agent = AgentThread::ready_with(run, "alpha", patient);
     let state = state_of(&agent);
-    let held = Held::at_rest();
+    let held = Resources::at_rest();
     for round in 0..8 {
         let requests = [(agent.peer(), &state), (agent.peer(), &state), (agent.client(), &handshake())];
         for (mut stream, request) in requests {

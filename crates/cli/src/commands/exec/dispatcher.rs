@@ -25,7 +25,7 @@ const MEMBERS: Duration = Duration::from_secs(1);
 const FAREWELL: Duration = Duration::from_secs(7);
 
 /// Commands that this program has under way.
-pub(super) struct Lead {
+pub(super) struct Dispatcher {
     pub(super) request: Exec,
     pub(super) time_limit: Option<Duration>,
     pub(super) rollout: Rollout,
@@ -51,7 +51,7 @@ pub(super) struct Run {
     printed: Printed,
 }
 
-impl Lead {
+impl Dispatcher {
     pub(super) fn go(
         &mut self,
         client: &mut Client,

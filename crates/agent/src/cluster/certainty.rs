@@ -53,7 +53,7 @@ pub(crate) struct Standing {
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]
-pub(crate) struct Company {
+pub(crate) struct Certainty {
     /// Whether there are members to find, and none was found yet.
     seeks: bool,
     /// Time after which an agent that finds nobody is the first of its cluster; `None` if there must be others.
@@ -81,11 +81,11 @@ pub(crate) struct Company {
     reunion: Option<Instant>,
 }
 
-impl Company {
-    pub(crate) fn new(config: &Config, restored: &Restored) -> Company {
+impl Certainty {
+    pub(crate) fn new(config: &Config, restored: &Restored) -> Certainty {
         let remembered = restored.alive.iter().filter(|(name, _)| *name != config.node.name).count();
         let joins = !config.start_join.is_empty() || !config.retry_join.is_empty() || remembered > 0;
-        Company {
+        Certainty {
             seeks: joins || config.discover.is_some(),
             first_after: (!joins).then_some(LONELY_DISCOVERY),
             remembered,

@@ -25,9 +25,12 @@ use std::time::Duration;
 /// Multicast groups of the kernel's news about IPv4 and IPv6 addresses (`RTMGRP_IPV4_IFADDR`, `RTMGRP_IPV6_IFADDR`).
 const ADDRESS_NEWS: u32 = 0x10 | 0x100;
 
+#[doc(hidden)] // Its name in release 0.2.0.
+pub use self::Announced as Told;
+
 /// Address that others are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct Announced {
     /// The address.
     pub ip: IpAddr,
     /// Whether no setting names it, so that another one may take its place.
@@ -39,7 +42,7 @@ pub struct Told {
 /// Watches this host's addresses, and puts [`Arrival::AddressLost`] into the inbox when the host loses the one that
 /// others are told. An address that the host does not have (behind NAT) is not watched.
 /// `own_port` is the port of an agent that listens on this address alone, and may choose another one.
-pub(crate) fn watch(told: Told, late: Late, own_port: Option<u16>) -> io::Result<()> {
+pub(crate) fn watch(told: Announced, late: Late, own_port: Option<u16>) -> io::Result<()> {
     let interface = interface_of(told.ip, &Network::of_machine());
     if interface.is_none() && own_port.is_none() {
         return Ok(());
@@ -56,7 +59,7 @@ pub(crate) fn watch(told: Told, late: Late, own_port: Option<u16>) -> io::Result
 }
 
 fn follow(
-    (mut told, mut interface): (Told, Option<String>),
+    (mut told, mut interface): (Announced, Option<String>),
     news: &OwnedFd,
     late: &Late,
     own_port: Option<u16>,
@@ -117,7 +120,7 @@ fn interface_of(ip: IpAddr, network: &Network) -> Option<String> {
 }
 
 /// Address that others should be told instead.
-fn successor(told: &Told, interface: &str, mut network: Network) -> Option<IpAddr> {
+fn successor(told: &Announced, interface: &str, mut network: Network) -> Option<IpAddr> {
     network.addrs.retain(|addr| addr.name == interface);
     network.announced(told.ipv6).filter(|_| told.is_chosen)
 }
@@ -139,7 +142,7 @@ mod tests {
 
     #[test]
     fn the_next_address_is_one_of_the_same_interface() {
-        let told = |is_chosen| Told { ip: IpAddr::from([10, 0, 0, 5]), is_chosen, ipv6: false };
+        let told = |is_chosen| Announced { ip: IpAddr::from([10, 0, 0, 5]), is_chosen, ipv6: false };
         let both = [("docker0", "172.17.0.1"), ("eth0", "10.0.0.9")];
         let next = |is_chosen, addrs: &[(&str, &str)]| successor(&told(is_chosen), "eth0", network(addrs));
         assert_eq!(next(true, &both), Some(IpAddr::from([10, 0, 0, 9])));
