@@ -687,6 +687,13 @@ mod tests {
             if is_killed {
                 children.kill(ChildId(1), Kill::Politely);
             } else {
+                // A process that ends before its thread has found it counts as gone.
+                let is_pipe = |entry: fs::DirEntry| {
+                    fs::read_link(entry.path()).is_ok_and(|to| to == *format!("pipe:[{}]", process.output))
+                };
+                while !fs::read_dir("/proc/self/fd").expect("there is /proc").flatten().any(is_pipe) {
+                    std::thread::yield_now();
+                }
                 fs::write(&go, "").expect("the directory can be written");
             }
             let output = if is_killed { "" } else { "said\n" };
