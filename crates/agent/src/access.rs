@@ -38,6 +38,7 @@ impl Need {
             | Request::Stream(_)
             | Request::Doctor(_)
             | Request::Duties
+            | Request::Status(_)
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.
             Request::Query(query) if *query.name == *PING => Need::Read,

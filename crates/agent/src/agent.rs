@@ -24,6 +24,7 @@ use crate::handlers::invoke::Invoker;
 use crate::heed::Heed;
 use crate::http::Http;
 use crate::io::{Clock, Conn, ConnEvent, Input, Outbox, Printed, Signal, Sink, Socket};
+use crate::limits::FAULT_MEMORY;
 use crate::names::Names;
 use crate::owners::Owners;
 use crate::recording::witness::{Heard, Witness};
@@ -34,6 +35,8 @@ use crate::report::telemetry::Telemetry;
 use crate::report::throttle::Throttle;
 use crate::rpc::roster::Roster;
 use crate::rpc::{Rpc, records};
+use crate::status::finding::{Finding, Weight, kind};
+use crate::status::{Overseer, own};
 use crate::survey::Surveys;
 use crate::why::Why;
 use crate::why::journal::Journal;
@@ -75,6 +78,7 @@ pub struct Agent {
     counters: Counters,
     owners: Owners,
     surveys: Surveys,
+    overseer: Overseer,
     overflow: Throttle,
     log: Log,
     telemetry: Telemetry,
@@ -132,6 +136,7 @@ mod errands;
 mod node;
 mod notes;
 mod reloaded;
+mod status;
 mod timers;
 
 impl Agent {
@@ -170,6 +175,7 @@ impl Agent {
             counters: Counters::default(),
             owners: Owners::default(),
             surveys: Surveys::default(),
+            overseer: Overseer::default(),
             overflow: Throttle::default(),
             log: Log::new(&config),
             telemetry: Telemetry::new(&config),
@@ -326,6 +332,10 @@ impl Agent {
 
     fn start(&mut self, out: &mut Outbox) {
         self.telemetry.begin_interval(self.clock);
+        self.counters.started_at = self.clock.unix_seconds;
+        self.counters.key_of_settings =
+            crate::config::settings::key(&self.config.sources.merged).ok().flatten().and_then(Result::ok);
+        self.overseer.history.add(self.node.name(), "started its agent", self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         with_cx!(self, out, |cx| {
             Lifecycle::start(cx);
@@ -433,6 +443,13 @@ impl Agent {
 
     fn on_overflow(&mut self, datagrams: u64, out: &mut Outbox) {
         self.counters.overflow += datagrams;
+        let finding = Finding::new(
+            Weight::Odd,
+            kind::OVERLOAD,
+            "dropped packets that came faster than they were handled, last",
+            own::LOAD,
+        );
+        self.counters.troubles.remember(finding.of("the agent"), self.clock.now, FAULT_MEMORY);
         if let Some(total) = self.overflow.add(self.clock.now, datagrams) {
             let text = format!("dropped packets that came faster than they are handled: {total} so far");
             with_cx!(self, out, |cx| cx.log(Level::Warn, "memberlist", &text));

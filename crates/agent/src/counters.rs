@@ -1,13 +1,27 @@
 //! Counters for `stats`: refused input, and handlers.
 
 use crate::report::throttle::Throttle;
+use crate::status::troubles::Troubles;
 use std::collections::BTreeMap;
+use villein_core::crypto::Key;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 /// Numbers and states that parts of the agent leave for those that report them.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
+    /// Faults of this host that go on.
+    pub(crate) troubles: Troubles,
+    /// Time of day at which this host was drained, in seconds since 1970.
+    pub(crate) drained_at: Option<i64>,
+    /// Time since which this agent is cut off.
+    pub(crate) cut_off_since: Option<Instant>,
+    /// Encryption key of the configuration that was read last.
+    pub(crate) key_of_settings: Option<Key>,
+    /// Whether the log has said that the cluster uses another one.
+    pub(crate) has_old_key: bool,
+    /// Time of day at which this agent started, in seconds since 1970.
+    pub(crate) started_at: i64,
     /// Number of times that the node reported each note.
     pub(crate) notes: BTreeMap<&'static str, u64>,
     /// RPC connections that were refused or closed because of what their clients did or failed to do.

@@ -4,6 +4,7 @@
 
 use crate::cluster::ending::Departure;
 use crate::owners::CallOwner;
+use crate::status::StatusErrand;
 use crate::survey::Survey;
 use crate::work::until::Drained;
 use villein_core::command::{Command, Reply};
@@ -13,7 +14,7 @@ use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::Reply as Body;
 use villein_rpc::request;
-use villein_rpc::response::{Duties, ExecRecord, LeaseRecord};
+use villein_rpc::response::{ExecRecord, LeaseRecord};
 
 /// Work that one part leaves for another.
 #[derive(Debug)]
@@ -41,8 +42,8 @@ pub(crate) enum Errand {
     Forget(u64),
     /// Do something about leases.
     Lease(LeaseErrand),
-    /// Look for what is wrong between this agent and these members, for this client.
-    Doctor(Ticket, Vec<Text>),
+    /// Say whether the cluster is well.
+    Status(StatusErrand),
     /// Tell a client what was found out for it.
     TellFound(Ticket, Body),
     /// Find out why this node was called failed, for this client.
@@ -108,10 +109,6 @@ pub(crate) enum LeaseErrand {
     Tell(Ticket, LeaseRecord),
     /// List the leases for this client.
     List(Ticket),
-    /// Tell a client what is known of leases.
-    TellList(Ticket, Duties),
-    /// Look for faults in these duties and in the cluster, for this client.
-    Examine(Ticket, Duties),
 }
 
 /// Receiver of the reply to a command.

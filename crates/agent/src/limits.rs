@@ -370,6 +370,43 @@ pub const EXAM_LARGE: u32 = 5;
 /// hundred tests.
 pub const EXAM_LOST: u8 = 3;
 
+/// Shortest time between two surveys of all members for `status`, however many look.
+pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
+
+/// Findings of one host that others get, the worst first.
+pub const REPORT_FINDINGS: usize = 64;
+
+/// Bytes of the evidence in a finding: a line or two of a command's output.
+pub const FINDING_TEXT: usize = 400;
+
+/// Time for which something that has happened counts as a fault: a write has failed, the host has stood still. An alarm
+/// has fired by then, and what goes on happens again.
+pub const FAULT_MEMORY: Duration = Duration::from_mins(10);
+
+/// The same for a handler that has failed and has not run since.
+pub const HANDLER_FAULT_MEMORY: Duration = Duration::from_hours(1);
+
+/// Shortest standstill of a host that is a fault. Others call it failed well before.
+pub const STANDSTILL: Duration = Duration::from_secs(5);
+
+/// A member flaps if it has failed so often within this time.
+pub const FLAPPING: (usize, Duration) = (3, Duration::from_hours(1));
+
+/// Fewest failed hosts whose common tag is named.
+pub const FAILED_TOGETHER: usize = 3;
+
+/// Most failed hosts that get a line each.
+pub const FAILED_APART: usize = 8;
+
+/// Changes of members that are kept, for a day at most: each member of a large cluster may fail and come back.
+pub const HISTORY: usize = 4096;
+
+/// Lines of them that a status has.
+pub const HISTORY_SHOWN: usize = 100;
+
+/// Time within which equal changes of several members are told as one.
+pub const HISTORY_TOGETHER: Duration = Duration::from_secs(5);
+
 /// Hosts that a finding names; further ones are only counted.
 pub const FINDING_NAMES: usize = 5;
 

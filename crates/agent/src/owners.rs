@@ -35,6 +35,7 @@ pub(crate) enum CallOwner {
     Duties,
     Exec,
     Heed,
+    Status,
     Why,
 }
 

@@ -5,8 +5,9 @@
 
 use crate::cx::Cx;
 use crate::duties::Listing;
-use crate::errand::{Errand, Waiter};
+use crate::errand::{Errand, Ticket, Waiter};
 use crate::limits::{SURVEY_CALLS, SURVEY_TIME, SURVEYS};
+use crate::status::Viewer;
 use crate::why::Question;
 use crate::words::Words;
 use std::collections::BTreeMap;
@@ -20,8 +21,11 @@ use villein_core::time::Instant;
 /// Purpose of a survey, with what its part needs to make a result of the answers.
 #[derive(Debug)]
 pub(crate) enum Topic {
-    Why(Question),
-    Duties(Listing),
+    Why(Ticket, Question),
+    Duties(Ticket, Listing),
+    /// The reports of all hosts, which were asked at this time of day.
+    Status(i64, Listing),
+    Member(Viewer, Question),
 }
 
 /// Answer of each member by its name, or why there is none.

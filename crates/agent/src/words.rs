@@ -3,6 +3,7 @@
 //! The encoding is postcard: a new message stands at the end of its enum, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
+use crate::status::report::Report;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::text::Text;
@@ -82,6 +83,13 @@ pub(crate) enum Words<'a> {
     ListDuties,
     /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](Words::Leases).
     Duties(KnownLeases, Vec<(Text, Offer)>),
+    /// Say what is wrong on your host. Only for members that can heed.
+    Report {
+        /// Whether the state of all checks, files and duties is wanted too.
+        has_details: bool,
+    },
+    /// The answer to that.
+    Reported(Box<Report>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -104,6 +104,8 @@ commands! {
     Replay(ReplayArgs) = "replay",
     /// Estimates the network round trip time between two members
     Rtt(RttArgs) = "rtt",
+    /// Says whether the cluster is well
+    Status(AskArgs) = "status",
     /// Changes the tags of a running agent
     Tags(TagsArgs) = "tags",
     /// Checks configuration files without starting an agent
@@ -129,7 +131,7 @@ pub struct RpcArgs {
     pub rpc_auth: Option<Secret>,
 }
 
-/// Flags and words of `doctor` and `why`.
+/// Flags and words of `status`, `doctor` and `why`.
 #[derive(Args, Debug)]
 pub struct AskArgs {
     /// Output format: text or json, with one object in a line [default: text]

@@ -69,7 +69,9 @@ pub fn run(line: &[OsString]) -> u8 {
         // The reference program has no help for `version`, and prints an empty line.
         Plan::Help("version") => writeln!(io::stderr()).map(|()| 0),
         Plan::Help(command) => writeln!(io::stderr(), "{}", shell.help(command)).map(|()| 0),
-        Plan::Misplaced(command) => shell.misplaced(command, &mut io::stderr()).map(|()| 1),
+        Plan::Misplaced(command) => shell
+            .misplaced(command, &mut io::stderr())
+            .map(|()| if command == "status" { commands::status::UNKNOWN } else { 1 }),
         Plan::Run(command, words) => shell.execute(command, words),
     };
     ended.unwrap_or_else(|error| {
@@ -182,7 +184,15 @@ impl Shell {
                 for text in &remarks {
                     remark(text);
                 }
-                match Shell::perform(invocation, &mut out) {
+                // Whoever names a format, or calls this program by Serf's name, wants Serf's columns.
+                let names_format = |word: &OsString| {
+                    goflags::parts(word.as_bytes()).is_some_and(|(name, _)| name == b"format")
+                };
+                match Shell::perform(
+                    invocation,
+                    self.name == "serf" || words.iter().any(names_format),
+                    &mut out,
+                ) {
                     Ok(status) => Ok(status),
                     Err(Failure::Status(status)) => Ok(status),
                     Err(failure) => self.fail(command, failure, &mut out).map(|()| 1),
@@ -210,7 +220,7 @@ impl Shell {
         }
     }
 
-    fn perform(invocation: Invocation, out: &mut impl Write) -> Result<u8, Failure> {
+    fn perform(invocation: Invocation, is_classic: bool, out: &mut impl Write) -> Result<u8, Failure> {
         match invocation {
             Invocation::Agent(flags) => return Ok(agent::run(&flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
@@ -225,13 +235,16 @@ impl Shell {
             Invocation::Keys(args) => commands::keys::run(&args, out),
             Invocation::Leave(args) => commands::leave::run(&args, out),
             Invocation::Lock(args) => commands::lock::run(&args),
-            Invocation::Members(args) => commands::members::run(&args, Terminal::of_output(), out),
+            Invocation::Members(args) => {
+                commands::members::run(&args, Terminal::of_output(), is_classic, out)
+            }
             Invocation::Monitor(args) => commands::monitor::run(&args, Terminal::of_output(), out),
             Invocation::Query(args) => commands::query::run(&args, Terminal::of_output(), out),
             Invocation::Reachability(args) => commands::reachability::run(&args, Terminal::of_output(), out),
             Invocation::Render(args) => commands::render::run(&args, out),
             Invocation::Replay(args) => commands::replay::run(&args, out),
             Invocation::Rtt(args) => commands::rtt::run(&args, out),
+            Invocation::Status(args) => commands::status::run(&args, Terminal::of_output(), out),
             Invocation::Tags(args) => commands::tags::run(&args, out),
             Invocation::Validate(args) => commands::validate::run(&args, out),
             Invocation::Version => commands::version::run(out),
@@ -285,7 +298,11 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
 
 /// Exit status after this message about the flags.
 fn status_of_misuse(command: &str, said: &[u8]) -> u8 {
-    if command == "agent" { agent::refusal::status_of_misuse(&String::from_utf8_lossy(said)) } else { 1 }
+    match command {
+        "agent" => agent::refusal::status_of_misuse(&String::from_utf8_lossy(said)),
+        "status" => commands::status::UNKNOWN,
+        _ => 1,
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,10 @@ fn main() -> ExitCode {
     if villein_host::IS_STATIC {
         villein_rpc::system::resolve_with(villein_host::resolve::lookup);
     }
+    // Nobody can set RUST_BACKTRACE after a crash.
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}\n{}", std::backtrace::Backtrace::force_capture());
+    }));
     let line: Vec<OsString> = std::env::args_os().collect();
     ExitCode::from(villein_cli::run(&line))
 }

@@ -28,6 +28,11 @@ pub(crate) fn judge(
     let Some(first) = words.first() else { return Ok(Vec::new()) };
     let own = match command {
         "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
+        // Another agent would be asked, or all hosts instead of some.
+        "status" | "doctor" | "why" if !line.late.is_empty() => return Err(misplaced(&line.late)),
+        "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
+            return Err(misplaced(&line.late));
+        }
         "leave" => {
             let name = if first.is_empty() { "NAME".to_owned() } else { shown(first) };
             return Err(format!(
@@ -67,6 +72,10 @@ pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
         Some(flaw.at("").in_file(&format!("-{flag}")))
     };
     ["check", "reload", "stop", "fence"].into_iter().filter_map(told).collect()
+}
+
+fn misplaced(flags: &[String]) -> String {
+    format!("Nothing was asked: write {} before the first word.", flags.join(", "))
 }
 
 /// Message about flags after an argument. Other words may be keys, so they are not repeated.

@@ -4,7 +4,7 @@
 
 use std::io::{self, IsTerminal};
 
-use unicode_width::UnicodeWidthStr;
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 use villein_agent::escape;
 
 /// Colour with a meaning.
@@ -28,13 +28,30 @@ impl Terminal {
     /// The terminal behind standard output; `None` for a pipe or a file.
     pub(crate) fn of_output() -> Option<Terminal> {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        let is_plain = is_set("NO_COLOR") || std::env::var_os("TERM").is_none_or(|term| term == "dumb");
+        let is_plain = is_set("NO_COLOR") || Terminal::is_dumb();
         io::stdout().is_terminal().then_some(Terminal { has_colours: !is_plain })
     }
 
     /// Whether standard output or standard error is a terminal, so that a person reads a refusal.
     pub(crate) fn is_watched() -> bool {
         io::stdout().is_terminal() || io::stderr().is_terminal()
+    }
+
+    /// Stands in where columns are wanted without a terminal.
+    pub(crate) const PLAIN: Terminal = Terminal { has_colours: false };
+
+    /// Whether the terminal says of itself that it can do nothing but print lines.
+    pub(crate) fn is_dumb() -> bool {
+        std::env::var_os("TERM").is_none_or(|term| term == "dumb")
+    }
+
+    /// Columns that it shows.
+    pub(crate) fn width() -> usize {
+        rustix::termios::tcgetwinsize(io::stdout())
+            .ok()
+            .map(|size| size.ws_col.into())
+            .filter(|width| *width > 0)
+            .unwrap_or(80)
     }
 
     #[cfg(test)]
@@ -92,6 +109,19 @@ impl Terminal {
         };
         rows.iter().map(shown).collect::<Vec<String>>().join("\n")
     }
+}
+
+/// Cuts a text to so many columns, with `…` in place of the rest.
+pub(crate) fn cut(text: &str, columns: usize) -> String {
+    if text.width() <= columns {
+        return text.to_owned();
+    }
+    let mut used = 0;
+    let fits = |sign: &char| {
+        used += sign.width().unwrap_or(0);
+        used < columns
+    };
+    text.chars().take_while(fits).chain((columns > 0).then_some('…')).collect()
 }
 
 #[cfg(test)]

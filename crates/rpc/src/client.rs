@@ -13,16 +13,16 @@ use crate::dial::{self, ConnectError};
 use crate::framing::Objects;
 use crate::request::{
     Auth, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter, Monitor,
-    Query, Request, Respond, Stop, Stream, TagChange, UserEvent, VERSION, Why,
+    Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
 };
 use crate::response::{
     Account, Duties, Finding, FromReply, Joined, KeyReport, Listing, Located, Member, QueryAnswer,
-    QueryRecord, Record, Stats,
+    QueryRecord, Record, Stats, Status,
 };
 use crate::session::{Response, Session};
 use crate::system::os_words;
 use crate::text::Text;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -232,6 +232,18 @@ impl Client {
     /// Members that accuse many others, and those that failed or are accused by many.
     pub fn standouts(&mut self) -> Result<Vec<Finding>, RpcError> {
         self.quick(&Request::Why(Why::default()))
+    }
+
+    /// Whether the cluster is well, or the member with this name.
+    pub fn status(&mut self, node: Text) -> Result<Status, RpcError> {
+        self.quick(&Request::Status(StatusOf { node, gone: false }))
+    }
+
+    /// The members that have failed or left, each with the seconds since then.
+    pub fn gone(&mut self) -> Result<BTreeMap<Text, u64>, RpcError> {
+        let status: Status = self.quick(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
+        let gone = status.lists.into_iter().flat_map(|list| list.items);
+        Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
     /// Facts and counters of the agent.

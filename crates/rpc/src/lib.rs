@@ -31,6 +31,7 @@ mod doctor;
 mod encode;
 mod exec;
 mod lease;
+mod status;
 mod table;
 mod why;
 

@@ -8,6 +8,7 @@ use crate::decode;
 use crate::encode::Put;
 pub use crate::lease::{Ability, Ended, LockState, Resume};
 use crate::response::DecodeError;
+pub use crate::status::StatusOf;
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
@@ -117,6 +118,8 @@ requests! {
     Duties = "duties" => Body,
     /// `why`: say why a member was called failed. Agents of Serf do not know it.
     Why(Why) = "why" => Body,
+    /// `status`: say whether the cluster is well. Agents of Serf do not know it.
+    Status(StatusOf) = "status" => Body,
     /// `stream`: subscribe to events.
     Stream(Stream) = "stream" => Header,
     /// `monitor`: subscribe to log lines.

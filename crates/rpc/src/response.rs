@@ -9,6 +9,7 @@ pub use crate::doctor::Finding;
 use crate::encode::{Fields, Put, record};
 pub use crate::exec::{ExecEnd, ExecRecord};
 pub use crate::lease::{Duties, Duty, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState};
+pub use crate::status::{Status, StatusFault, StatusItem, StatusList, verdict};
 use crate::table::records;
 use crate::text::Text;
 pub use crate::why::{Account, Trace};
@@ -192,6 +193,8 @@ pub enum Reply {
     Duties(Duties),
     /// Answer to `why`.
     Account(Account),
+    /// Answer to `status`.
+    Status(Status),
 }
 
 /// Reasons why an agent cannot know all members.
@@ -313,6 +316,7 @@ impl Reply {
             Reply::Stats(body) => body.put(out),
             Reply::Findings(body) => body.put(out),
             Reply::Duties(body) => body.put(out),
+            Reply::Status(body) => body.put(out),
             Reply::Account(body) => body.put(out),
             Reply::Coordinate(body) => body.put(out),
         }

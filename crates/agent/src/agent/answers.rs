@@ -5,6 +5,7 @@ use crate::cx::Cx;
 use crate::duties::LEASE_MARK;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::owners::{CallOwner, ChildOwner, FileOwner};
+use crate::status::Overseer;
 use crate::why::Why;
 use crate::words::Words;
 use std::net::SocketAddr;
@@ -56,6 +57,7 @@ impl Agent {
                     Some(Words::ListLeases | Words::ListDuties) => CallOwner::Duties,
                     Some(Words::Heed { .. }) => CallOwner::Heed,
                     Some(Words::Recall { .. }) => CallOwner::Why,
+                    Some(Words::Report { .. }) => CallOwner::Status,
                     // It hangs up on all but a command.
                     _ => CallOwner::Exec,
                 }))
@@ -70,6 +72,7 @@ impl Agent {
             CallOwner::Exec => self.exec.running.on_call(call, news, cx),
             CallOwner::Heed if call.is_dialed() => self.heed.asking.on_call(call, news, cx),
             CallOwner::Heed => self.heed.answering.on_call(call, news),
+            CallOwner::Status => Overseer::on_call(call, news, &self.duties, cx),
             CallOwner::Why => Why::on_call(call, news, cx),
         });
     }

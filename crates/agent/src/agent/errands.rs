@@ -5,15 +5,13 @@
 use super::Agent;
 use crate::cluster::discovery::Discovery;
 use crate::cx::Cx;
-use crate::duties::Occasion;
-use crate::errand::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Ticket, Waiter, WorkErrand};
+use crate::errand::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Waiter, WorkErrand};
 use crate::exec;
 use crate::handlers::answers;
 use crate::io::Outbox;
-use crate::survey::Topic;
+use crate::survey::{Survey, Topic};
 use villein_core::command::{Command, CommandId, Reply};
 use villein_core::io as node_io;
-use villein_core::text::Text;
 
 impl Agent {
     pub(super) fn on_reply(&mut self, id: CommandId, reply: &Reply, out: &mut Outbox) {
@@ -82,16 +80,13 @@ impl Agent {
                     self.exec.asking.forget(conn, cx);
                     self.duties.forget(conn, cx);
                 }),
-                Errand::Doctor(client, names) => self.examine(client, &names, out),
+                Errand::Status(errand) => self.run_status_errand(errand, out),
                 Errand::TellFound(client, found) => {
                     with_cx!(self, out, |cx| self.rpc.on_found(client, &found, cx));
                 }
                 Errand::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, &node, cx)),
                 Errand::Survey(survey) => with_cx!(self, out, |cx| self.surveys.add(*survey, cx)),
-                Errand::Surveyed(survey) => with_cx!(self, out, |cx| match survey.topic {
-                    Topic::Why(question) => question.answer(&survey.answers, cx),
-                    Topic::Duties(listing) => listing.answer(&survey.answers, cx),
-                }),
+                Errand::Surveyed(survey) => self.on_surveyed(*survey, out),
                 Errand::KeepNext => with_cx!(self, out, |cx| self.keeping.go_on(cx)),
                 Errand::Reply(waiter, reply) => self.answer(waiter, &reply, out),
                 Errand::Running => with_cx!(self, out, |cx| {
@@ -140,15 +135,6 @@ impl Agent {
         });
     }
 
-    /// Begins `doctor`. An examination of the whole cluster asks the voters first.
-    fn examine(&mut self, client: Ticket, names: &[Text], out: &mut Outbox) {
-        if names.is_empty() && !self.config.lease_voters.is_empty() {
-            with_cx!(self, out, |cx| self.duties.list(client, Occasion::Doctor, cx));
-        } else {
-            with_cx!(self, out, |cx| self.doctor.begin(client, names, None, cx));
-        }
-    }
-
     fn run_lease_errand(&mut self, errand: LeaseErrand, out: &mut Outbox) {
         with_cx!(self, out, |cx| match errand {
             LeaseErrand::Lock(client, lock) => self.duties.lock(client, lock, cx),
@@ -158,9 +144,10 @@ impl Agent {
                 self.rpc.on_left(client, result, cx);
             }
             LeaseErrand::Tell(client, record) => self.rpc.on_lease(client, record, cx),
-            LeaseErrand::List(client) => self.duties.list(client, Occasion::Duties, cx),
-            LeaseErrand::Examine(client, duties) => self.doctor.begin(client, &[], Some(&duties), cx),
-            LeaseErrand::TellList(client, duties) => self.rpc.on_duties(client, duties, cx),
+            LeaseErrand::List(client) => {
+                let (listing, asked) = self.duties.listing(cx);
+                Survey::begin(Topic::Duties(client, listing), asked, cx);
+            }
         });
     }
 

@@ -78,7 +78,10 @@ impl Agent {
             Event::Call { call, news } => return self.on_call(*call, news, out),
             Event::Told { from, body } => return self.on_told(*from, body, out),
             Event::KeyringChanged { token, keys } => {
-                with_cx!(self, out, |cx| self.keeping.keep_keyring(*token, keys, cx));
+                with_cx!(self, out, |cx| {
+                    self.keeping.keep_keyring(*token, keys, cx);
+                    crate::status::own::tell_old_key(cx);
+                });
                 return;
             }
             Event::QueryAck { .. }
@@ -92,6 +95,7 @@ impl Agent {
             _ => {}
         }
         with_cx!(self, out, |cx| {
+            self.overseer.history.on_event(event, cx);
             if let Event::Members { kind, members } = event {
                 self.duties.on_members(*kind, members, cx);
             }

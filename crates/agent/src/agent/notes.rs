@@ -22,7 +22,10 @@ impl Agent {
             Component::Serf => "serf",
         };
         self.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
-        with_cx!(self, out, |cx| self.doctor.on_note(note, cx));
+        with_cx!(self, out, |cx| {
+            self.doctor.on_note(note, cx);
+            crate::status::own::on_note(note, cx);
+        });
         if let Some(witness) = &mut self.witness {
             witness.on_note(note, component, self.clock, &self.log);
         }
@@ -40,7 +43,10 @@ impl Agent {
         }
         match note {
             Note::MemberFailed { name, .. } => self.tell_failure(name, out),
-            Note::MemberRestarted { name } => with_cx!(self, out, |cx| self.duties.on_joined(name, cx)),
+            Note::MemberRestarted { name } => {
+                self.overseer.history.add(name, "restarted", self.clock.now);
+                with_cx!(self, out, |cx| self.duties.on_joined(name, cx));
+            }
             _ => {}
         }
     }

@@ -37,6 +37,7 @@ impl Agent {
             self.log.set_level(level);
             self.config.log_level = level;
         }
+        self.counters.key_of_settings = plan.key;
         self.config.handlers = plan.handlers;
         self.config.files = plan.files;
         self.config.checks = plan.checks;

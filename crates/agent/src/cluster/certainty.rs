@@ -124,11 +124,13 @@ impl Certainty {
             && let Some((level, why)) = self.doubt()
         {
             self.is_told = true;
+            cx.counters.cut_off_since = Some(cx.clock.now);
             cx.log(level, "agent", why);
             return Some(Contact::CutOff);
         }
         if self.is_told && self.doubt().is_none() {
             self.is_told = false;
+            cx.counters.cut_off_since = None;
             cx.log(Level::Info, "agent", "this agent knows its cluster again");
             return Some(Contact::Reconnected);
         }

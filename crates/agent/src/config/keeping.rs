@@ -106,6 +106,11 @@ impl Keeping {
         let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
         // The next change starts from the result of this one, once the node has it.
         cx.errand(Errand::KeepNext);
+        let file = if matches!(saved, Saving::Tags(..)) { "the tags file" } else { "the keyring file" };
+        match result {
+            Ok(()) => cx.counters.troubles.clear(crate::status::finding::kind::WRITE, file),
+            Err(why) => cx.counters.troubles.not_written(file, why, cx.clock.now),
+        }
         match (saved, result) {
             (Saving::Tags(waiter, tags), Ok(())) => cx.command_now(waiter, Command::SetTags(tags)),
             (Saving::Tags(waiter, _), Err(why)) => {

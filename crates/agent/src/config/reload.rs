@@ -13,6 +13,7 @@ use crate::follow::host::OUT;
 use crate::handlers::handler::Handler;
 use crate::io::ConfigFile;
 use std::collections::BTreeSet;
+use villein_core::crypto::Key;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -41,6 +42,7 @@ pub(crate) struct Plan {
     pub(crate) tags: Result<Option<TagChange>, String>,
     /// Tags of the settings; `None` if they are refused.
     pub(crate) configured_tags: Option<Tags>,
+    pub(crate) key: Option<Key>,
     pub(crate) away_time: Duration,
     pub(crate) leave_on_terminate: bool,
     pub(crate) skip_leave_on_interrupt: bool,
@@ -85,6 +87,7 @@ impl Reloading {
             duties,
             rpc_changes,
             tags: self.change_of_tags(&file, current),
+            key: settings::key(&file).ok().flatten().and_then(Result::ok),
             away_time: settings::away_time(&file),
             configured_tags: settings::tags(&file).ok(),
             leave_on_terminate: file.leave_on_terminate == Some(true),

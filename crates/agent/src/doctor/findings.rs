@@ -4,27 +4,18 @@
 //! one finding.
 
 use super::fault::{Ends, Fault, Kind, Way};
-use super::own::NO_KEY;
 use super::test::Test;
 use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
+use crate::status::GONE_FOR_GOOD;
+use crate::status::finding::{self, Weight, listed};
+use crate::status::own::NO_KEY;
 use crate::why::absence;
 use crate::words::{Examined, Got};
 use std::net::SocketAddr;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
-
-/// How much a finding matters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Weight {
-    /// Something does not work.
-    Bad,
-    /// Somebody should look.
-    Odd,
-    /// Nothing is wrong, or nothing is known.
-    Note,
-}
 
 /// Something that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +35,13 @@ impl Finding {
         Finding { weight, about: about.clone(), what, remedy, fault: None }
     }
 
+    /// A finding of the status that these hosts have.
+    pub(super) fn of_status(hosts: &[Text], finding: &finding::Finding) -> Finding {
+        let others =
+            if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
+        Finding::new(finding.weight, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+    }
+
     /// Position among others: the worst first, then by name.
     pub(super) fn order(&self) -> (Weight, &Text) {
         (self.weight, &self.about)
@@ -51,18 +49,19 @@ impl Finding {
 
     /// The finding for the client.
     pub(super) fn told(self) -> response::Finding {
-        let weight = match self.weight {
-            Weight::Bad => "bad",
-            Weight::Odd => "odd",
-            Weight::Note => "note",
-        };
         let (what, remedy) = (self.what.into(), self.remedy.into());
-        response::Finding { weight: weight.into(), node: self.about, what, remedy }
+        response::Finding { weight: self.weight.word().into(), node: self.about, what, remedy }
     }
 }
 
-/// Remedy for a failed member that nobody will start again.
-const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
+/// What the status has found out about the hosts.
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    /// Those whose own findings are known already.
+    pub(super) reported: Vec<Text>,
+    /// Those that have lately not kept up, and so may lose packets by themselves.
+    pub(super) overloaded: Vec<Text>,
+}
 
 /// About a member that has said why it went, and still has time to come back.
 pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
@@ -86,7 +85,7 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
 }
 
 /// Findings of a test. `got` are the packets that arrived at this agent.
-pub(super) fn of_test(test: &Test, got: &Got, cx: &Cx<'_>) -> Vec<Finding> {
+pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, cx: &Cx<'_>) -> Vec<Finding> {
     if cx.counters.lost_address.is_some() {
         // That explains every fault, and is a finding of its own.
         return Vec::new();
@@ -102,6 +101,10 @@ pub(super) fn of_test(test: &Test, got: &Got, cx: &Cx<'_>) -> Vec<Finding> {
         .into_iter()
         .map(|fault| {
             let (what, remedy) = fault.told(ends);
+            let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
+            let remedy = busy.map_or(remedy, |host| {
+                format!("{host} is overloaded, which looks the same: test again when that is over")
+            });
             Finding { fault: Some(fault), ..Finding::new(Weight::Bad, &test.name, &what, &remedy) }
         })
         .collect();
@@ -113,7 +116,7 @@ pub(super) fn of_test(test: &Test, got: &Got, cx: &Cx<'_>) -> Vec<Finding> {
         found.push(Finding { fault: Some(fault), ..odd });
     }
     let own = answer.own.iter().map(|(what, remedy)| Finding::new(Weight::Odd, &test.name, what, remedy));
-    found.extend(own);
+    found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
     found
 }
 

@@ -1,28 +1,26 @@
-//! `villein doctor`: two agents test the network between them, in both directions, and each says what is wrong on its own
-//! host.
+//! `villein doctor`: two agents test the network between them, in both directions. What is wrong on the hosts comes from
+//! [`status`](crate::status).
 //!
 //! The agent that is asked for it begins a `test` with each member. Both ends send small and large packets
 //! and make a connection to the other. What arrived is told in a call; if no call comes through, another member passes
-//! the question on. `fault` makes sentences with remedies of it, `own` those about this host, and `findings` puts them
+//! the question on. `fault` makes sentences with remedies of it and `findings` puts them
 //! together. The agent also tests members by itself when there are signs of a fault (`watch`), for the log.
 //!
 //! Invariant: each request of a client is answered once, when all of its tests are over.
 
-mod duties;
 mod fault;
 mod findings;
-mod network;
-mod own;
 mod settings;
 mod test;
 mod watch;
 
-use self::findings::{Finding, Weight};
+use self::findings::{Finding, Hosts};
 use self::test::{Test, Visit};
 use self::watch::Watch;
 use crate::cx::Cx;
 use crate::errand::{DoctorCall, Errand, Ticket, Waiter};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
+use crate::status::finding::{Placed, Weight, folded, kind};
 use crate::why::absence;
 use crate::words::{Examine, Got, Words};
 use std::collections::BTreeMap;
@@ -35,7 +33,6 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply as Body;
-use villein_rpc::response::Duties;
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]
@@ -68,6 +65,7 @@ enum Asker {
 struct Round {
     asker: Asker,
     findings: Vec<Finding>,
+    hosts: Hosts,
     /// Number of its tests.
     tests: usize,
     /// Tests that are not over.
@@ -88,12 +86,17 @@ impl Doctor {
         }
     }
 
-    /// Begins to test the network to these members; without a name, to all or to a random part of them.
-    pub(crate) fn begin(&mut self, client: Ticket, names: &[Text], duties: Option<&Duties>, cx: &mut Cx<'_>) {
+    /// Begins to test the network to these members; without a name, to all or to a random part of them. `known` are the
+    /// findings of the status, in which the hosts `reported` have had their say.
+    pub(crate) fn begin(
+        &mut self,
+        client: Ticket,
+        names: &[Text],
+        (known, reported): (Vec<Placed>, Vec<Text>),
+        cx: &mut Cx<'_>,
+    ) {
         let own = cx.node.name().to_vec();
-        let mut findings = own::findings(cx);
-        findings.extend(duties.into_iter().flat_map(|duties| duties::of_cluster(duties, cx)));
-        findings.extend(self.settings.findings(cx));
+        let mut findings = self.settings.findings(cx);
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
         members.retain(|member| names.is_empty() || names.contains(&member.name));
@@ -120,6 +123,7 @@ impl Doctor {
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
             findings.push(Finding::new(Weight::Note, &own[..].into(), &what, "name others to test them"));
         }
+        let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
         let mut left = 0;
         for member in members {
@@ -131,7 +135,16 @@ impl Doctor {
             self.tests.insert(number, Test::begin(round, number, &member, cx));
             left += 1;
         }
-        self.rounds.insert(round, Round { asker: Asker::Client(client), findings, tests: left, left });
+        self.rounds.insert(
+            round,
+            Round {
+                asker: Asker::Client(client),
+                findings,
+                hosts: Hosts { reported, overloaded },
+                tests: left,
+                left,
+            },
+        );
         self.answer(round, cx);
     }
 
@@ -143,7 +156,8 @@ impl Doctor {
         let (round, number) = (self.rng.u64(), self.rng.u64());
         self.tests.insert(number, Test::begin(round, number, member, cx));
         let asker = Asker::Log(member.name.clone());
-        self.rounds.insert(round, Round { asker, findings: Vec::new(), tests: 1, left: 1 });
+        self.rounds
+            .insert(round, Round { asker, findings: Vec::new(), hosts: Hosts::default(), tests: 1, left: 1 });
     }
 
     /// Answers the asker if all of its tests are over.
@@ -293,7 +307,7 @@ impl Doctor {
         for (number, mut test) in taken {
             if test.on_tick(&mut self.rng, cx) {
                 if let Some(round) = self.rounds.get_mut(&test.round) {
-                    round.findings.extend(findings::of_test(&test, &got(&number), cx));
+                    round.findings.extend(findings::of_test(&test, &got(&number), &round.hosts, cx));
                     round.left -= 1;
                 }
                 rounds.push(test.round);
@@ -326,4 +340,27 @@ fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>
         }
         None => cx.command(Waiter::Nobody, Command::HangUp(asking)),
     }
+}
+
+/// Adds the findings of the status about these names and this host, unless a test of `members` finds out more. Returns the hosts
+/// that are overloaded.
+fn add_known(
+    mut known: Vec<Placed>,
+    names: &[Text],
+    members: &[Member],
+    findings: &mut Vec<Finding>,
+    own: &[u8],
+) -> Vec<Text> {
+    let is_tested = |(host, finding): &Placed| {
+        let is_seen = [kind::FAILED, kind::SILENT].contains(&&*finding.kind)
+            && members.iter().any(|member| member.name == *host);
+        is_seen || finding.kind == kind::CLOCK
+    };
+    known.retain(|placed| {
+        !is_tested(placed) && (names.is_empty() || names.contains(&placed.0) || *placed.0 == *own)
+    });
+    let overloaded = known.iter().filter(|(_, finding)| finding.kind == kind::OVERLOAD);
+    let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
+    findings.extend(folded(known).into_iter().map(|(hosts, finding)| Finding::of_status(&hosts, &finding)));
+    overloaded
 }

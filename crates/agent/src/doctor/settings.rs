@@ -2,10 +2,11 @@
 //!
 //! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
 
-use super::findings::{Finding, Weight};
+use super::findings::Finding;
 use crate::cx::Cx;
 use crate::escape;
 use crate::limits::VOTER_UNKNOWN;
+use crate::status::finding::Weight;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::time::Instant;

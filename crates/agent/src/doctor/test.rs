@@ -4,9 +4,9 @@
 //! waits longer than [`EXAM_TIME`].
 
 use crate::cx::Cx;
-use crate::doctor::own;
 use crate::errand::{DoctorCall, Waiter};
 use crate::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
+use crate::status::finding::Finding;
 use crate::words::{Examine, Examined, Got, Words};
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -201,7 +201,10 @@ impl Visit {
         let is_over = cx.clock.now.since(self.began) >= EXAM_ANSWER;
         if is_over {
             let unconnected = self.unconnected.take().or_else(|| Some("no answer".to_owned()));
-            let own = own::findings(cx).into_iter().map(|finding| (finding.what, finding.remedy));
+            let own = crate::status::own::findings(cx)
+                .into_iter()
+                .filter(Finding::is_fault)
+                .map(|finding| (finding.sentence(), finding.remedy));
             let answer = Examined {
                 got: got(),
                 unconnected: unconnected.filter(|_| !self.is_connected),

@@ -2,14 +2,14 @@
 
 use super::summary::{Offered, merged};
 use crate::cx::Cx;
-use crate::errand::{Errand, LeaseErrand, Ticket};
 use crate::limits::LEASES_LISTED;
-use crate::survey::{Answers, SILENT, Survey, Topic};
+use crate::survey::{Answers, SILENT};
 use crate::words::{KnownLease, KnownLeases, Offer, Words};
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_rpc::response::Duties;
 
 /// Knowledge of this host as a voter; `None` if it is none.
 pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
@@ -27,32 +27,22 @@ pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
     })
 }
 
-/// The command that a list is gathered for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Occasion {
-    Duties,
-    Doctor,
-}
-
-/// Request of a client that waits for the voters.
+/// List that waits for the answers of the voters.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    client: Ticket,
-    occasion: Occasion,
     offers: Offered,
     /// The voters, with the knowledge of each or why there is none.
     voters: Vec<(Text, Result<KnownLeases, String>)>,
 }
 
 impl Listing {
-    /// Asks all voters. `own` is what this host knows, if it is one of them.
-    pub(super) fn begin(
-        (client, occasion): (Ticket, Occasion),
+    /// Makes the questions to the voters. `own` is what this host knows, if it is one of them.
+    pub(super) fn new(
         mut own: Option<KnownLeases>,
         offers: Vec<(Text, Offer)>,
-        cx: &mut Cx<'_>,
-    ) {
-        let mut listing = Listing { client, occasion, offers: Offered::new(), voters: Vec::new() };
+        cx: &Cx<'_>,
+    ) -> (Listing, Vec<(Member, Words<'static>)>) {
+        let mut listing = Listing { offers: Offered::new(), voters: Vec::new() };
         add(&mut listing.offers, offers);
         let mut asked: Vec<(Member, Words<'_>)> = Vec::new();
         for name in &cx.config.lease_voters {
@@ -72,30 +62,27 @@ impl Listing {
             };
             listing.voters.push((name.clone(), known));
         }
-        Survey::begin(Topic::Duties(listing), asked, cx);
+        (listing, asked)
     }
 
-    /// Answers the client.
-    pub(crate) fn answer(mut self, answers: &Answers, cx: &mut Cx<'_>) {
+    /// Makes one list of their answers.
+    pub(crate) fn merged(mut self, answers: &Answers, cx: &Cx<'_>) -> Duties {
         for (name, known) in &mut self.voters {
             let Some(answer) = answers.get(name) else { continue };
-            *known = answer.clone().and_then(|body| match Words::decode(&body) {
-                Some(Words::Leases(Some(known))) => Ok(known),
-                Some(Words::Duties(known, offers)) => {
-                    add(&mut self.offers, offers);
-                    Ok(known)
-                }
-                Some(Words::Leases(None)) => {
-                    Err("it is no voter, says its own configuration (lease_voters)".to_owned())
-                }
-                _ => Err("its agent knows no leases".to_owned()),
+            *known = answer.clone().and_then(|body| {
+                let told = match Words::decode(&body) {
+                    Some(Words::Leases(known)) => known.map(|known| (known, Vec::new())),
+                    Some(Words::Duties(known, offers)) => Some((known, offers)),
+                    Some(Words::Reported(report)) => report.voter,
+                    _ => return Err("its agent knows no leases".to_owned()),
+                };
+                let (known, offers) =
+                    told.ok_or("it is no voter, says its own configuration (lease_voters)")?;
+                add(&mut self.offers, offers);
+                Ok(known)
             });
         }
-        let duties = merged(self.voters, &self.offers, cx);
-        cx.errand(Errand::Lease(match self.occasion {
-            Occasion::Duties => LeaseErrand::TellList(self.client, duties),
-            Occasion::Doctor => LeaseErrand::Examine(self.client, duties),
-        }));
+        merged(self.voters, &self.offers, cx)
     }
 }
 

@@ -24,7 +24,7 @@ use self::absence::Absence;
 use self::clearing::Clearing;
 use self::disk::{Disk, Found, News};
 use self::guards::Guards;
-pub(crate) use self::listing::{Listing, Occasion};
+pub(crate) use self::listing::Listing;
 use self::offered::Offered;
 use self::offers::Offers;
 use self::spreading::Spreading;
@@ -34,7 +34,7 @@ use crate::cx::Cx;
 use crate::errand::{Errand, LeaseErrand, Ticket, Waiter};
 use crate::escape;
 use crate::io::{FileContents, FileId};
-use crate::words::{KnownLeases, Words};
+use crate::words::{KnownLeases, Offer, Words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -385,9 +385,14 @@ impl Duties {
         listing::own(self.leases.as_ref()?, self.now(cx))
     }
 
-    /// Begins to list all leases for this client.
-    pub(crate) fn list(&self, ticket: Ticket, occasion: Occasion, cx: &mut Cx<'_>) {
-        Listing::begin((ticket, occasion), self.known(cx), self.offers.known(cx), cx);
+    /// The same, with the offers of hosts.
+    pub(crate) fn knowledge(&self, cx: &Cx<'_>) -> Option<(KnownLeases, Vec<(Text, Offer)>)> {
+        Some((self.known(cx)?, self.offers.known(cx)))
+    }
+
+    /// Begins a list of all leases. Returns it with the questions to the voters.
+    pub(crate) fn listing(&self, cx: &Cx<'_>) -> (Listing, Vec<(Member, Words<'static>)>) {
+        Listing::new(self.known(cx), self.offers.known(cx), cx)
     }
 
     /// Answers another agent that lists the leases.

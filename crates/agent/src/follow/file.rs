@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::escape;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::report::log::time_text;
+use crate::status::finding::{Finding, Weight, kind};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -194,9 +195,13 @@ impl Followed {
                 }
                 let when = self.written.as_ref().map(|time| format!("written {time}"));
                 let when = when.unwrap_or_else(|| "nothing to change".to_owned());
+                cx.counters.troubles.clear(kind::FILE, &name);
                 cx.counters.files.insert(name, format!("{members}, {when}"));
             }
-            Err(why) if self.has_too_few => self.hold(Level::Warn, &why, cx),
+            Err(why) if self.has_too_few => {
+                cx.counters.troubles.clear(kind::FILE, &name);
+                self.hold(Level::Warn, &why, cx);
+            }
             Err(why) => {
                 // The fault may be in the template, and somebody may mend it.
                 self.is_stale = true;
@@ -204,6 +209,13 @@ impl Followed {
                 let again = gotext::duration(pause);
                 let text = format!("file {name} not written: {why}; trying again in {again}");
                 cx.log(Level::Warn, "agent", &text);
+                let finding = Finding::new(
+                    Weight::Bad,
+                    kind::FILE,
+                    "not written",
+                    "correct that; the agent tries again by itself",
+                );
+                cx.counters.troubles.raise(finding.of(&name).because(&why), cx.clock.now);
                 cx.counters.files.insert(name, format!("not written {}: {why}", time_text(cx.clock)));
                 (self.held_for, self.fault) = (None, Some(why));
             }

@@ -114,6 +114,9 @@ impl Follower {
             });
             self.groups[at].restart(files, cx.clock.now);
         }
+        let is_listed =
+            |path: &str| cx.config.files.iter().any(|spec| spec.path.as_deref() == Some(path.as_ref()));
+        cx.counters.troubles.retain(crate::status::finding::kind::FILE, is_listed);
         cx.counters.files.clear();
         cx.counters.file_remarks.clear();
         if !self.groups.is_empty() {

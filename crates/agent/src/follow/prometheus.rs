@@ -1,14 +1,14 @@
 //! Targets for Prometheus, as its `file_sd_configs` and `http_sd_configs` read them: one group for each member.
 
 use super::contents::{Contents, json};
-use super::host::Host;
+use super::host::{Host, OUT};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
-/// no member can pretend to be another target.
-const RESERVED: [&str; 3] = ["name", "job", "instance"];
+/// no member can pretend to be another target, and no tag hides a label that an alarm chooses by.
+const RESERVED: [&str; 6] = ["name", "job", "instance", "status", "duty", "fault"];
 
 /// Writes the members with this port. A failed one whose address a live one has is left out, or the figures of the live one
 /// would count for it.
@@ -42,7 +42,8 @@ fn group(host: &Host, port: u16) -> Option<Value> {
     let target = SocketAddr::new(host.ip()?, port).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
-    for (name, value) in &host.member.tags {
+    // A label that comes and goes with a drain would begin all series and alarms of the host anew.
+    for (name, value) in host.member.tags.iter().filter(|(name, _)| **name != *OUT) {
         labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
     }
     let mut group = Map::new();

@@ -244,6 +244,11 @@ impl Invoker {
     fn end(&mut self, mut run: Run, end: End<'_>, cx: &mut Cx<'_>) {
         self.keeper.done(run.event.number, run.lane);
         let (exit, took, failure) = run.report(end, cx);
+        // The failure of a query's handler is an answer. The output behind the reason is only for those who may read the log.
+        if run.query.is_none() {
+            let why = failure.as_deref().and_then(|failure| failure.split(": ").next());
+            crate::status::own::on_script(&run.handler.command, why, cx);
+        }
         if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.id == run.lane) {
             lane.on_end(&run.handler, exit, took);
         }

@@ -6,9 +6,15 @@
 use crate::cx::Cx;
 use crate::duties::HELD;
 use crate::escape;
+use crate::follow::host::OUT;
 use crate::rpc::stats;
+use crate::status::finding::kind;
+use crate::status::own;
 use std::fmt::Write as _;
+use villein_core::limits::SERF_QUEUE;
+use villein_core::member::Status;
 use villein_core::metric::Metric;
+use villein_core::text::Text;
 
 /// Type of an answer in the text format, and as `OpenMetrics`.
 pub(super) const KINDS: [&str; 2] = [
@@ -48,7 +54,13 @@ pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
     let runtime = &cx.config.runtime_name;
     let version = concat!("version=", env!("CARGO_PKG_VERSION"));
     page.put("build_info", "gauge", "Version of the agent.", &[(version, 1.0)]);
-    page.put("event_loop_info", "gauge", "Event loop of the agent.", &[(&format!("name={runtime}"), 1.0)]);
+    // Targets have a label `name` of their own, which hides this one.
+    page.put(
+        "event_loop_info",
+        "gauge",
+        "Event loop of the agent.",
+        &[(&format!("loop={runtime}\",name=\"{runtime}"), 1.0)],
+    );
     let members = [("status=alive", alive), ("status=failed", stats.failed), ("status=left", stats.left)];
     let members = members.map(|(status, count)| (status, count as f64));
     page.put("members", "gauge", "Members that this agent knows.", &members);
@@ -85,6 +97,16 @@ pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
         dropped.into_iter().map(|(what, count)| (format!("what={what}"), count as f64)).collect();
     let dropped: Vec<(&str, f64)> = dropped.iter().map(|(what, count)| (what.as_str(), *count)).collect();
     page.put("dropped", "counter", "What came and was refused, or could not be sent.", &dropped);
+    of_handlers(&mut page, cx);
+    of_faults(&mut page, cx);
+    of_duties(&mut page, cx);
+    if is_open {
+        page.text.push_str("# EOF\n");
+    }
+    page.text.into_bytes()
+}
+
+fn of_handlers(page: &mut Page, cx: &Cx<'_>) {
     let handlers = &cx.counters.handlers;
     let sum = |of: fn(&crate::counters::HandlerCounts) -> u64| handlers.iter().map(of).sum::<u64>() as f64;
     page.put(
@@ -99,11 +121,47 @@ pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
         "Those of them that failed.",
         &[("", sum(|counts| counts.failed))],
     );
-    of_duties(&mut page, cx);
-    if is_open {
-        page.text.push_str("# EOF\n");
+}
+
+/// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
+fn of_faults(page: &mut Page, cx: &Cx<'_>) {
+    let findings = own::findings(cx);
+    let labels = kind::COUNTED.map(|kind| {
+        (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
+    });
+    let faults: Vec<(&str, f64)> =
+        labels.iter().map(|(label, count)| (label.as_str(), *count as f64)).collect();
+    page.put("faults", "gauge", "Faults of this host; 'villein status' names them.", &faults);
+    let out = cx.node.tagged(OUT.as_bytes()).filter(|member| member.status == Status::Alive).count();
+    // A voter that has failed or is expected back has an alarm of its own, or needs none.
+    let is_missing = |voter: &&Text| {
+        cx.node.member(voter).is_none_or(|member| match member.status {
+            Status::Alive => {
+                !member.versions.take_calls() && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
+            }
+            Status::Failed => false,
+            _ => cx.node.absence(voter).is_none(),
+        })
+    };
+    let gauges = [
+        ("members_out_of_work", "Live members that are drained, or whose checks do not succeed.", out as f64),
+        (
+            "takes_work",
+            "1 if this host takes work.",
+            f64::from(!cx.node.local_member().tags.contains_key(OUT.as_bytes())),
+        ),
+        (
+            "voters_missing",
+            "Voters that are no members, have left, or cannot vote.",
+            cx.config.lease_voters.iter().filter(is_missing).count() as f64,
+        ),
+        ("queue_limit_messages", "Most messages that one queue holds.", SERF_QUEUE as f64),
+        ("start_time_seconds", "Time at which this agent started.", cx.counters.started_at as f64),
+        ("time_seconds", "Time of this host's clock.", cx.clock.unix_seconds as f64),
+    ];
+    for (name, help, value) in gauges {
+        page.put(name, "gauge", help, &[("", value)]);
     }
-    page.text.into_bytes()
 }
 
 /// Writes which duties and locks this host holds.
@@ -120,9 +178,12 @@ fn of_duties(page: &mut Page, cx: &Cx<'_>) {
         format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
     };
     let labels: Vec<String> = duties.keys().map(label).collect();
-    let (mut held, mut stuck) = (Vec::new(), Vec::new());
+    let (mut held, mut stuck, mut offered) = (Vec::new(), Vec::new(), Vec::new());
     for (label, (name, state)) in labels.iter().zip(&duties) {
         held.push((label.as_str(), f64::from(state.starts_with(HELD))));
+        if cx.config.duties.iter().any(|spec| spec.name.as_ref().is_some_and(|own| *own == **name)) {
+            offered.push((label.as_str(), 1.0));
+        }
         stuck.push((label.as_str(), f64::from(cx.counters.stuck.contains(name))));
     }
     page.put(
@@ -131,6 +192,7 @@ fn of_duties(page: &mut Page, cx: &Cx<'_>) {
         "1 for a duty or lock that this host holds, 0 if it waits or cannot.",
         &held,
     );
+    page.put("duty_offered", "gauge", "1 for each duty in the configuration of this host.", &offered);
     page.put("duty_stuck", "gauge", "1 for a duty or lock whose work this host cannot end.", &stuck);
 }
 

@@ -9,7 +9,7 @@ mod answer;
 mod asking;
 mod journal;
 mod metrics;
-mod records;
+pub(crate) mod records;
 mod request;
 mod routes;
 mod session;
@@ -22,11 +22,12 @@ use self::routes::Next;
 use self::session::{Doing, Session};
 use crate::cluster::certainty::Standing;
 use crate::cx::Cx;
-use crate::errand::Waiter;
+use crate::errand::{Errand, Waiter};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
+use crate::status::{self, StatusErrand, Viewer};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,6 +35,8 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
@@ -158,6 +161,13 @@ impl Http {
                     self.close(conn, cx);
                 }
             }
+            Next::Status(node) => {
+                session.doing = Doing::Looking { has_body: request.method != Method::Head };
+                cx.errand(Errand::Status(StatusErrand::of(
+                    Viewer::Http(conn),
+                    StatusOf { node, gone: false },
+                )));
+            }
             Next::Fire(command) => {
                 session.doing = Doing::Firing;
                 cx.command(Waiter::Http(conn), command);
@@ -178,7 +188,14 @@ impl Http {
         let Doing::Resuming { for_browser, since } = &session.doing else { return };
         let sequel = since.as_deref().and_then(|id| journal.since(id));
         let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
-            let members = cx.node.members().map(|member| records::member(&member, cx.node, cx.node.name()));
+            let members = cx.node.members().map(|member| {
+                let mut record = records::member(&member, cx.node, cx.node.name());
+                if let Some(ago) = cx.node.gone_for(&member.name) {
+                    record["since"] =
+                        records::time(cx.clock.unix_seconds.saturating_sub_unsigned(ago.as_secs())).into();
+                }
+                record
+            });
             line(&json!({
                 "id": sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after),
                 "type": "members",
@@ -238,6 +255,25 @@ impl Http {
         if session.is_last {
             self.close(conn, cx);
         }
+    }
+
+    /// Answers a client that has asked for the status.
+    pub(crate) fn on_status(
+        &mut self,
+        conn: u64,
+        status: Result<&Status, &String>,
+        standing: Standing,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) else {
+            return;
+        };
+        let answer = status.map_or_else(
+            |why| refuse(404, why),
+            |status| Answer::new(JSON, status::json(status).into_bytes()),
+        );
+        self.answer(conn, &answer, *has_body, cx);
+        self.run(conn, standing, cx);
     }
 
     /// Handles the node's reply to the command of a client.

@@ -9,7 +9,7 @@ use crate::report::log::civil_date;
 use crate::rpc::records;
 use serde_json::{Map, Value, json};
 use villein_core::Node;
-use villein_core::member::{Event, Member, MemberEventKind};
+use villein_core::member::{Event, Member};
 
 /// A member with its round trip from this node.
 pub(super) fn member(member: &Member, node: &Node, from: &[u8]) -> Value {
@@ -26,7 +26,7 @@ pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<Stri
     let (kind, rest) = match event {
         Event::Members { kind, members } => {
             let all = members.iter().map(|gone| member(gone, node, node.name())).collect();
-            (kind_name(*kind), vec![("members", Value::Array(all))])
+            (kind.name(), vec![("members", Value::Array(all))])
         }
         Event::User { name, payload, .. } => ("user", named(name, payload.as_deref())),
         Event::Query { name, payload, .. } => ("query", named(name, payload.as_deref())),
@@ -38,16 +38,12 @@ pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<Stri
     Some(record)
 }
 
-fn kind_name(kind: MemberEventKind) -> &'static str {
-    kind.name()
-}
-
 fn named(name: &[u8], payload: Option<&[u8]>) -> Vec<(&'static str, Value)> {
     vec![("name", text(name)), ("payload", text(payload.unwrap_or_default()))]
 }
 
 /// Text of others; a byte that is not UTF-8 becomes U+FFFD.
-pub(super) fn text(bytes: &[u8]) -> Value {
+pub(crate) fn text(bytes: &[u8]) -> Value {
     serde_json::to_value(Lossy(bytes)).expect("it is a text")
 }
 
@@ -59,7 +55,7 @@ pub(super) fn line(value: &Value) -> Vec<u8> {
 }
 
 /// Time in the form of RFC 3339.
-pub(super) fn time(unix_seconds: i64) -> String {
+pub(crate) fn time(unix_seconds: i64) -> String {
     let (days, second) = (unix_seconds.div_euclid(86_400), unix_seconds.rem_euclid(86_400));
     let (year, month, day) = civil_date(days);
     let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);

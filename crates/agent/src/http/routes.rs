@@ -33,36 +33,31 @@ pub(super) enum Next {
         for_browser: bool,
         since: Option<String>,
     },
+    /// Find out the status of this member, or of the cluster if the name is empty.
+    Status(Text),
     /// Give the node this command, and answer when it is done.
     Fire(Command),
     /// Send this query, and stream the answers.
     Ask(Asking, QueryParams),
 }
 
-/// Routes with the name of what they need.
-fn need(path: &[&str]) -> Option<(Method, Need)> {
+/// The method of a path, the right that it needs, and its parameters.
+fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
     Some(match path {
-        ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing),
-        ["metrics"] | ["v1", "members" | "events" | "targets" | "info" | "coordinates"] => {
-            (Method::Get, Need::Read)
-        }
-        ["v1", "events" | "queries", _] => (Method::Post, Need::Change),
+        ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
+        ["metrics"] | ["v1", "info" | "coordinates"] => (Method::Get, Need::Read, &[]),
+        ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
+        ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
+        ["v1", "targets"] => (Method::Get, Need::Read, &["port", "name", "status", "tag"]),
+        ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
+        ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
+        ["v1", "queries", _] => (Method::Post, Need::Change, &["timeout", "node", "tag"]),
         _ => return None,
     })
 }
 
 /// Refuses parameters that a path does not have: a misspelt filter would choose everybody.
-fn check_parameters(path: &[&str], request: &Request) -> Result<(), String> {
-    let known: &[&str] = match path {
-        // Links to the page may carry anything.
-        [""] => return Ok(()),
-        ["v1", "members"] => &["name", "status", "tag", "near"],
-        ["v1", "targets"] => &["port", "name", "status", "tag"],
-        ["v1", "events"] => &["since"],
-        ["v1", "events", _] => &["coalesce"],
-        ["v1", "queries", _] => &["timeout", "node", "tag"],
-        _ => &[],
-    };
+fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
     let odd = request.query.iter().find(|(name, _)| !known.contains(&name.to_string().as_str()));
     odd.map_or(Ok(()), |(name, _)| {
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
@@ -79,7 +74,7 @@ pub(super) fn next(
 ) -> Next {
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let path: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let Some((method, need)) = need(&path) else {
+    let Some((method, need, parameters)) = route(&path) else {
         return Next::Answer(refuse(404, "there is nothing at this path"));
     };
     let asked = if request.method == Method::Head { Method::Get } else { request.method };
@@ -87,16 +82,12 @@ pub(super) fn next(
         return Next::Answer(refusal);
     }
     if asked != method {
-        let (why, headers) = match (method, &path[..]) {
-            (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
-            (_, ["v1", "events"]) => {
-                ("this path wants GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
-            }
-            _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
-        };
-        return Next::Answer(Answer { headers, ..refuse(405, why) });
+        return Next::Answer(wrong_method(method, &path));
     }
-    if let Err(why) = check_parameters(&path, request) {
+    // Links to the page may carry anything.
+    if let Err(why) = check_parameters(parameters, request)
+        && path != [""]
+    {
         return Next::Answer(refuse(400, &why));
     }
     let result = match path[..] {
@@ -113,6 +104,12 @@ pub(super) fn next(
             let body = cx.roster.chosen(&request.query, || members(request, node));
             body.map(|body| Answer::new(JSON, body))
         }
+        ["v1", "status"] => match request.parameter("node") {
+            Some(node) if node.is_empty() => {
+                Err("node is empty; leave it out for the whole cluster".to_owned())
+            }
+            node => return Next::Status(node.cloned().unwrap_or_default()),
+        },
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => Ok(info(access::check(request, peer, Need::Change, cx.config).is_ok(), cx)),
         ["v1", "coordinates"] => Ok(coordinates(cx)),
@@ -138,6 +135,17 @@ pub(super) fn next(
         },
     };
     Next::Answer(result.unwrap_or_else(|why| refuse(400, &why)))
+}
+
+fn wrong_method(wanted: Method, path: &[&str]) -> Answer {
+    let (why, headers) = match (wanted, path) {
+        (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
+        (_, ["v1", "events"]) => {
+            ("this path wants GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
+        }
+        _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
+    };
+    Answer { headers, ..refuse(405, why) }
 }
 
 /// Policy for the browser: nothing on the page leads elsewhere.

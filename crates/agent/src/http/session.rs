@@ -42,6 +42,8 @@ pub(super) struct Session {
 pub(super) enum Doing {
     /// It reads the next request.
     Reading,
+    /// The status is being found out.
+    Looking { has_body: bool },
     /// An event was given to the node.
     Firing,
     /// Events are wanted, and the journal of the last agent is being read.

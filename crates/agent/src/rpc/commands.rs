@@ -19,6 +19,7 @@ use crate::handlers::handler::EventFilter;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::report::log::level_named;
 use crate::report::throttle::Throttle;
+use crate::status::{StatusErrand, Viewer};
 use crate::work::until::Drained;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
 use villein_core::member::Status;
@@ -71,7 +72,12 @@ impl Session {
             }
             Request::Retire => self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Retire(ticket)), cx),
             Request::Exec(body) => self.exec(seq, body, cx),
-            Request::Doctor(body) => self.pass_on(seq, |ticket| Errand::Doctor(ticket, body.nodes), cx),
+            Request::Doctor(body) => {
+                self.pass_on(seq, |ticket| Errand::Status(StatusErrand::Doctor(ticket, body.nodes)), cx)
+            }
+            Request::Status(body) => {
+                self.pass_on(seq, |ticket| Errand::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
+            }
             Request::Lock(body) => self.lock(seq, body, cx),
             Request::LockState(body) => self.lock_state(seq, body, cx),
             Request::Ended(body) => {

@@ -35,7 +35,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::response::{Duties, ExecRecord, Joined, LeaseRecord, QueryAnswer, QueryRecord};
+use villein_rpc::response::{ExecRecord, Joined, LeaseRecord, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
 
 /// All RPC connections.
@@ -267,12 +267,7 @@ impl Rpc {
         }
     }
 
-    /// Answers `duties`.
-    pub(crate) fn on_duties(&mut self, client: Ticket, duties: Duties, cx: &mut Cx<'_>) {
-        self.answer(client, Ok(()), Some(&Body::Duties(duties)), cx);
-    }
-
-    /// Answers `doctor` and `why`.
+    /// Answers `status`, `doctor`, `duties` and `why`.
     pub(crate) fn on_found(&mut self, client: Ticket, found: &Body, cx: &mut Cx<'_>) {
         self.answer(client, Ok(()), Some(found), cx);
     }

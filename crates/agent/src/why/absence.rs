@@ -1,7 +1,7 @@
 //! Words for members that have said why they went, the same in the log, `why` and `doctor`.
 
-use super::journal::ago;
 use crate::cx::Cx;
+use crate::status::span;
 use villein_core::member::{Absence, Status};
 
 /// A word for programs, and the rest of a sentence that begins with the name of the member.
@@ -22,7 +22,7 @@ pub(crate) fn is_expected(absence: Option<Absence>) -> bool {
 /// Says since when a member has failed, and why if it said so itself; `None` if it has not failed.
 pub(crate) fn failure(name: &[u8], cx: &Cx<'_>) -> Option<String> {
     cx.node.member(name).filter(|member| member.status == Status::Failed)?;
-    let since = format!("failed {} ago", ago(cx.node.gone_for(name)?));
+    let since = format!("failed {} ago", span(cx.node.gone_for(name)?));
     Some(match cx.node.absence(name) {
         Some(absence) => format!("{}, and so {since}", told(absence).1),
         None => since,

@@ -5,6 +5,7 @@
 
 use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
+use crate::status::finding::{listed, span};
 use crate::words::Sight;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -206,8 +207,31 @@ impl Journal {
 
     /// Number of times that a member was called failed in the last day.
     pub(super) fn failures(&self, node: &[u8], now: Instant) -> usize {
+        self.failure_times(node, now).count()
+    }
+
+    /// Time since each of these failures, the first one first.
+    pub(crate) fn failure_times(
+        &self,
+        node: &[u8],
+        now: Instant,
+    ) -> impl Iterator<Item = Duration> + use<'_> {
         let failures = self.members.get(node).into_iter().flat_map(|record| &record.failures);
-        failures.filter(|at| now.since(**at) < WHY_DAY).count()
+        failures.map(move |at| now.since(*at)).filter(|ago| *ago < WHY_DAY)
+    }
+
+    /// What was seen of the present failure of a member, in a few words; empty if this agent has seen nothing.
+    pub(crate) fn evidence(&self, node: &[u8]) -> String {
+        let open = || self.members.get(node).into_iter().flat_map(Record::open);
+        let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Sight::Told;
+        let accusers: BTreeSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
+        match () {
+            () if open().any(|trace| trace.what == Sight::Refusing) => {
+                "its host says that no agent listens there".to_owned()
+            }
+            () if accusers.is_empty() => String::new(),
+            () => format!("no answer to {}", listed(&Vec::from_iter(accusers))),
+        }
     }
 
     /// Members of which at least `many` others were accused although they were there, or that at least `many` accused.
@@ -255,17 +279,8 @@ impl Journal {
             Some(_) => "; it answers no pings of this agent",
             None => "",
         };
-        let heard = self.heard(addr).map(|at| format!("; its last packet came {} ago", ago(now.since(at))));
+        let heard = self.heard(addr).map(|at| format!("; its last packet came {} ago", span(now.since(at))));
         format!("{who}{what}{}", heard.unwrap_or_default())
-    }
-}
-
-/// A time in the unit that fits.
-pub(super) fn ago(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
     }
 }
 

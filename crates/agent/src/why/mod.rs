@@ -10,6 +10,7 @@ use self::journal::{Standout, Trace};
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket, Waiter};
 use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
+use crate::status::finding::{listed, span};
 use crate::survey::{Answers, Survey, Topic};
 use crate::words::{Recalled, Sight, Words};
 use std::net::SocketAddr;
@@ -31,7 +32,6 @@ pub(crate) struct Why {
 /// A request of a client.
 #[derive(Debug)]
 pub(crate) struct Question {
-    client: Ticket,
     node: Text,
     failures: usize,
     traces: Vec<Trace>,
@@ -47,6 +47,16 @@ impl Why {
         if node.is_empty() {
             return cx.errand(Errand::TellFound(client, Body::Findings(findings(cx))));
         }
+        let (question, others) = self.question(node, cx);
+        Survey::begin(
+            Topic::Why(client, question),
+            others.into_iter().map(|other| (other, Words::Recall { node })),
+            cx,
+        );
+    }
+
+    /// What this agent has seen of a member, and the others that are to be asked.
+    pub(crate) fn question(&mut self, node: &Text, cx: &Cx<'_>) -> (Question, Vec<Member>) {
         let now = cx.clock.now;
         let traces = cx.journal.recall(node, addr_of(node, cx), now);
         let mut others: Vec<Member> = cx
@@ -59,13 +69,7 @@ impl Why {
         self.rng.shuffle(&mut others);
         others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         others.truncate(WHY_ASKED);
-        let question =
-            Question { client, node: node.clone(), failures: cx.journal.failures(node, now), traces };
-        Survey::begin(
-            Topic::Why(question),
-            others.into_iter().map(|other| (other, Words::Recall { node })),
-            cx,
-        );
+        (Question { node: node.clone(), failures: cx.journal.failures(node, now), traces }, others)
     }
 
     /// Answers another agent.
@@ -84,16 +88,6 @@ impl Why {
 }
 
 impl Question {
-    /// Answers the client.
-    pub(crate) fn answer(mut self, answers: &Answers, cx: &mut Cx<'_>) {
-        for body in answers.values().flatten() {
-            if let Some(Words::Recalled(answer)) = Words::decode(body) {
-                self.take(answer, cx.clock.now);
-            }
-        }
-        cx.errand(Errand::TellFound(self.client, Body::Account(self.account(cx))));
-    }
-
     /// Takes the answer of another agent.
     fn take(&mut self, answer: Recalled, now: Instant) {
         self.failures = self.failures.max(answer.failures as usize);
@@ -106,7 +100,13 @@ impl Question {
         self.traces.extend(traces);
     }
 
-    fn account(self, cx: &Cx<'_>) -> Account {
+    /// Makes one story of the answers.
+    pub(crate) fn account(mut self, answers: &Answers, cx: &Cx<'_>) -> Account {
+        for body in answers.values().flatten() {
+            if let Some(Words::Recalled(answer)) = Words::decode(body) {
+                self.take(answer, cx.clock.now);
+            }
+        }
         let member = cx.node.members().find(|member| member.name == self.node);
         let record = |ago: Duration, by: Text, (kind, what): (&str, &str)| TraceRecord {
             at: cx.clock.unix_seconds.saturating_sub_unsigned(((ago.as_millis() + 500) / 1000) as u64),
@@ -117,10 +117,24 @@ impl Question {
         };
         let story = merged(self.traces);
         let is_told = story.iter().any(|trace| trace.what == Sight::CalledFailed);
+        // Of earlier failures only the times are known.
+        let first = story
+            .iter()
+            .filter(|trace| trace.what != Sight::Heard)
+            .map(|trace| cx.clock.now.since(trace.at))
+            .max();
+        let earlier = cx
+            .journal
+            .failure_times(&self.node, cx.clock.now)
+            .filter(|ago| first.is_some_and(|first| *ago > first));
         let seen = |trace: Trace| {
             record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.told()))
         };
         let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
+        traces.extend(
+            earlier
+                .map(|ago| record(ago, self.node.clone(), ("failed-before", "was called failed then too"))),
+        );
         let gone = cx.node.gone_for(&self.node).unwrap_or_default();
         let has_failed = member.as_ref().is_some_and(|member| member.status == Status::Failed);
         if let Some(absence) = cx.node.absence(&self.node) {
@@ -181,13 +195,9 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
 fn findings(cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
-    let list = |names: &[Text]| {
-        let (named, others) = names.split_at(names.len().min(5));
-        let named: Vec<String> = named.iter().map(ToString::to_string).collect();
-        let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        named.join(", ") + &others
-    };
-    let found = cx.journal.standouts(many, cx.clock.now).into_iter().map(|one| {
+    let mut standouts = cx.journal.standouts(many, cx.clock.now);
+    standouts.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
+    let found = standouts.into_iter().map(|one| {
         let Standout { node, accused, accusers, failures } = one;
         let (weight, what, remedy) = if accused.is_empty() {
             let failed = match failures {
@@ -195,15 +205,23 @@ fn findings(cx: &Cx<'_>) -> Vec<Finding> {
                 1 => "was called failed once".to_owned(),
                 _ => format!("was called failed {failures} times"),
             };
-            let by =
-                if accusers.is_empty() { String::new() } else { format!(", accused by {}", list(&accusers)) };
+            let last = cx
+                .journal
+                .failure_times(&node, cx.clock.now)
+                .last()
+                .map(|ago| format!(", last {} ago", span(ago)));
+            let by = if accusers.is_empty() {
+                String::new()
+            } else {
+                format!(", accused by {}", listed(&accusers))
+            };
             (
                 if failures > 0 { "bad" } else { "odd" },
-                failed + &by,
+                failed + &by + &last.unwrap_or_default(),
                 format!("'villein why {node}' says by what"),
             )
         } else {
-            let what = format!("accused {}, which others reach", list(&accused));
+            let what = format!("accused {}, which others reach", listed(&accused));
             ("bad", what, format!("its own network or load is the cause: 'villein doctor' on {node}"))
         };
         Finding { weight: weight.into(), node, what: what.into(), remedy: remedy.into() }

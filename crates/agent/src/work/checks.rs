@@ -12,6 +12,7 @@ use crate::io::{ChildId, ChildStatus};
 use crate::limits::{CHECK_AWAITED, CHECK_PAUSE};
 use crate::owners::ChildOwner;
 use crate::report::log::time_text;
+use crate::status::finding::{Finding, Weight, kind};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -126,6 +127,9 @@ impl Checks {
             let same = before.iter().position(|check| check.rule == rule).map(|at| before.remove(at));
             self.checks.push(same.unwrap_or_else(|| Check::new(rule, cx.clock.now)));
         }
+        cx.counters
+            .troubles
+            .retain(kind::CHECK, |subject| self.checks.iter().any(|check| check.subject() == subject));
         cx.counters.checks.retain(|name, _| self.checks.iter().any(|check| check.rule.name == *name));
     }
 
@@ -202,7 +206,11 @@ impl Check {
     }
 
     fn failure(&self) -> String {
-        format!("check {} fails", self.rule.name)
+        format!("{} fails", self.subject())
+    }
+
+    fn subject(&self) -> String {
+        format!("check {}", self.rule.name)
     }
 
     /// Takes the result of a command. Returns whether the host may take work by this check, and could not before, or the
@@ -231,6 +239,14 @@ impl Check {
                 Ok(()) => (Level::Info, format!("check '{shown}' succeeds again")),
             };
             cx.log(level, "agent", &text);
+        }
+        match &result {
+            Err(why) if self.is_failing => {
+                let remedy = "look at what it checks; the host takes work again after one success";
+                let finding = Finding::new(Weight::Odd, kind::CHECK, "fails", remedy).of(self.subject());
+                cx.counters.troubles.raise(finding.because(why), cx.clock.now);
+            }
+            _ => cx.counters.troubles.clear(kind::CHECK, &self.subject()),
         }
         let told = match result {
             Ok(()) => format!("succeeds, last {time}"),

@@ -32,6 +32,9 @@ use villein_core::wire::serf::encode_meta;
 /// Value of the tag when the reasons are too long for the node's tags.
 const SHORT: &str = "yes";
 
+/// Word before the time of a drain, in seconds since 1970, in what is kept.
+const SINCE: &str = "since ";
+
 /// Whether a value of the tag [`OUT`] says that an operator has drained the host.
 pub fn is_drain(why: &str) -> bool {
     Drained::read(why).is_some()
@@ -82,6 +85,8 @@ impl Work {
     /// Lets the last results of the checks count, if this host has not been booted since.
     pub(crate) fn settle_in(&mut self, cx: &mut Cx<'_>) {
         let reasons: Vec<String> = self.before.split("; ").map(str::to_owned).collect();
+        let since = reasons.iter().find_map(|reason| reason.strip_prefix(SINCE)?.parse().ok());
+        cx.counters.drained_at = since.filter(|_| self.drained.is_some());
         if reasons.contains(&boot(cx)) {
             self.checks = Checks::restored(&cx.config.checks, Some(&reasons), cx.clock.now);
             self.tell(cx);
@@ -117,6 +122,9 @@ impl Work {
             // The client hears why. What the cluster cannot be told must not come into force later.
             self.drained = before;
             return cx.errand(Errand::ChangeTags(waiter, change));
+        }
+        if before.is_none() {
+            cx.counters.drained_at = Some(cx.clock.unix_seconds);
         }
         let text = match (drained, self.told()) {
             (Some(drained), _) => format!("this host is {drained}"),
@@ -185,7 +193,10 @@ impl Work {
     fn keep(&mut self, cx: &mut Cx<'_>) {
         let drained = self.drained.map(|drained| drained.to_string());
         let boot = (!cx.config.checks.is_empty() && self.checks.are_known()).then(|| boot(cx));
-        let kept: Vec<String> = drained.into_iter().chain(self.checks.failing()).chain(boot).collect();
+        cx.counters.drained_at.take_if(|_| drained.is_none());
+        let since = cx.counters.drained_at.map(|at| format!("{SINCE}{at}"));
+        let kept: Vec<String> =
+            drained.into_iter().chain(since).chain(self.checks.failing()).chain(boot).collect();
         let kept = kept.join("; ");
         if self.before != kept {
             self.before.clone_from(&kept);

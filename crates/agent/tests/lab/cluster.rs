@@ -165,7 +165,8 @@ impl Cluster {
     }
 
     fn give_one(&mut self, at: usize, input: Input<'_>) {
-        let (clock, mut out) = (self.clock(), Outbox::new());
+        let (mut clock, mut out) = (self.clock(), Outbox::new());
+        clock.unix_seconds += self.nodes[at].clock_ahead;
         let node = &mut self.nodes[at];
         if node.exit.is_some() {
             return;

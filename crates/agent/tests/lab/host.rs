@@ -14,6 +14,8 @@ use villein_core::time::Instant;
 pub(crate) struct Host {
     /// Whether scripts end, names are resolved and files are saved at once. Otherwise the test answers.
     pub(crate) is_answered: bool,
+    /// Seconds by which its time of day is ahead.
+    pub(crate) clock_ahead: i64,
     /// Side of a split network: only agents on the same side reach each other.
     pub(crate) side: u8,
     /// Addresses to which this agent cannot send datagrams. Streams to them work.

@@ -1,11 +1,11 @@
 //! `members`: prints the members of the cluster as a table or as JSON (cli.md 5.3), sorted by name.
 
+mod screen;
+mod watch;
+
 use std::io::Write;
-use std::thread;
-use std::time::Duration;
 
 use villein_agent::config::decode::nearest;
-use villein_agent::follow::host::OUT;
 use villein_agent::follow::listing;
 use villein_core::character::{remedy, trimmed};
 use villein_core::expression::{Allowance, Extent};
@@ -14,12 +14,13 @@ use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, incomplete};
 
+use self::screen::Screen;
 use super::{
     Failure, Format, Outcome, connect, failed, format_named, output_format, remark, say, tag_filter,
 };
 use crate::args::MembersArgs;
 use crate::output;
-use crate::terminal::{Colour, Terminal};
+use crate::terminal::Terminal;
 
 /// Remark when the agent has lost the other members.
 const CUT_OFF: &str =
@@ -29,15 +30,19 @@ const AWAITING: &str = "This agent has just started, and some members have not a
 /// Remark when the agent has not yet reached the members that it should join.
 const ALONE: &str = "This agent knows no other member yet, although it is to join some.";
 
-/// Pause between two looks of `-watch`.
-const GLANCE: Duration = Duration::from_millis(300);
-
 /// Statuses of a member.
 const STATUSES: &[&str] = &["none", "alive", "leaving", "left", "failed"];
 
-pub(crate) fn run(args: &MembersArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
+/// `is_classic` says that a terminal gets Serf's columns too.
+pub(crate) fn run(
+    args: &MembersArgs,
+    terminal: Option<Terminal>,
+    is_classic: bool,
+    out: &mut impl Write,
+) -> Outcome {
+    let screen = terminal.map(|terminal| Screen::new(terminal, is_classic, args.detailed));
     if args.watch {
-        return watch(args, terminal, out);
+        return watch::run(args, screen, out);
     }
     // A line before the JSON would make it invalid.
     if !args.role.is_empty() && format_named(&args.format) != Some(Format::Json) {
@@ -55,8 +60,8 @@ pub(crate) fn run(args: &MembersArgs, terminal: Option<Terminal>, out: &mut impl
     members.sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
     let text = match output_format(&args.format)? {
         Format::Json => listing::json(&members).into_bytes(),
-        Format::Text => match terminal {
-            Some(terminal) => table_for_people(&members, args.detailed, terminal).into_bytes(),
+        Format::Text => match screen {
+            Some(screen) => screen.table(&members, &screen.gone(&members, &args.rpc), None).into_bytes(),
             None => table(&members, args.detailed),
         },
     };
@@ -128,92 +133,18 @@ fn status(typed: &Text) -> (Text, Option<String>) {
     (typed.clone(), Some(told))
 }
 
-/// Prints the table whenever it has changed, until the user ends it. On a terminal those come first that need a look, and
-/// there are no more than it has room for.
-fn watch(args: &MembersArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    if output_format(&args.format)? != Format::Text {
-        return Err(Failure::Misuse(Some("-watch shows a table: for programs there is 'monitor'")));
-    }
-    let filter =
-        MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
-    let mut client = Some(connect(&args.rpc)?);
-    let mut last = String::new();
-    loop {
-        let answer = client.as_mut().map(|client| client.members_filtered(filter.clone()));
-        let text = if let Some(Ok(Listing { mut members, .. })) = answer {
-            let live = members.iter().filter(|member| member.status == "alive").count();
-            let head = format!("{live} of {} members are alive\n\n", members.len());
-            members.sort_by(|a, b| a.name.cmp(&b.name));
-            if let Some(terminal) = terminal {
-                members.sort_by_key(urgency);
-                let room = Terminal::rows().saturating_sub(4).max(1);
-                let rest = members.len().saturating_sub(room);
-                members.truncate(room);
-                let rows = table_for_people(&members, args.detailed, terminal);
-                let more = if rest > 0 { format!("\nand {rest} more") } else { String::new() };
-                format!("{head}{rows}{more}")
-            } else {
-                format!("{head}{}", String::from_utf8_lossy(&table(&members, args.detailed)))
-            }
-        } else {
-            // The agent may be restarted.
-            client = connect(&args.rpc).ok();
-            "the agent does not answer".to_owned()
-        };
-        if text != last {
-            // Home, and nothing below: unlike a cleared screen this does not flicker. Long lines are cut, not continued.
-            let around = ("\x1b[H\x1b[J\x1b[?7l", "\x1b[?7h");
-            let (before, after) = if terminal.is_some() { around } else { ("", "\n") };
-            say(out, &[before.as_bytes(), text.as_bytes(), after.as_bytes()])?;
-            last = text;
-        }
-        thread::sleep(GLANCE);
-    }
-}
-
-/// Place of a member where there is little room: the lowest come first.
-fn urgency(member: &Member) -> u8 {
-    match &member.status[..] {
-        b"failed" => 0,
-        b"left" => 3,
-        b"alive" if !member.tags.contains_key(OUT.as_bytes()) => 2,
-        _ => 1,
-    }
-}
-
-/// The table as a terminal shows it.
-fn table_for_people(members: &[Member], detailed: bool, terminal: Terminal) -> String {
-    let rows: Vec<Vec<(String, Option<Colour>)>> = members
-        .iter()
-        .map(|member| {
-            let colour = match &member.status[..] {
-                b"failed" => Some(Colour::Bad),
-                b"left" => Some(Colour::Past),
-                b"alive" if !member.tags.contains_key(OUT.as_bytes()) => None,
-                _ => Some(Colour::Odd),
-            };
-            let tags = String::from_utf8_lossy(&output::tag_list(&member.tags)).into_owned();
-            let mut row = vec![
-                (member.name.to_string(), colour),
-                (listing::address(member), None),
-                (member.status.to_string(), colour),
-                (tags, None),
-            ];
-            if detailed {
-                let Member { delegate_cur, delegate_min, delegate_max, .. } = member;
-                row.push((format!("Protocol Version: {delegate_cur}"), None));
-                row.push((format!("Available Protocol Range: [{delegate_min}, {delegate_max}]"), None));
-            }
-            row
-        })
-        .collect();
-    terminal.table(&rows)
-}
-
 /// Table with one row for each member; no newline at the end.
 pub(super) fn table(members: &[Member], detailed: bool) -> Vec<u8> {
     let rows: Vec<Vec<u8>> = members.iter().map(|member| row(member, detailed)).collect();
     output::trim(&output::table(&rows)).to_vec()
+}
+
+/// Cells of `-detailed`.
+fn versions(Member { delegate_cur, delegate_min, delegate_max, .. }: &Member) -> [String; 2] {
+    [
+        format!("Protocol Version: {delegate_cur}"),
+        format!("Available Protocol Range: [{delegate_min}, {delegate_max}]"),
+    ]
 }
 
 /// Cells of one member, separated by `|`.
@@ -221,11 +152,7 @@ fn row(member: &Member, detailed: bool) -> Vec<u8> {
     let (address, tags) = (listing::address(member), output::tag_list(&member.tags));
     let mut row = [&member.name[..], address.as_bytes(), &member.status, &tags].join(&b'|');
     if detailed {
-        let Member { delegate_cur, delegate_min, delegate_max, .. } = member;
-        let versions = format!(
-            "|Protocol Version: {delegate_cur}|Available Protocol Range: [{delegate_min}, {delegate_max}]"
-        );
-        row.extend_from_slice(versions.as_bytes());
+        row.extend(format!("|{}", versions(member).join("|")).bytes());
     }
     row
 }
@@ -317,7 +244,7 @@ mod tests {
                     socket.write_all(&bytes)?;
                     io::copy(&mut socket, &mut io::sink())
                 });
-                run(&args, None, &mut out)
+                run(&args, None, false, &mut out)
             });
             assert_eq!(outcome.is_err(), fails, "{incomplete} {count}");
             let expected: &[u8] = if count == 0 { b"\n" } else { b"a  127.0.0.1:7946  alive\n" };

@@ -17,13 +17,22 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let mut client = connect(&args.rpc)?;
     let asking = "Error asking the agent";
     if args.words.is_empty() {
-        let found = client.standouts().map_err(failed(asking))?;
+        let mut found = client.standouts().map_err(failed(asking))?;
         if found.is_empty() {
             return Err(unknown(
                 "No member was called failed in the last day, and none was accused by many.",
             ));
         }
-        return Ok(out.write_all(doctor::shown(&found, format, terminal).as_bytes())?);
+        // People need the same hint only once.
+        let mut hint = "";
+        for finding in found
+            .iter_mut()
+            .filter(|finding| format == Format::Text && finding.remedy.starts_with(b"'villein why "))
+        {
+            (finding.remedy, hint) =
+                (villein_rpc::Text::default(), "'villein why NAME' says what was seen.\n");
+        }
+        return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
     for node in &args.words {
         let account = client.why(node.clone()).map_err(failed(asking))?;

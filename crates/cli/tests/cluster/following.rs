@@ -33,7 +33,7 @@ impl Net {
         Agent::start(kind, command, &format!("{address}:7373"))
     }
 
-    fn client(&self, agent: &Agent, words: &[&str]) -> Printed {
+    pub(crate) fn client(&self, agent: &Agent, words: &[&str]) -> Printed {
         run(self.command(Program::Villein.path()).args(words).arg(format!("-rpc-addr={}", agent.rpc)))
     }
 }

@@ -1,14 +1,13 @@
-//! HTTP with the programs that use it: `curl`, Prometheus, and a browser, in a network namespace of their own.
+//! HTTP with the programs that use it: `curl` and Prometheus, in a network namespace of their own.
 
 use crate::following::Net;
 use crate::namespaces::can_make_hosts;
-use crate::support::{Agent, Folder, Program, Spawned, available, exists, run, wait_until};
+use crate::support::{Agent, Folder, Spawned, available, exists, run, wait_until};
 use serde_json::{Value, json};
-use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::process::{Command, Stdio};
 
-fn can_run(programs: &[(&str, &str)]) -> bool {
+pub(crate) fn can_run(programs: &[(&str, &str)]) -> bool {
     let missing = programs.iter().any(|(program, package)| {
         !available(&format!("`{program}` (Debian's package `{package}`)"), exists(program))
     });
@@ -73,10 +72,14 @@ fn prometheus_finds_and_asks_a_whole_cluster() {
         return;
     }
     let (net, folder) = (Net::new("prometheus"), Folder::new("prometheus"));
+    let duty = r#"{"lease_voters": ["host1"], "duties": [{"name": "backup", "run": "sleep 600"}]}"#;
+    std::fs::write(folder.path("duty.json"), duty).expect("it can be written");
+    let duty = format!("-config-file={}", folder.path("duty.json").display());
     let start = |number: u8| {
         let address = format!("127.0.3.{number}");
         let http = format!("-http-addr={address}:7380");
-        net.agent(&format!("host{number}"), &address, &[&http, "-retry-join=127.0.3.1", "-retry-interval=1s"])
+        let words = [&http, &duty, "-retry-join=127.0.3.1", "-retry-interval=1s"];
+        net.agent(&format!("host{number}"), &address, &words)
     };
     let agents: Vec<Agent> = (1..6).map(start).collect();
     let fetch = |url: &str| run(net.command("curl").args(["-s", "-m", "5", url])).stdout;
@@ -94,112 +97,24 @@ fn prometheus_finds_and_asks_a_whole_cluster() {
     prometheus.args(["--web.listen-address=127.0.0.1:9090", "--log.level=error"]).stdin(Stdio::null());
     let _prometheus = Spawned(prometheus.spawn().expect("it runs"));
     let ask = |query: &str| {
-        let answer = fetch(&format!("http://127.0.0.1:9090/api/v1/query?query={query}"));
+        let words =
+            ["-s", "--data-urlencode", &format!("query={query}"), "http://127.0.0.1:9090/api/v1/query"];
+        let answer = run(net.command("curl").args(words)).stdout;
         let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
         answer["data"]["result"][0]["value"][1].as_str().unwrap_or_default().to_owned()
     };
     wait_until("all are asked", || ask("sum(up)") == "5", || ask("sum(up)"));
-    wait_until("each knows all", || ask("min(villein_members%7Bstatus=%22alive%22%7D)") == "5", String::new);
+    wait_until("each knows all", || ask(r#"min(villein_members{status="alive"})"#) == "5", String::new);
+    let dashboard: Value =
+        serde_json::from_str(include_str!("../../../dist/examples/monitoring/grafana.json"))
+            .expect("it is JSON");
+    for panel in dashboard["panels"].as_array().expect("it has panels") {
+        let query = panel["targets"][0]["expr"].as_str().expect("each has a query");
+        wait_until(&format!("{query} gives a series"), || !ask(query).is_empty(), String::new);
+    }
     agents[4].signal("KILL");
     wait_until("one does not answer", || ask("count(up==0)") == "1", || ask("count(up==0)"));
     assert_eq!(ask("count(up)"), "5", "a failed host stays in the list");
-}
-
-/// A browser without a window, which is told what to do through two pipes.
-struct Browser {
-    _process: Spawned,
-    commands: File,
-    answers: File,
-    session: String,
-    number: u64,
-}
-
-impl Browser {
-    /// Opens a page.
-    fn open(net: &Net, folder: &Folder, url: &str) -> Browser {
-        let pipes = ["in", "out"].map(|name| folder.path(name));
-        for pipe in &pipes {
-            assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
-        }
-        let [input, output] = pipes.map(|pipe| pipe.display().to_string());
-        let flags = "--headless --no-sandbox --disable-gpu --no-first-run --remote-debugging-pipe";
-        let data = folder.path("profile").display().to_string();
-        let script = format!(
-            "exec chromium {flags} --user-data-dir={data} about:blank 3<{input} 4>{output} 2>/dev/null"
-        );
-        let process = net.command("sh").args(["-c", &script]).stdin(Stdio::null()).spawn().expect("it runs");
-        let commands = File::options().write(true).open(&input).expect("it is a pipe");
-        let answers = File::open(&output).expect("it is a pipe");
-        let mut browser =
-            Browser { _process: Spawned(process), commands, answers, session: String::new(), number: 0 };
-        let target = browser.tell("Target.createTarget", &json!({"url": url}));
-        let wanted = json!({"targetId": target["targetId"], "flatten": true});
-        let attached = browser.tell("Target.attachToTarget", &wanted);
-        attached["sessionId"].as_str().expect("it has a name").clone_into(&mut browser.session);
-        browser
-    }
-
-    /// Gives a command, and returns its result.
-    fn tell(&mut self, method: &str, params: &Value) -> Value {
-        self.number += 1;
-        let mut command = json!({"id": self.number, "method": method, "params": params});
-        if !self.session.is_empty() {
-            command["sessionId"] = self.session.as_str().into();
-        }
-        self.commands.write_all(format!("{command}\0").as_bytes()).expect("the browser reads");
-        loop {
-            let mut answer = Vec::new();
-            let mut byte = [0];
-            while self.answers.read_exact(&mut byte).is_ok() && byte[0] != 0 {
-                answer.push(byte[0]);
-            }
-            let answer: Value = serde_json::from_slice(&answer).expect("the browser speaks JSON");
-            if answer["id"] == self.number {
-                return answer["result"].clone();
-            }
-        }
-    }
-
-    /// The value of an expression on the page, as text.
-    fn value(&mut self, expression: &str) -> String {
-        let wanted = json!({"expression": format!("String({expression})"), "returnByValue": true});
-        let value = self.tell("Runtime.evaluate", &wanted);
-        value["result"]["value"].as_str().unwrap_or_default().to_owned()
-    }
-
-    fn wait_for(&mut self, text: &str) {
-        let browser = std::cell::RefCell::new(self);
-        let page = || browser.borrow_mut().value("document.body.innerText");
-        wait_until(&format!("the page shows {text:?}"), || page().contains(text), page);
-    }
-}
-
-#[test]
-fn the_page_shows_the_cluster_as_it_changes() {
-    if !can_run(&[("chromium", "chromium")]) {
-        return;
-    }
-    let (net, folder) = (Net::new("page"), Folder::new("page"));
-    let start = || net.agent("web1", "127.0.0.1", &["-http-addr=127.0.0.1:7380"]);
-    let join = ["-retry-join=127.0.0.1", "-retry-interval=1s"];
-    let first = start();
-    let fired = run(net.command(Program::Villein.path()).args(["event", "before-the-page", "1.4.2"]));
-    assert_eq!(fired.status, Some(0), "{fired:?}");
-    let mut browser = Browser::open(&net, &folder, "http://127.0.0.1:7380/");
-    browser.wait_for("before-the-page");
-    browser.wait_for("web1");
-    let hostile = "-tag=note=<img src=x onerror=document.title=1>";
-    let second = net.agent("db-east", "127.0.0.2", &[&join[..], &[hostile]].concat());
-    browser.wait_for("db-east");
-    browser.wait_for("<img src=x onerror");
-    assert_eq!(browser.value("document.images.length"), "0", "tags of others are text");
-    second.signal("KILL");
-    browser.wait_for("failed");
-    // The page goes on when its agent is back.
-    drop(first);
-    let _again = start();
-    let _third = net.agent("cache-7", "127.0.0.3", &join);
-    browser.wait_for("cache-7");
 }
 
 /// Each address counts its connections, and each connection goes its own way.

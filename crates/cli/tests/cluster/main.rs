@@ -27,6 +27,7 @@ mod notify;
 mod odd_files;
 mod odd_snapshots;
 mod other_glibc;
+mod page;
 mod pasts;
 mod permissions;
 mod recordings;

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const NOBODY: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 25] = [
+const COMMANDS: [&str; 26] = [
     "agent",
     "doctor",
     "drain",
@@ -32,6 +32,7 @@ const COMMANDS: [&str; 25] = [
     "render",
     "replay",
     "rtt",
+    "status",
     "tags",
     "validate",
     "version",
@@ -51,7 +52,12 @@ fn every_command_refuses_a_dash_of_typography() {
     for command in COMMANDS {
         for words in [&["–help"][..], &["\u{a0}-help"], &["—rpc-addr", NOBODY], &["−node=x", "y"]] {
             let printed = villein(&[&[command], words].concat());
-            assert_eq!((printed.status, &*printed.stdout), (Some(1), ""), "{command} {words:?}: {printed:?}");
+            let misuse = if command == "status" { 2 } else { 1 };
+            assert_eq!(
+                (printed.status, &*printed.stdout),
+                (Some(misuse), ""),
+                "{command} {words:?}: {printed:?}"
+            );
             assert!(printed.stderr.starts_with("The word for -"), "{printed:?}");
             assert_eq!(printed.stderr.lines().count(), 1, "{printed:?}");
         }

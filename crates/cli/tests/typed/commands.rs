@@ -124,3 +124,40 @@ fn a_host_does_not_begin_after_its_time_and_the_others_go_on() {
         }
     });
 }
+
+#[test]
+fn status_tells_by_its_exit_status_and_members_is_for_people_on_a_terminal() {
+    let cluster = Cluster::new(9);
+    let first_line = |line: &str| {
+        let (status, printed) = run(&mut cluster.shell(line));
+        (status.unwrap_or(-1), printed.lines().next().unwrap_or_default().to_owned())
+    };
+    assert!(comes(
+        || first_line("villein status") == (0, "Nothing is wrong. All 3 hosts are alive.".to_owned())
+    ));
+    signal(&cluster.agents[1].child, Signal::SIGKILL);
+    assert!(comes(|| run(&mut cluster.shell("villein members -status=failed")).1.starts_with("web2")));
+    assert_eq!(first_line("villein status"), (1, "1 fault. 2 of 3 hosts are alive.".to_owned()));
+    assert_eq!(first_line("villein status web2"), (1, "1 fault. web2 has failed.".to_owned()));
+    for wrong in ["-rpc-addr=127.45.9.9:7373", "-format=xml", "-nonsense", "web9", "web2 -format=json"] {
+        assert_eq!(first_line(&format!("villein status {wrong}")).0, 2, "{wrong}");
+    }
+
+    let shown = |line: &str| {
+        cluster.on_terminal(&format!("export NO_COLOR=1 TERM=xterm; {line}")).1.replace('\r', "")
+    };
+    let table = shown("villein members");
+    let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
+    assert_eq!(rows[0], ["NAME", "ADDRESS", "STATE", "TAGS"]);
+    assert_eq!(
+        (&rows[1][..3], &rows[1][5..]),
+        (&["web2", "127.45.9.2:7946", "failed"][..], &["ago", "role=web"][..])
+    );
+    let (_, piped) = run(&mut cluster.shell("villein members"));
+    assert!(piped.starts_with("db1 "), "{piped}");
+    let as_serf = "ln -s \"$(command -v villein)\" serf; ./serf members";
+    for line in [as_serf, "villein members -format=text", "TERM=dumb villein members"] {
+        assert_eq!(shown(line), piped.replace("   \n", "\n"), "{line}");
+    }
+    assert_eq!(shown("villein members -detailed"), run(&mut cluster.shell("villein members -detailed")).1);
+}

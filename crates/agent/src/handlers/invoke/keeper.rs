@@ -159,6 +159,7 @@ impl Keeper {
             let text = format!("events that wait for handlers would not survive a restart: {why}");
             cx.log(Level::Warn, "agent", &text);
         }
+        cx.counters.troubles.not_written("the events file", why, now);
         self.state = State::Failed(now + EVENTS_FILE_RETRY);
         self.records.clear();
     }

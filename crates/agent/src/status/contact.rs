@@ -1,26 +1,33 @@
 //! Findings about the addresses of this agent, and about why it does not reach its cluster.
 
-use super::findings::{Finding, Weight};
+use super::finding::{Finding, Weight, kind};
 use crate::cx::Cx;
 use villein_core::member::Status;
 
 pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
-    let own = cx.node.name().into();
     let mut found = Vec::new();
-    let mut add = |weight, what: &str, remedy: &str| found.push(Finding::new(weight, &own, what, remedy));
     if let Some((what, remedy)) = isolation(cx) {
-        add(Weight::Bad, &what, &remedy);
+        found.push(Finding::new(Weight::Bad, kind::CONTACT, what, remedy));
     }
-    for line in cx.counters.unopened.values() {
-        add(Weight::Bad, line, "end the program that has the port, or choose another address");
-    }
+    let remedy = "end the program that has the port, or choose another address";
+    found.extend(
+        cx.counters.unopened.values().map(|line| Finding::new(Weight::Bad, kind::PORT, line, remedy)),
+    );
     let is_private = cx.config.sources.merged.bind.as_ref().is_some_and(|bind| bind.starts_with(b"private"));
     if is_private && cx.config.advertised().ip().is_loopback() {
         let what =
             "this host has no private address, so the agent listens on 127.0.0.1 alone until one comes";
-        add(Weight::Note, what, "");
+        found.push(Finding::new(Weight::Note, kind::SETTINGS, what, ""));
     }
     found
+}
+
+/// Says so if most members have failed: this host may be the one that is cut off.
+pub(crate) fn minority(cx: &Cx<'_>) -> Option<Finding> {
+    let (alive, failed) = (cx.node.live_nodes(), cx.node.stats().failed);
+    let what = format!("{failed} members count as failed, and {alive} as alive");
+    let remedy = "if the others run, this host is on the smaller side of a split network";
+    (cx.doubt.is_none() && failed > alive).then(|| Finding::new(Weight::Odd, kind::CONTACT, what, remedy))
 }
 
 /// Why this agent is without its cluster, as exactly as that is known, and the remedy.

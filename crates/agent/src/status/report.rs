@@ -1,0 +1,121 @@
+//! Reports: what each agent says about its own host, and all of them together.
+//!
+//! Invariant: what another agent reports costs a bounded amount of memory here.
+
+use super::finding::{Finding, kind};
+use super::own;
+use crate::cx::Cx;
+use crate::duties::Listing;
+use crate::limits::{FINDING_TEXT, REPORT_FINDINGS};
+use crate::rpc::stats;
+use crate::survey::Answers;
+use crate::words::{KnownLeases, Offer, Words};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use villein_core::member::{Member, Status};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::response::Duties;
+
+/// What an agent says about its host. A new field needs a new message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(super) version: String,
+    /// Its time of day, in seconds since 1970.
+    pub(super) unix_seconds: i64,
+    pub(super) findings: Vec<Finding>,
+    /// Seconds since it was drained.
+    pub(super) drained: Option<u64>,
+    /// Its knowledge as a voter, and the offers of hosts.
+    pub(crate) voter: Option<(KnownLeases, Vec<(Text, Offer)>)>,
+    /// State of its checks, files and duties, if that was asked for: title, name, text.
+    pub(super) details: Vec<(String, String, String)>,
+}
+
+impl Report {
+    /// The report of this host.
+    pub(crate) fn new(has_details: bool, cx: &Cx<'_>) -> Report {
+        let mut findings = own::findings(cx);
+        // An agent that has just started finds its cluster within moments.
+        let is_starting = cx.doubt.is_some_and(|(level, _)| level == Level::Info) && cx.node.others_live();
+        findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
+        let mut details = Vec::new();
+        if has_details {
+            for (title, lines) in [
+                ("Checks", &cx.counters.checks),
+                ("Files", &cx.counters.files),
+                ("Duties", &stats::duties(cx)),
+            ] {
+                details
+                    .extend(lines.iter().map(|(name, text)| (title.to_owned(), name.clone(), text.clone())));
+            }
+        }
+        let drained = cx
+            .counters
+            .drained_at
+            .map(|at| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0));
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Report { version, unix_seconds: cx.clock.unix_seconds, findings, drained, voter: None, details }
+            .bounded()
+    }
+
+    /// Reads the answer of another agent, or says why there is none.
+    pub(super) fn read(answer: &Result<Box<[u8]>, String>) -> Result<Report, String> {
+        match Words::decode(answer.as_ref()?) {
+            Some(Words::Reported(report)) => Ok(Report { voter: None, ..*report }.bounded()),
+            _ => Err("its answer is none that this release knows".to_owned()),
+        }
+    }
+
+    fn bounded(mut self) -> Report {
+        self.findings.sort_by_key(|finding| finding.weight);
+        self.findings.truncate(REPORT_FINDINGS);
+        let texts = self
+            .findings
+            .iter_mut()
+            .flat_map(|one| [&mut one.kind, &mut one.subject, &mut one.what, &mut one.why, &mut one.remedy]);
+        for text in texts.chain([&mut self.version]) {
+            text.truncate(text.floor_char_boundary(2 * FINDING_TEXT));
+            text.shrink_to_fit();
+        }
+        self
+    }
+}
+
+/// Whether a member can be asked for a report now.
+pub(super) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
+    is_there(member, cx) && member.versions.can_heed() && *member.name != *cx.node.name()
+}
+
+/// Whether the agent of a member runs.
+pub(super) fn is_there(member: &Member, cx: &Cx<'_>) -> bool {
+    member.status == Status::Alive && cx.node.absence(&member.name).is_none()
+}
+
+/// The answers of all other agents.
+#[derive(Debug)]
+pub(crate) struct Gathered {
+    /// Time at which the last one came.
+    pub(super) at: Instant,
+    /// Times of day at which they were asked, and at which the last one came.
+    pub(super) window: (i64, i64),
+    pub(super) reports: BTreeMap<Text, Result<Report, String>>,
+    pub(super) duties: Duties,
+}
+
+impl Gathered {
+    pub(super) fn new(began: i64, listing: Listing, answers: &Answers, cx: &Cx<'_>) -> Gathered {
+        // Older voters were only asked about leases.
+        let reports = answers
+            .iter()
+            .filter(|(name, _)| cx.node.member(name).is_some_and(|member| member.versions.can_heed()));
+        let brief = |report| Report { details: Vec::new(), ..report };
+        Gathered {
+            at: cx.clock.now,
+            window: (began, cx.clock.unix_seconds),
+            reports: reports.map(|(name, answer)| (name.clone(), Report::read(answer).map(brief))).collect(),
+            duties: listing.merged(answers, cx),
+        }
+    }
+}

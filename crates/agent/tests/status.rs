@@ -1,0 +1,666 @@
+//! States of a cluster, and for each the words of `status`, its verdict, the page's headline, and the alarms.
+
+mod lab;
+
+use lab::cluster::{Cluster, config_of};
+use lab::handlers;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::process::Command;
+use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec};
+use villein_agent::io::{ChildStatus, Input, Printed, Service, Signal};
+use villein_core::crypto::{Key, Keyring};
+use villein_core::snapshot::Restored;
+use villein_core::time::Duration;
+use villein_rpc::request::{
+    self, Ability, Doctor, Drain, ForceLeave, Lock, LockState, StatusOf, TagChange, UserEvent,
+};
+use villein_rpc::response::{Finding, FromReply, Status};
+use villein_rpc::{Limits, Objects, Request};
+
+const SECOND: Duration = Duration::from_secs(1);
+const CLIENT: u64 = 1;
+const HOSTS: usize = 6;
+const KEYS: [&str; 2] = ["MDEyMzQ1Njc4OWFiY2RlZg==", "ZmVkY2JhOTg3NjU0MzIxMA=="];
+
+/// Six hosts, `web1` to `web6`, of which the last three stand in one rack.
+fn cluster(change: impl Fn(usize, &mut Config)) -> Cluster {
+    let config = |at: usize| {
+        let mut config = config_of(&format!("web{}", at + 1), at as u8 + 1);
+        config.node.native = true;
+        config.node.tags.insert("rack".into(), if at < 3 { "r1" } else { "r2" }.into());
+        config.surroundings.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+        change(at, &mut config);
+        config
+    };
+    let mut cluster = Cluster::new((0..HOSTS).map(config));
+    for at in 0..HOSTS {
+        cluster.local_client(at, CLIENT);
+        if at > 0 {
+            cluster.join(at, 0);
+        }
+    }
+    cluster.pass(SECOND * 10);
+    cluster
+}
+
+fn after(mut cluster: Cluster, seconds: u32, deed: impl FnOnce(&mut Cluster)) -> Cluster {
+    deed(&mut cluster);
+    cluster.pass(SECOND * seconds);
+    cluster
+}
+
+fn plain(seconds: u32, deed: impl FnOnce(&mut Cluster)) -> Cluster {
+    after(cluster(|_, _| ()), seconds, deed)
+}
+
+fn tell(cluster: &mut Cluster, at: usize, request: &Request) {
+    cluster.request(at, CLIENT, 1, request);
+}
+
+fn kill(cluster: &mut Cluster, hosts: &[usize]) {
+    for at in hosts {
+        cluster.nodes[*at].exit = Some(1);
+    }
+}
+
+/// Ends an agent while systemd has this job.
+fn end(cluster: &mut Cluster, at: usize, job: &str) {
+    cluster.give(at, Input::Signal(Signal::Interrupt));
+    let (id, _) = cluster.nodes[at].programs.pop().expect("systemd is asked");
+    let (status, output) = (ChildStatus::Exited(0), Printed { last: job.as_bytes(), ..Printed::default() });
+    cluster.give(at, Input::ProgramEnded { id, status, output, errors: Printed::default() });
+}
+
+const SHUTDOWN: &str = "1 shutdown.target start waiting";
+
+fn drain(cluster: &mut Cluster, at: usize) {
+    tell(cluster, at, &Request::Drain(Drain::default()));
+}
+
+/// These hosts have a file whose check refuses it once the members change.
+fn with_files(hosts: &'static [usize]) -> Cluster {
+    let file = FileSpec {
+        path: Some("/etc/web.json".into()),
+        format: Some("json".into()),
+        reload: Some("reload".into()),
+        ..FileSpec::default()
+    };
+    let cluster = cluster(|at, config| config.files.extend(hosts.contains(&at).then(|| file.clone())));
+    after(cluster, 150, |cluster| {
+        cluster.failing.insert("reload".to_owned());
+        tell(
+            cluster,
+            0,
+            &Request::Tags(TagChange { tags: [("a".into(), "b".into())].into(), ..TagChange::default() }),
+        );
+    })
+}
+
+fn with_check() -> Cluster {
+    let check = CheckSpec {
+        name: Some("disk".into()),
+        command: Some("df".into()),
+        failures: Some(1),
+        ..CheckSpec::default()
+    };
+    let cluster = cluster(|at, config| config.checks.extend((at == 1).then(|| check.clone())));
+    after(cluster, 135, |cluster| cluster.failing.extend(["df".to_owned()]))
+}
+
+fn with_handler() -> Cluster {
+    let cluster = cluster(|at, config| {
+        config.handlers = handlers(if at == 2 { &["user=TOKEN=x deploy now"] } else { &[] });
+    });
+    after(cluster, 150, |cluster| {
+        cluster.failing.insert("TOKEN=x deploy now".to_owned());
+        tell(cluster, 0, &Request::Event(UserEvent { name: "deploy".into(), ..UserEvent::default() }));
+    })
+}
+
+/// These hosts vote, and `web2` and `web3` offer the duty `vip`.
+fn with_voters(voters: [&str; 3]) -> Cluster {
+    cluster(|at, config| {
+        config.lease_voters = voters.map(Into::into).into();
+        config.sources.merged.snapshot_path = Some("/snapshot".into());
+        let vip = DutySpec { name: Some("vip".into()), run: Some("hold".into()), ..DutySpec::default() };
+        config.duties.extend([1, 2].contains(&at).then_some(vip));
+    })
+}
+
+/// `web2` holds the duty.
+fn with_duty(voters: [&str; 3]) -> Cluster {
+    let lock = Lock { name: "vip".into(), at_most: 1, wait: true, ..Lock::default() };
+    after(with_voters(voters), 2, |cluster| tell(cluster, 1, &Request::Lock(lock)))
+}
+
+const VOTERS: [&str; 3] = ["web1", "web2", "web4"];
+
+fn guard_says(cluster: &mut Cluster, at: usize, state: Ability, why: &str) {
+    let told = LockState { name: "vip".into(), state, why: why.into(), ..LockState::default() };
+    cluster.request(at, CLIENT, 2, &Request::LockState(told));
+}
+
+fn with_new_key() -> Cluster {
+    let cluster = cluster(|at, config| {
+        let key = Key::from_bytes(b"0123456789abcdef").expect("it has the length of one");
+        config.node.keyring = Keyring::new(key, []).ok();
+        config.sources.merged.encrypt_key = (at < 2).then(|| KEYS[0].as_bytes().to_vec().into());
+    });
+    let key = || request::Key { key: KEYS[1].into() };
+    let cluster = after(cluster, 5, |cluster| tell(cluster, 0, &Request::InstallKey(key())));
+    after(cluster, 5, |cluster| tell(cluster, 0, &Request::UseKey(key())))
+}
+
+/// `web5` is cut off again and again, or stands still.
+fn with_pauses(is_frozen: bool) -> Cluster {
+    (0..3).fold(cluster(|_, _| ()), |cluster, _| {
+        let cluster = after(cluster, 12, |cluster| {
+            (cluster.nodes[4].side, cluster.nodes[4].exit) = (1, is_frozen.then_some(0));
+        });
+        after(cluster, 45, |cluster| (cluster.nodes[4].side, cluster.nodes[4].exit) = (0, None))
+    })
+}
+
+fn alone(seeks: bool) -> Cluster {
+    let mut config = config_of("web1", 1);
+    config.retry_join.extend(seeks.then(|| "127.0.0.9".to_owned()));
+    after(Cluster::new([config]), 5, |cluster| cluster.local_client(0, CLIENT))
+}
+
+/// A state: its name, how it comes about, what `web1` says, and the alarms. `…` stands for any text.
+type Row = (&'static str, fn() -> Cluster, &'static str, &'static [&'static str]);
+
+const WELL: &[Row] = &[
+    ("well", || plain(1, |_| ()), "Nothing is wrong. All 6 hosts are alive.", &[]),
+    ("a single host", || alone(false), "Nothing is wrong. The only host is alive.", &[]),
+    (
+        "drained",
+        || plain(200, |all| drain(all, 2)),
+        "Nothing is wrong. All 6 hosts are alive.\nOut of service: web3 drained 3 min ago",
+        &[],
+    ),
+    (
+        "left",
+        || plain(5, |all| tell(all, 5, &Request::Leave)),
+        "Nothing is wrong. All 5 hosts are alive.",
+        &[],
+    ),
+    (
+        "restarting",
+        || plain(5, |all| end(all, 3, "1 villein.service restart running")),
+        "Nothing is wrong. All 6 hosts are alive.",
+        &[],
+    ),
+    (
+        "shut down",
+        || plain(130, |all| end(all, 3, SHUTDOWN)),
+        "Nothing is wrong. 5 of 6 hosts are alive.\nOut of service: web4 shut down 2 min ago and expected back",
+        &[],
+    ),
+    (
+        "an agent of Serf",
+        || cluster(|at, config| config.node.native = at != 5),
+        "Nothing is wrong. All 6 hosts are alive.\nNot asked: web6 (Serf or an older release)",
+        &[],
+    ),
+    ("a duty", || with_duty(VOTERS), "Nothing is wrong. All 6 hosts are alive.\nDuties: vip on web2", &[]),
+    (
+        "the check of a duty chooses",
+        || {
+            after(with_duty(VOTERS), 1, |all| {
+                guard_says(all, 2, Ability::Unable, "its check fails with status 1");
+            })
+        },
+        "Nothing is wrong. All 6 hosts are alive.\nDuties: vip on web2\nNotes: vip on web3: cannot run: its check fails with status 1",
+        &[],
+    ),
+    (
+        "a file is written again",
+        || after(with_files(&[1]), 400, |all| all.failing.clear()),
+        "Nothing is wrong. All 6 hosts are alive.",
+        &[],
+    ),
+    (
+        "a failed host is given up",
+        || {
+            after(plain(20, |all| kill(all, &[5])), 10, |all| {
+                tell(all, 0, &Request::ForceLeave(ForceLeave { node: "web6".into(), prune: false }));
+            })
+        },
+        "Nothing is wrong. All 5 hosts are alive.",
+        &[],
+    ),
+];
+
+const FAULTS: &[Row] = &[
+    (
+        "failed",
+        || plain(250, |all| kill(all, &[3])),
+        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed 4 min ago: no answer to web…",
+        &["HostDown"],
+    ),
+    (
+        "just killed",
+        || plain(0, |all| kill(all, &[3])),
+        "1 fault. All 6 hosts are alive.\nweb4 | counts as alive, but gives no answer: …connection refused",
+        &["HostDown"],
+    ),
+    (
+        "not back from a shutdown",
+        || plain(800, |all| end(all, 3, SHUTDOWN)),
+        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed … min ago: it has not come back from a shutdown",
+        &["HostDown"],
+    ),
+    (
+        "not back from a restart",
+        || plain(60, |all| end(all, 3, "1 villein.service restart running")),
+        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed … ago: it has not come back from a restart of its agent",
+        &["HostDown"],
+    ),
+    (
+        "a rack",
+        || plain(200, |all| kill(all, &[3, 4, 5])),
+        "1 fault. 3 of 6 hosts are alive.\nrack=r2 | all 3 hosts failed 3 min ago: web4, web5 and web6",
+        &["HostDown"],
+    ),
+    (
+        "another is cut off",
+        || plain(30, |all| all.nodes[4].side = 1),
+        "1 fault. 5 of 6 hosts are alive.\nweb5 | failed … s ago: no answer to …",
+        &["AgentCutOff"],
+    ),
+    (
+        "a file",
+        || with_files(&[1]),
+        "1 fault. All 6 hosts are alive.\nweb.json | on web2: not written for 2 min: reload: exit status 1; the old file is back…",
+        &["HostFault"],
+    ),
+    (
+        "equal files",
+        || with_files(&[0, 1, 4]),
+        "1 fault. All 6 hosts are alive.\nweb.json | on web1, web2 and web5: not written for 2 min: …",
+        &["HostFault"],
+    ),
+    (
+        "a check",
+        with_check,
+        "1 fault. All 6 hosts are alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nOut of service: web2 check disk fails",
+        &["HostFault"],
+    ),
+    (
+        "a handler",
+        with_handler,
+        "1 fault. All 6 hosts are alive.\nhandler deploy | on web3: failed 2 min ago: exit status 1",
+        &["HostFault"],
+    ),
+    (
+        "a duty on nobody",
+        || {
+            after(with_voters(VOTERS), 2, |all| {
+                (1..3)
+                    .for_each(|at| guard_says(all, at, Ability::Unable, "its command ends with status 127"));
+            })
+        },
+        "1 fault. All 6 hosts are alive.\nvip | on nobody: on web2, web3: its command ends with status 127",
+        &["DutyOnNobody", "HostFault"],
+    ),
+    (
+        "all hosts of a duty are drained",
+        || after(with_voters(VOTERS), 5, |all| (1..3).for_each(|at| drain(all, at))),
+        "1 fault. All 6 hosts are alive.\nvip | on nobody: …\nOut of service: web2 drained 5 s ago\nOut of service: web3 drained 5 s ago",
+        &["DutyOnNobody"],
+    ),
+    (
+        "a stuck duty",
+        || after(with_duty(VOTERS), 2, |all| guard_says(all, 1, Ability::Stuck, "its stop has failed")),
+        "1 fault. All 6 hosts are alive.\nvip | on web2: stuck on this host: its stop has failed\nDuties: vip on web2",
+        &["HostFault"],
+    ),
+    (
+        "a voter is missing",
+        || with_duty(["web1", "web2", "db9"]),
+        "1 fault. All 6 hosts are alive.\ndb9 | this voter does not vote: this agent knows no such member\nDuties: vip on web2",
+        &["VoterMissing"],
+    ),
+    (
+        "a voter has failed",
+        || after(with_duty(VOTERS), 20, |all| kill(all, &[3])),
+        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed …\nDuties: vip on web2",
+        &["HostDown"],
+    ),
+    (
+        "an old key in the files",
+        with_new_key,
+        "1 fault. All 6 hosts are alive.\n2 hosts | on web1 and web2: the key in the configuration is not the one in use, so a new host would not get in",
+        &["HostFault"],
+    ),
+    (
+        "a full disk",
+        || plain(3, |all| all.give(2, Input::StoreFailed { why: "no space left on device" })),
+        "1 fault. All 6 hosts are alive.\nthe snapshot | on web3: not written, last tried 3 s ago: no space left on device",
+        &["HostFault"],
+    ),
+    (
+        "a clock",
+        || plain(1, |all| all.nodes[3].clock_ahead = 300),
+        "1 fault. All 6 hosts are alive.\nweb4 | its clock is 5 min ahead",
+        &["ClockWrong"],
+    ),
+    (
+        "the own clock",
+        || plain(1, |all| all.nodes[0].clock_ahead = -60),
+        "1 fault. All 6 hosts are alive.\nweb1 | its clock is 60 s behind",
+        &["ClockWrong"],
+    ),
+    (
+        "a host stands still",
+        || with_pauses(true),
+        "1 fault. All 6 hosts are alive.\nweb5 | stood still for … s, last 45 s ago",
+        &["HostFault"],
+    ),
+    // The alarm needs a counter that grows: `alarms_fire_in_the_moments_of_change` has one.
+    (
+        "flapping",
+        || with_pauses(false),
+        "1 fault. All 6 hosts are alive.\nweb5 | failed and came back 3 times within 60 min, last … ago",
+        &[],
+    ),
+    (
+        "several",
+        || after(after(with_files(&[1]), 1, |all| drain(all, 2)), 130, |all| kill(all, &[5])),
+        "2 faults. 5 of 6 hosts are alive.\nweb6 | failed 2 min ago: …\nweb.json | on web2: not written for 4 min: …\nOut of service: web3 drained 2 min ago",
+        &["HostDown", "HostFault"],
+    ),
+];
+
+const UNSURE: &[Row] = &[
+    (
+        "cut off",
+        || plain(30, |all| all.nodes[0].side = 1),
+        "This agent has been cut off for … s.\nweb1 | this agent seems to be cut off…",
+        &["AgentCutOff"],
+    ),
+    (
+        "not met",
+        || alone(true),
+        "This agent has not reached its cluster yet.\nweb1 | this agent has not reached its cluster yet: …connection refused",
+        &["AgentCutOff"],
+    ),
+];
+
+/// Sends a request to `web1`, and waits for the body of its answer.
+fn ask<T: FromReply>(cluster: &mut Cluster, request: &Request) -> T {
+    cluster.local_client(0, 2);
+    cluster.request(0, 2, 1, request);
+    let mut objects = Objects::new(Limits::RESPONSE);
+    while objects.buffered() == 0 {
+        objects.push(&cluster.take(0, 2));
+        cluster.pass(SECOND / 100);
+    }
+    objects.next_object().expect("it has a header");
+    T::from_reply(objects.next_object().expect("it is whole").expect("it has a body"))
+        .expect("it is the answer")
+}
+
+fn status(cluster: &mut Cluster, node: &str) -> Status {
+    ask(cluster, &Request::Status(StatusOf { node: node.into(), gone: false }))
+}
+
+fn get(cluster: &mut Cluster, at: usize, path: &str) -> String {
+    cluster.browse(
+        at,
+        7,
+        "127.0.0.1:40000",
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
+    );
+    cluster.page(at, 7).split_once("\r\n\r\n").expect("it is answered at once").1.to_owned()
+}
+
+fn words(status: &Status, titles: impl Fn(&str) -> bool) -> String {
+    let faults = status.faults.iter().map(|fault| format!("\n{} | {}", fault.subject, fault.text));
+    let lists = status.lists.iter().filter(|list| titles(&list.title.to_string()));
+    let items = lists.flat_map(|list| {
+        list.items.iter().map(|item| format!("\n{}: {} {}", list.title, item.name, item.text))
+    });
+    status.headline.to_string() + &faults.chain(items).collect::<String>()
+}
+
+fn fits(text: &str, pattern: &str) -> bool {
+    let pattern = regex::escape(pattern).replace('…', ".*");
+    regex::Regex::new(&format!("^{pattern}$")).expect("it is escaped").is_match(text)
+}
+
+/// What Prometheus has after ten minutes in this state, with the targets of `web2` or of the only host.
+fn series(cluster: &mut Cluster) -> Vec<Value> {
+    let node = cluster.nodes[cluster.nodes.len().min(2) - 1].agent.node();
+    let is_target = |name: &str| {
+        node.member(name.as_bytes()).is_some_and(|member| ["alive", "failed"].contains(&member.status.name()))
+    };
+    // An agent that is restarted is back before an alarm is due.
+    let is_back_soon =
+        |name: &str| node.absence(name.as_bytes()) == Some(villein_core::member::Absence::Restarting);
+    let targets: Vec<(usize, String)> = (0..cluster.nodes.len())
+        .map(|at| (at, format!("web{}", at + 1)))
+        .filter(|(_, name)| is_target(name) && !is_back_soon(name))
+        .collect();
+    let mut series = Vec::new();
+    for (at, name) in targets {
+        let (labels, is_up) = (format!("job=\"villein\",name=\"{name}\""), cluster.nodes[at].exit.is_none());
+        series.push(
+            json!({"series": format!("up{{{labels}}}"), "values": format!("{}+0x20", u8::from(is_up))}),
+        );
+        let metrics = if is_up { get(cluster, at, "/metrics") } else { String::new() };
+        for (metric, value) in metrics
+            .lines()
+            .filter(|line| !line.starts_with('#') && !line.contains("_info"))
+            .filter_map(|line| line.rsplit_once(' '))
+        {
+            let values = if metric == "villein_time_seconds" {
+                format!("{}+30x20", cluster.nodes[at].clock_ahead)
+            } else {
+                format!("{value}+0x20")
+            };
+            let metric = metric
+                .strip_suffix('}')
+                .map_or_else(|| format!("{metric}{{{labels}}}"), |open| format!("{open},{labels}}}"));
+            series.push(json!({"series": metric, "values": values}));
+        }
+    }
+    series
+}
+
+/// A test for `promtool`: exactly these alarms fire at each of these minutes.
+fn case(name: &str, series: Vec<Value>, expected: &[(u32, &[&str])]) -> Value {
+    let test = |(minute, alarms): &(u32, &[&str])| {
+        let samples: Vec<Value> = alarms
+            .iter()
+            .map(|alarm| json!({"labels": format!("{{alertname=\"Villein{alarm}\"}}"), "value": 1}))
+            .collect();
+        json!({"expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})", "eval_time": format!("{minute}m"), "exp_samples": samples})
+    };
+    json!({"name": name, "interval": "30s", "input_series": Value::from(series), "promql_expr_test": expected.iter().map(test).collect::<Value>()})
+}
+
+fn check_alarms(name: &str, cases: Vec<Value>) {
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/monitoring/villein.rules.yml");
+    let file = format!("{}/alarms-{name}.json", env!("CARGO_TARGET_TMPDIR"));
+    let test = json!({"rule_files": [rules], "evaluation_interval": "30s", "tests": Value::from(cases)});
+    std::fs::write(&file, test.to_string()).expect("the folder is ours");
+    let Ok(output) = Command::new("promtool").args(["test", "rules", &file]).output() else {
+        assert!(std::env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "promtool is required and absent");
+        return drop(
+            std::io::stderr().write_all(b"SKIPPED: promtool (Debian's package `prometheus`) is absent\n"),
+        );
+    };
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
+
+fn check(rows: &[Row], verdict: &str) {
+    let (mut wrong, mut cases) = (Vec::new(), Vec::new());
+    for (name, make, expected, alarms) in rows {
+        let mut cluster = make();
+        cases.push(case(name, series(&mut cluster), &[(9, alarms)]));
+        let status = status(&mut cluster, "");
+        let said = words(&status, |title| title != "Last" && title != "Changes");
+        let page: Value = serde_json::from_str(&get(&mut cluster, 0, "/v1/status")).expect("it is JSON");
+        let doctor: Vec<Finding> = ask(&mut cluster, &Request::Doctor(Doctor::default()));
+        let is_well = doctor.iter().all(|finding| finding.weight == "note");
+        if !fits(&said, expected)
+            || status.verdict != verdict
+            || page["headline"] != *status.headline.to_string()
+            || is_well != (verdict == "well")
+        {
+            wrong.push(format!("{name}: {}\n{said}\n{}\n{doctor:?}", status.verdict, page["headline"]));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    check_alarms(verdict, cases);
+}
+
+#[test]
+fn what_is_nobodys_fault_is_no_fault() {
+    check(WELL, "well");
+}
+
+#[test]
+fn each_fault_has_one_line_and_its_alarm() {
+    check(FAULTS, "faults");
+}
+
+#[test]
+fn an_agent_without_its_cluster_blames_nobody() {
+    check(UNSURE, "unsure");
+}
+
+#[test]
+fn alarms_fire_in_the_moments_of_change() {
+    let one = |metric: &str, labels: &str, values: &str| json!({"series": format!("{metric}{{job=\"villein\",{labels}}}"), "values": values});
+    let web1 = |metric: &str, labels: &str, values: &str| {
+        vec![one("up", "name=\"web1\"", "1+0x200"), one(metric, &format!("name=\"web1\",{labels}"), values)]
+    };
+    let (none, down, failed): (&[&str], &[&str], &[&str]) = (&[], &["HostDown"], &["HostsFailed"]);
+    let mut duty = web1("villein_duty_offered", "duty=\"vip\"", "1+0x10 stale");
+    duty.push(one("villein_duty_held", "name=\"web1\",duty=\"vip\"", "1+0x10 stale"));
+    let mut retagged = web1("villein_faults", "fault=\"file\",version=\"1\"", "1+0x4 stale");
+    retagged.push(one("villein_faults", "name=\"web1\",fault=\"file\",version=\"2\"", "_ _ _ _ _ 1+0x20"));
+    let mut queue = web1("villein_queue_messages", "queue=\"events\"", "4000+0x20");
+    queue.push(one("villein_queue_limit_messages", "name=\"web1\"", "4096+0x20"));
+    let cases = vec![
+        case(
+            "all agents are restarted",
+            web1("villein_members", "status=\"failed\"", "1+0x11 stale 1+0x10"),
+            &[(5, failed), (6, failed), (7, failed)],
+        ),
+        case(
+            "a tag named status",
+            web1("villein_members", "status=\"failed\",tag_status=\"production\"", "1+0x20"),
+            &[(5, failed)],
+        ),
+        case(
+            "shut down for good",
+            web1("up", "port=\"other\"", "1+0x200")
+                .into_iter()
+                .chain([one("up", "name=\"web2\"", "1 1 stale _x19 0+0x20")])
+                .collect(),
+            &[(10, none), (13, down)],
+        ),
+        case(
+            "all hosts of a duty are gone",
+            duty,
+            &[(4, none), (8, &["DutyOnNobody"]), (50, &["DutyOnNobody"])],
+        ),
+        case("labels change in between", retagged, &[(3, &["HostFault"]), (5, &["HostFault"])]),
+        case(
+            "flapping",
+            web1("villein_member_changes_total", "change=\"flap\"", "0 0 1 1 2 2 3+0x20"),
+            &[(1, none), (5, &["HostsFlap"])],
+        ),
+        case("a full queue", queue, &[(2, &["QueueFull"])]),
+        case("no targets", vec![json!({"series": "other", "values": "1+0x20"})], &[(2, &["NoAgent"])]),
+    ];
+    check_alarms("moments", cases);
+}
+
+#[test]
+fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alarms_need() {
+    let mut cluster =
+        cluster(|_, config| drop(config.node.tags.insert("status".into(), "production".into())));
+    let before = get(&mut cluster, 0, "/v1/targets?port=1");
+    assert!(before.contains("\"tag_status\"") && !before.contains("\"status\""), "{before}");
+    let mut cluster = after(cluster, 5, |all| drain(all, 2));
+    assert_eq!(get(&mut cluster, 0, "/v1/targets?port=1"), before);
+}
+
+#[test]
+fn others_are_asked_once_however_many_look() {
+    let mut cluster = plain(1, |_| ());
+    let dialed = |cluster: &Cluster| cluster.dialed.values().sum::<usize>();
+    let before = dialed(&cluster);
+    for _ in 0..40 {
+        status(&mut cluster, "");
+        cluster.pass(SECOND / 10);
+    }
+    assert_eq!(dialed(&cluster) - before, HOSTS - 1);
+    cluster.pass(SECOND);
+    status(&mut cluster, "");
+    assert_eq!(dialed(&cluster) - before, 2 * (HOSTS - 1));
+}
+
+#[test]
+fn a_member_has_a_view_of_its_own() {
+    let mut cluster = with_check();
+    let said = words(&status(&mut cluster, "web2"), |_| true);
+    let expected = "1 fault. web2 is alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
+                    About: round trip … ms\nAbout: out of service check disk fails\nAbout: tags rack=r1\nChecks: disk fails, last …: exit status 1\n\
+                    Changes: web2 takes no work: check disk fails";
+    assert!(fits(&said, expected), "{said}");
+    let mut cluster = after(cluster, 30, |all| kill(all, &[3]));
+    let view = status(&mut cluster, "web4");
+    let titles: BTreeSet<String> = view.lists.iter().map(|list| list.title.to_string()).collect();
+    assert_eq!(
+        (view.headline.to_string(), titles),
+        ("1 fault. web4 has failed.".to_owned(), ["About", "Changes", "Evidence"].map(str::to_owned).into())
+    );
+    assert!(get(&mut cluster, 0, "/v1/status?node=web9").contains("knows no member named \\\"web9\\\""));
+}
+
+#[test]
+fn events_push_no_change_of_members_out() {
+    let mut cluster = plain(20, |all| kill(all, &[3]));
+    for number in 0..2000 {
+        tell(
+            &mut cluster,
+            0,
+            &Request::Event(UserEvent { name: format!("job{number}").into(), ..UserEvent::default() }),
+        );
+        cluster.pass(SECOND / 20);
+    }
+    let said = words(&status(&mut cluster, ""), |title| title == "Last");
+    assert!(
+        said.ends_with("\nLast: event job1999\nLast: web4 failed\nLast: web1 started its agent"),
+        "{said}"
+    );
+}
+
+#[test]
+fn the_time_of_a_drain_outlives_the_agent() {
+    let config = || {
+        let mut config = config_of("web1", 1);
+        config.node.snapshot = true;
+        config
+    };
+    let before = after(Cluster::new([config()]), 200, |all| {
+        all.local_client(0, CLIENT);
+        drain(all, 0);
+    });
+    let mut cluster = Cluster::new([]);
+    cluster.pass(Duration::from_hours(80));
+    cluster.add(config(), Restored::parse(&before.nodes[0].snapshot, false));
+    cluster.give(0, Input::Surroundings(villein_agent::io::Surroundings::default()));
+    cluster.begin(0);
+    assert!(
+        words(&status(&mut cluster, ""), |title| title == "Out of service").ends_with("web1 drained 3 d ago")
+    );
+}

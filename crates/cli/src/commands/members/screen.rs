@@ -1,0 +1,122 @@
+//! The members as a terminal shows them: a header, those that need a look first, and since when.
+//!
+//! Invariant: name, address and state are the first three columns, in Serf's words, and are never cut.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use unicode_width::UnicodeWidthStr;
+use villein_agent::follow::host::OUT;
+use villein_agent::follow::listing;
+use villein_agent::status::span;
+use villein_agent::{escape, work};
+use villein_rpc::Text;
+use villein_rpc::response::Member;
+
+use crate::args::RpcArgs;
+use crate::commands::connect_quietly;
+use crate::output;
+use crate::terminal::{Colour, Terminal, cut};
+
+type Row = Vec<(String, Option<Colour>)>;
+
+/// Seconds since each member has failed or left.
+pub(super) type Gone = BTreeMap<Text, u64>;
+
+/// A terminal, and what is wanted on it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Screen {
+    terminal: Terminal,
+    /// Whether the columns are those of Serf.
+    is_classic: bool,
+    is_detailed: bool,
+}
+
+impl Screen {
+    pub(super) fn new(terminal: Terminal, is_classic: bool, is_detailed: bool) -> Screen {
+        Screen { terminal, is_classic: is_classic || is_detailed || Terminal::is_dumb(), is_detailed }
+    }
+
+    /// Asks since when members are gone, if that is shown. It takes a connection of its own, because an older agent closes it.
+    pub(super) fn gone(self, members: &[Member], rpc: &RpcArgs) -> Gone {
+        let is_wanted = !self.is_classic && members.iter().any(|member| member.status != "alive");
+        let client = is_wanted.then(|| connect_quietly(rpc)).flatten();
+        client.and_then(|mut client| client.gone().ok()).unwrap_or_default()
+    }
+
+    /// The table of members that are sorted by name. With `room` for so many lines, those come first that need a look.
+    pub(super) fn table(self, members: &[Member], gone: &Gone, room: Option<usize>) -> String {
+        let mut members: Vec<&Member> = members.iter().collect();
+        if !self.is_classic || room.is_some() {
+            members.sort_by_key(|member| urgency(member).0);
+        }
+        let rest = members.split_off(members.len().min(room.unwrap_or(usize::MAX)));
+        let more = if rest.is_empty() { String::new() } else { format!("\nand {} more", rest.len()) };
+        let mut rows: Vec<Row> = members.iter().map(|member| self.row(member, gone)).collect();
+        if !self.is_classic && !rows.is_empty() {
+            rows.insert(
+                0,
+                ["NAME", "ADDRESS", "STATE", "", "TAGS"]
+                    .map(|title| (title.to_owned(), Some(Colour::Past)))
+                    .into(),
+            );
+            if rows.iter().all(|row| row[3].0.is_empty()) {
+                for row in &mut rows {
+                    row.remove(3);
+                }
+            }
+        }
+        if !self.is_classic || room.is_some() {
+            fit(&mut rows, Terminal::width());
+        }
+        self.terminal.table(&rows) + &more
+    }
+
+    fn row(self, member: &Member, gone: &Gone) -> Row {
+        let (colour, mut tags) = (urgency(member).1, member.tags.clone());
+        let mut row = vec![
+            (member.name.to_string(), colour),
+            (listing::address(member), None),
+            (member.status.to_string(), colour),
+        ];
+        if !self.is_classic {
+            let out =
+                tags.remove(OUT.as_bytes()).filter(|_| member.status == "alive").map(|why| why.to_string());
+            let out = out.map(|why| if work::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });
+            let since =
+                gone.get(&member.name).map(|seconds| format!("{} ago", span(Duration::from_secs(*seconds))));
+            row.push((out.or(since).unwrap_or_default(), colour));
+        }
+        row.push((String::from_utf8_lossy(&output::tag_list(&tags)).into_owned(), None));
+        if self.is_detailed {
+            row.extend(super::versions(member).map(|cell| (cell, None)));
+        }
+        row
+    }
+}
+
+/// Cuts the cells behind the state, so that no line is longer than the terminal is wide.
+fn fit(rows: &mut [Row], width: usize) {
+    let mut used = 0;
+    for column in 0..rows.first().map_or(0, Vec::len) {
+        let mut widest = 0;
+        for (cell, _) in rows.iter_mut().map(|row| &mut row[column]) {
+            *cell = escape::line(cell.as_bytes()).into_owned();
+            if column > 2 {
+                *cell = cut(cell, width.saturating_sub(used));
+            }
+            widest = widest.max(cell.width());
+        }
+        used += widest + 2;
+    }
+}
+
+/// Place of a member, the lowest first, and its colour.
+fn urgency(member: &Member) -> (u8, Option<Colour>) {
+    match &member.status[..] {
+        b"failed" => (0, Some(Colour::Bad)),
+        b"left" => (3, Some(Colour::Past)),
+        b"alive" if !member.tags.contains_key(OUT.as_bytes()) => (2, None),
+        _ => (1, Some(Colour::Odd)),
+    }
+}

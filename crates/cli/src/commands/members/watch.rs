@@ -1,0 +1,99 @@
+//! `members -watch`: shows the table whenever it has changed, until the user ends it.
+//!
+//! Invariant: a terminal never shows an old table as if it were of the moment.
+
+use std::io::Write;
+use std::thread;
+use std::time::Duration;
+
+use villein_agent::time_text;
+use villein_rpc::Client;
+use villein_rpc::request::MemberFilter;
+use villein_rpc::response::Listing;
+
+use super::screen::Screen;
+use crate::args::MembersArgs;
+use crate::commands::{Failure, Format, Outcome, connect, connect_quietly, output_format, say, tag_filter};
+use crate::terminal::Terminal;
+
+/// Pause between two looks.
+const GLANCE: Duration = Duration::from_millis(300);
+
+/// Time after which an agent that says nothing counts as gone.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Write) -> Outcome {
+    if output_format(&args.format)? != Format::Text {
+        return Err(Failure::Misuse(Some("-watch shows a table: for programs there is 'monitor'")));
+    }
+    let filter =
+        MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
+    let mut client = Some(connect(&args.rpc)?);
+    let (mut last, mut table, mut heard) = (String::new(), String::new(), now());
+    loop {
+        let ask = |client: &mut Client| {
+            client.set_reply_timeout(Some(PATIENCE));
+            client.members_filtered(filter.clone()).ok()
+        };
+        let answer = client.as_mut().and_then(ask);
+        let text = match (&answer, screen) {
+            (Some(listing), None) => format!(
+                "{}\n\n{}\n",
+                count(listing),
+                String::from_utf8_lossy(&super::table(&sorted(listing), args.detailed))
+            ),
+            (None, None) => "the agent does not answer\n".to_owned(),
+            (Some(listing), Some(screen)) => {
+                let room = Terminal::rows().saturating_sub(5).max(1);
+                (table, heard) = (
+                    screen.table(&sorted(listing), &screen.gone(&listing.members, &args.rpc), Some(room)),
+                    now(),
+                );
+                on_screen(
+                    &format!(
+                        "{heard}  {}",
+                        super::doubt(&listing.incomplete).map_or_else(|| count(listing), str::to_owned)
+                    ),
+                    &table,
+                )
+            }
+            (None, Some(_)) => {
+                on_screen(&format!("The agent has not answered since {heard}. This is from then:"), &table)
+            }
+        };
+        if text != last {
+            say(out, &[text.as_bytes()])?;
+            last = text;
+        }
+        if answer.is_none() {
+            // The agent may be restarted.
+            client = connect_quietly(&args.rpc);
+        }
+        thread::sleep(GLANCE);
+    }
+}
+
+fn sorted(listing: &Listing) -> Vec<villein_rpc::response::Member> {
+    let mut members = listing.members.clone();
+    members.sort_by(|one, other| one.name.cmp(&other.name));
+    members
+}
+
+fn count(Listing { members, .. }: &Listing) -> String {
+    format!(
+        "{} of {} members are alive",
+        members.iter().filter(|member| member.status == "alive").count(),
+        members.len()
+    )
+}
+
+/// Goes home, and clears what is below: unlike a cleared screen this does not flicker.
+fn on_screen(head: &str, table: &str) -> String {
+    format!("\x1b[H\x1b[J{head}\n\n{table}")
+}
+
+/// Time of day, which moves as a sign of life.
+fn now() -> String {
+    let text = time_text(villein_host::clock::Clock::new().read());
+    text.split_once(' ').map(|(_, time)| time.to_owned()).unwrap_or_default()
+}
