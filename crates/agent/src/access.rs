@@ -47,6 +47,7 @@ impl Need {
             | Request::Respond(_)
             | Request::Tags(_)
             | Request::Drain(_)
+            | Request::DrainService(_)
             | Request::Heed(_)
             | Request::Retire
             | Request::Join(_)

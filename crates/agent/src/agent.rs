@@ -35,6 +35,7 @@ use crate::report::telemetry::Telemetry;
 use crate::report::throttle::Throttle;
 use crate::rpc::roster::Roster;
 use crate::rpc::{Rpc, records};
+use crate::services::changes::Changes;
 use crate::status::finding::{Finding, Weight, kind};
 use crate::status::{Overseer, own};
 use crate::survey::Surveys;
@@ -92,6 +93,7 @@ pub struct Agent {
     certainty: Certainty,
     follower: Follower,
     work: Work,
+    service_changes: Changes,
     heed: Heed,
     exec: Exec,
     doctor: Doctor,
@@ -156,6 +158,7 @@ impl Agent {
             certainty: Certainty::new(&config, &restored),
             follower: Follower::new(&restored),
             work,
+            service_changes: Changes::default(),
             heed: Heed::default(),
             exec: Exec::default(),
             doctor: Doctor::new(doctor_seed),

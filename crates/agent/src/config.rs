@@ -20,7 +20,7 @@ mod unknown;
 pub use self::recipe::{Found, Recipe};
 #[doc(hidden)] // Its name in release 0.1.0.
 pub use self::table as file;
-pub use self::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, Setting};
+pub use self::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, ServiceSpec, Setting};
 use crate::exec::allowed::Allowed;
 use crate::handlers::handler::Handler;
 use crate::io::{Sink, Surroundings};
@@ -72,6 +72,8 @@ pub struct Config {
     pub files: Vec<FileSpec>,
     /// Checks of this host.
     pub checks: Vec<CheckSpec>,
+    /// Services that this host offers.
+    pub services: Vec<ServiceSpec>,
     /// Commands that this host runs for others.
     pub exec: Allowed,
     /// Names of the hosts that vote on leases; empty if there are no leases.
@@ -242,6 +244,7 @@ impl Config {
             lease_voters: Vec::new(),
             lease_time: Duration::from_secs(5),
             duties: Vec::new(),
+            services: Vec::new(),
             dns_domain: None,
             start_join: Vec::new(),
             retry_join: Vec::new(),

@@ -41,6 +41,10 @@ pub(crate) struct Counters {
     /// Lines of `info` about each file that follows the cluster, and about each check of this host, by path or name.
     pub(crate) files: BTreeMap<String, String>,
     pub(crate) checks: BTreeMap<String, String>,
+    /// The same about the check of each service.
+    pub(crate) services: BTreeMap<String, String>,
+    /// Drained services, each with the time of day at which that began.
+    pub(crate) drained_services: Vec<(String, i64)>,
     /// Members that each file lacks, and other remarks about its contents, by path.
     pub(crate) file_remarks: BTreeMap<String, Vec<String>>,
     /// Lines of `info` about each duty and lock that this host holds or waits for, by name.

@@ -86,10 +86,14 @@ pub(crate) enum EndErrand {
 }
 
 /// Work about whether this host takes work.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum WorkErrand {
     /// Drain it, or end that, and answer the client.
     Drain(Ticket, Option<Drained>),
+    /// The same for one of its services.
+    DrainService(Ticket, Text, Option<Drained>),
+    /// Tell the client why that is not possible.
+    Refuse(Ticket, String),
     /// Take it out until the next boot, and answer the client.
     Retire(Ticket),
     /// Answer the client when all members have followed.

@@ -7,6 +7,7 @@
 mod conn;
 mod file;
 mod outbox;
+mod probe;
 mod program;
 mod surroundings;
 
@@ -15,6 +16,7 @@ pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
 pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::outbox::Outbox;
+pub use self::probe::{PROBE_ANSWER, Probe};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
 pub use self::surroundings::{Service, ServiceState, Surroundings};
 
@@ -477,6 +479,13 @@ pub enum Action<'a> {
         id: ChildId,
         /// The process.
         process: &'a Process,
+    },
+    /// Look at a service; the answer is [`Input::ChildExited`].
+    Probe {
+        /// Identifies the probe in the answer.
+        id: ChildId,
+        /// The probe.
+        probe: &'a Probe,
     },
 }
 

@@ -15,6 +15,7 @@ use crate::config::decode::Problem;
 use crate::config::odd::blank_end;
 use crate::config::table::{Record, Slot};
 use crate::handlers::handler::Handler;
+use crate::work::{self, test::Test};
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
 
@@ -49,7 +50,7 @@ impl Kind {
     pub fn of(key: &str) -> Option<Kind> {
         Some(match general(key).as_str() {
             "event_handlers" | "event_handlers.command" | "checks.command" => Kind::Command,
-            "files.check" | "files.reload" => Kind::Command,
+            "files.check" | "files.reload" | "services.check" => Kind::Command,
             "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence" => Kind::Command,
             "exec.allow" => Kind::Words,
             "node_name" => Kind::OwnName,
@@ -63,7 +64,7 @@ impl Kind {
             "statsd_addr" | "statsite_addr" => Kind::Address(Purpose::Metrics),
             "files.name" | "files.status" => Kind::Choice,
             "files.tags" => Kind::TagChoice,
-            "tags" | "role" => Kind::Tag,
+            "tags" | "role" | "services.tags" => Kind::Tag,
             "files.path" | "files.template" | "tags_file" | "keyring_file" | "snapshot_path" => Kind::Path,
             "events_file" | "rpc_socket" | "run_dir" | "record" => Kind::Path,
             _ => return None,
@@ -112,6 +113,9 @@ pub fn values(file: &File) -> Vec<Value> {
             found.extend(str::from_utf8(text).map(|text| Value { key, kind, text: text.to_owned() }));
         };
         match slot {
+            Slot::Text(Some(text))
+                if key.starts_with("services[")
+                    && !matches!(Test::of_service(text, 1), Ok(Test::Command(_))) => {}
             Slot::Text(Some(text)) => add(key.to_owned(), text),
             Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),
             Slot::Texts(texts) => (0..).zip(texts).for_each(|(at, text)| add(format!("{key}[{at}]"), text)),
@@ -158,7 +162,23 @@ pub fn remarks(file: &File) -> Vec<Problem> {
         let flaw = command::without_draft(&spec.check.as_ref()?.to_string(), spec.path.as_ref()?.to_str()?)?;
         Some(flaw.at(&format!("files[{at}].check")))
     }));
+    found.extend(of_services(file).map(|flaw| flaw.at("services")));
     found
+}
+
+/// Judges whether the services can travel in the tags.
+fn of_services(file: &File) -> Option<Flaw> {
+    let services = Some(work::offered::services(&file.services)).filter(|all| !all.is_empty())?;
+    if file.protocol == Some(2) {
+        return Some(Flaw::new("cannot be told with protocol 2, which has no tags", "leave protocol out"));
+    }
+    let excess = work::tags::excess(&crate::config::settings::tags(file).ok()?, &services, 5);
+    (excess > 0).then(|| {
+        Flaw::new(
+            format!("and tags are {excess} bytes too long together, so not all are offered"),
+            work::ROOM,
+        )
+    })
 }
 
 fn flaw(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
@@ -211,6 +231,7 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
             Slot::Files(files) => walk_all(files, &key, visit),
             Slot::Checks(checks) => walk_all(checks, &key, visit),
             Slot::Duties(duties) => walk_all(duties, &key, visit),
+            Slot::Services(services) => walk_all(services, &key, visit),
             slot => visit(&key, slot),
         }
     }
@@ -219,7 +240,7 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{CheckSpec, DutySpec, FileSpec};
+    use crate::config::{CheckSpec, DutySpec, FileSpec, ServiceSpec};
 
     #[test]
     fn every_command_address_and_path_of_the_table_has_a_kind() {
@@ -228,6 +249,7 @@ mod tests {
             ("files.", FileSpec::KEYS),
             ("checks.", CheckSpec::KEYS),
             ("duties.", DutySpec::KEYS),
+            ("services.", ServiceSpec::KEYS),
         ];
         let mut seen = 0;
         for (prefix, settings) in tables {

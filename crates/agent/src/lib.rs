@@ -45,6 +45,7 @@ mod owners;
 pub mod recording;
 mod report;
 mod rpc;
+pub mod services;
 pub mod status;
 mod survey;
 mod why;

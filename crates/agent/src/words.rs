@@ -67,6 +67,8 @@ pub(crate) enum Words<'a> {
         node: &'a [u8],
         /// Why it takes no work; `None` if it does.
         out: Option<&'a [u8]>,
+        /// The tag with its services.
+        services: Option<&'a [u8]>,
     },
     /// What still hinders that; `None` when it is done.
     Heeded(Option<&'a str>),

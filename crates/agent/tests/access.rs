@@ -53,6 +53,7 @@ fn requests() -> [Vec<Request>; 3] {
             Request::Respond(request::Respond::default()),
             Request::Tags(request::TagChange::default()),
             Request::Drain(request::Drain::default()),
+            Request::DrainService(request::DrainService::default()),
             Request::Join(request::Join::default()),
             Request::ForceLeave(gone),
             Request::Lock(request::Lock::default()),

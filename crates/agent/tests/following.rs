@@ -403,7 +403,12 @@ fn a_host_comes_back_when_its_checks_have_succeeded_again() {
     cluster.request(0, 7, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
     cluster.failing.insert("probe".to_owned());
     cluster.request(0, 7, 2, &Request::Drain(Drain { off: true, seconds: 0 }));
-    cluster.request(0, 7, 3, &Request::Heed(Heed { work: true, duties: false, timeout: 60_000_000_000 }));
+    cluster.request(
+        0,
+        7,
+        3,
+        &Request::Heed(Heed { work: true, duties: false, timeout: 60_000_000_000, ..Heed::default() }),
+    );
     cluster.pass(SECOND * 5);
     assert_eq!(out_of(&cluster, 0), "check web fails", "its last success was before the drain");
     cluster.failing.clear();
@@ -458,7 +463,7 @@ fn a_drain_is_true_when_it_returns() {
             0,
             7,
             seq + 2,
-            &Request::Heed(Heed { work: off, duties: !off, timeout: 5_000_000_000 }),
+            &Request::Heed(Heed { work: off, duties: !off, timeout: 5_000_000_000, ..Heed::default() }),
         );
         seq += 2;
         let (mut tenths, mut answer) = (0, Vec::new());
@@ -490,7 +495,7 @@ fn a_drain_that_was_refused_does_not_come_later() {
     cluster.request(0, 7, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
     cluster.pass(SECOND);
     let refused = String::from_utf8_lossy(&cluster.take(0, 7)).into_owned();
-    assert!(refused.contains("exceeds limit"), "{refused}");
+    assert!(refused.contains("6 bytes too long"), "{refused}");
     let change = TagChange { tags: [("x".into(), "x".into())].into(), delete_tags: Vec::new() };
     cluster.request(0, 7, 2, &Request::Tags(change));
     cluster.pass(SECOND * 100);

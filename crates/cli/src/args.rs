@@ -104,6 +104,8 @@ commands! {
     Replay(ReplayArgs) = "replay",
     /// Estimates the network round trip time between two members
     Rtt(RttArgs) = "rtt",
+    /// Lists the services of all hosts, and why some get no work
+    Services(ServicesArgs) = "services",
     /// Says whether the cluster is well
     Status(AskArgs) = "status",
     /// Changes the tags of a running agent
@@ -140,6 +142,18 @@ pub struct AskArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
     #[arg(hide = true, value_name = "[NODE...]", value_parser = text::<Text>())]
+    pub(crate) words: Vec<Text>,
+}
+
+/// Flags and words of `services`.
+#[derive(Args, Debug)]
+pub struct ServicesArgs {
+    /// Output format: text or json [default: text]
+    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    pub format: Text,
+    #[command(flatten)]
+    pub(crate) rpc: RpcArgs,
+    #[arg(hide = true, value_name = "[NAME...]", value_parser = text::<Text>())]
     pub(crate) words: Vec<Text>,
 }
 
@@ -351,6 +365,9 @@ pub struct RenderArgs {
     /// Write this instead of a template: hosts, prometheus, ansible or json
     #[arg(long, value_name = "NAME", default_value = "", value_parser = text::<Text>())]
     pub format: Text,
+    /// Only hosts with this service, each with the port and the tags of the service
+    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    pub service: Option<Text>,
     /// Port of the targets for prometheus
     #[arg(long, value_name = "NUMBER", value_parser = integer())]
     pub port: Option<i64>,
@@ -461,6 +478,9 @@ pub struct WaitArgs {
     /// Only members whose tag matches; can be given several times, then all must
     #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
     pub tags: Vec<Text>,
+    /// Only hosts on which this service is well
+    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    pub service: Option<Text>,
     /// How long to wait, like 2m; 0 is without limit [default: 1m]
     #[arg(long = "timeout", value_name = "DURATION", default_value = "1m")]
     #[arg(value_parser = duration())]

@@ -17,7 +17,7 @@ pub(crate) fn judge(command: &str, line: &Rewritten) -> Result<Vec<String>, Stri
         return Ok(Vec::new());
     }
     let mut remarks = Vec::new();
-    for flag in ["name", "status", "tag", "node"] {
+    for flag in ["name", "status", "tag", "node", "service"] {
         for value in line.values(flag).filter(|value| !is_key(value)).map(escape::line) {
             // The command itself refuses a tag without a key.
             let (key, expr) = match value.find('=') {

@@ -244,6 +244,7 @@ impl Shell {
             Invocation::Render(args) => commands::render::run(&args, out),
             Invocation::Replay(args) => commands::replay::run(&args, out),
             Invocation::Rtt(args) => commands::rtt::run(&args, out),
+            Invocation::Services(args) => commands::services::run(&args, Terminal::of_output(), out),
             Invocation::Status(args) => commands::status::run(&args, Terminal::of_output(), out),
             Invocation::Tags(args) => commands::tags::run(&args, out),
             Invocation::Validate(args) => commands::validate::run(&args, out),

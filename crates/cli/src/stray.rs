@@ -29,7 +29,9 @@ pub(crate) fn judge(
     let own = match command {
         "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
         // Another agent would be asked, or all hosts instead of some.
-        "status" | "doctor" | "why" if !line.late.is_empty() => return Err(misplaced(&line.late)),
+        "status" | "services" | "doctor" | "why" if !line.late.is_empty() => {
+            return Err(misplaced(&line.late));
+        }
         "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
             return Err(misplaced(&line.late));
         }
@@ -104,7 +106,7 @@ fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, S
         };
         let remedy = format!("write {} before the command, or -- before the command.", shown(word));
         // Without such a flag more hosts run the command than were meant. `find -name x` has no `=`.
-        let limits = matches!(name, b"node" | b"tag" | b"at-once" | b"stop-after")
+        let limits = matches!(name, b"node" | b"tag" | b"service" | b"at-once" | b"stop-after")
             || name == b"name" && value.is_some();
         if limits && is_watched {
             return Err(format!("Nothing was run: {remedy}"));

@@ -116,6 +116,20 @@ impl Children {
         })
     }
 
+    /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
+    pub(crate) fn probe(&self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
+        self.has_room()?;
+        let probe = probe.clone();
+        self.attend(move |nursery, _place| {
+            crate::probe::perform(&probe, |found| {
+                let status = ChildStatus::Exited(found.is_err().into());
+                let output = found.unwrap_or_else(String::into_bytes);
+                let output_total = output.len() as u64;
+                let _ = nursery.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
+            });
+        })
+    }
+
     fn has_room(&self) -> Result<(), String> {
         let has_room = Arc::strong_count(&self.places) <= limits::CHILDREN;
         has_room.then_some(()).ok_or_else(|| {

@@ -454,6 +454,11 @@ impl Machine {
                     self.answers.push_back(without_output(id, ChildStatus::Gone));
                 }
             }
+            Action::Probe { id, probe } => {
+                if let Err(why) = self.children.probe(id, probe) {
+                    self.answers.push_back(without_output(id, ChildStatus::NotStarted(why)));
+                }
+            }
             Action::Keep(ref op) => self.answers.extend(self.outlets.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),
             Action::Save { id, path, bytes } => self.answers.extend(self.outlets.save(id, path, bytes.0)),

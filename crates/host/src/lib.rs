@@ -44,6 +44,7 @@ mod orphans;
 pub mod outlets;
 mod output;
 pub mod port;
+mod probe;
 pub mod process;
 mod program;
 pub mod recorder;

@@ -267,3 +267,6 @@ pub const CLOCKS_APART: Duration = Duration::from_millis(2);
 
 /// Attempts to read two clocks without such a delay.
 pub const CLOCK_READINGS: u32 = 5;
+
+/// Bytes of an answer to a probe that are read behind its first line. Pages about health are shorter.
+pub const PROBE_REST: u64 = 1 << 20;

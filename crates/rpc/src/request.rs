@@ -100,6 +100,8 @@ requests! {
     Tags(TagChange) = "tags" => Header,
     /// `drain`: whether the agent's host takes work. Agents of Serf do not know it.
     Drain(Drain) = "drain" => Header,
+    /// `drain-service`: the same for one service. It is no field of `drain`, which older agents would take for the whole host.
+    DrainService(DrainService) = "drain-service" => Header,
     /// `heed`: wait until all members have followed whether the agent's host takes work. Agents of Serf do not know it.
     Heed(Heed) = "heed" => Body,
     /// `retire`: the machine shuts down, so its host takes no work until the next boot. Agents of Serf do not know it.
@@ -214,9 +216,20 @@ records! {
         pub seconds: u64 = "Seconds",
     }
 
+    /// Body of `drain-service`.
+    pub struct DrainService {
+        /// Name of the service.
+        pub name: Text = "Name",
+        /// Whether it takes work again.
+        pub off: bool = "Off",
+        /// Time after which it takes work again by itself; 0 for never.
+        pub seconds: u64 = "Seconds",
+    }
+
     /// Body of `heed`. The answer names what is still waited for when the time is over.
-    #[derive(Copy)]
     pub struct Heed {
+        /// Name of the service that is meant; empty for the host.
+        pub service: Text = "Service",
         /// Whether to wait until the host takes work, or until it takes none.
         pub work: bool = "Work",
         /// Whether to wait for the end of its duties as well.

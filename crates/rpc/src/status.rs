@@ -54,6 +54,8 @@ records! {
         pub subject: Text = "Subject",
         /// The rest of the line.
         pub text: Text = "Text",
+        /// The evidence alone, with which the text ends; may be empty.
+        pub why: Text = "Why",
         /// The remedy.
         pub remedy: Text = "Remedy",
         /// Names of all hosts that have it.

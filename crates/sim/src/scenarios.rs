@@ -9,6 +9,7 @@ mod detection;
 mod lifeguard;
 mod rapid;
 mod restart;
+mod services;
 mod settings;
 mod split;
 mod starvation;
@@ -73,5 +74,6 @@ scenarios! {
     "mass-restart" => restart::run, "how long it takes when nearly everybody restarts at once";
     "split" => split::run, "whether two halves find together that have forgotten each other";
     "coordinates" => coordinates::run, "how well network coordinates estimate round trips";
+    "services" => services::run, "what the change of a service costs, beside that of a tag";
     "starvation" => starvation::run, "whether events get through while hundreds join";
 }

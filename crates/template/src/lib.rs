@@ -19,12 +19,14 @@ mod filters;
 mod foreign;
 mod header;
 mod limits;
+mod lists;
 mod operators;
 mod rewrite;
 mod run;
 
 pub use self::fault::{Cause, Fault};
 pub use self::filters::words::shell_word;
+pub use self::lists::lists;
 pub use minijinja::{Value, context, value};
 
 use self::header::Header;

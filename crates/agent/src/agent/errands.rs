@@ -123,13 +123,19 @@ impl Agent {
         let sets_tags = matches!(command, Command::SetTags(_));
         self.tell_node(node_io::Input::Command { id, command }, out);
         if sets_tags {
-            with_cx!(self, out, |cx| self.own_tags.keep(cx));
+            with_cx!(self, out, |cx| {
+                self.own_tags.keep(cx);
+                self.work.on_tags(cx);
+            });
         }
     }
 
     fn run_work_errand(&mut self, errand: WorkErrand, out: &mut Outbox) {
         with_cx!(self, out, |cx| match errand {
             WorkErrand::Drain(client, drained) => self.work.drain(client, drained, cx),
+            WorkErrand::DrainService(client, name, drained) =>
+                self.work.drain_service(client, &name, drained, cx),
+            WorkErrand::Refuse(client, why) => self.rpc.on_left(client, Err(why), cx),
             WorkErrand::Retire(client) => self.work.retire(client, cx),
             WorkErrand::Heed(client, wanted) => self.heed.asking.begin(client, &wanted, cx),
         });

@@ -11,7 +11,7 @@ use villein_core::note::Level;
 impl Agent {
     /// Gives the node an input and carries out its actions.
     pub(super) fn tell_node(&mut self, input: node_io::Input<'_>, out: &mut Outbox) {
-        self.roster.forget();
+        self.roster.forget(matches!(input, node_io::Input::Tick));
         let mut node_out = std::mem::take(&mut self.node_out);
         self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
         self.node.handle(self.clock.now, input, &mut node_out);
@@ -114,5 +114,14 @@ impl Agent {
             self.rpc.on_event(event, cx);
             self.http.on_event(event, self.certainty.standing(), cx);
         });
+        if let Event::Members { kind, members } = event
+            && let changes @ [_, ..] = &self.service_changes.on_members(*kind, members)[..]
+            && !self.lifecycle.is_done()
+        {
+            with_cx!(self, out, |cx| {
+                self.invoker.on_services(changes, cx);
+                self.http.publish(|cx| Some(crate::http::records::services(changes, cx.clock)), cx);
+            });
+        }
     }
 }

@@ -44,6 +44,7 @@ impl Agent {
         self.config.exec = plan.exec;
         self.config.rpc_changes = plan.rpc_changes;
         self.config.duties = plan.duties;
+        self.config.services = plan.services;
         self.config.away_time = plan.away_time;
         self.config.leave_on_terminate = plan.leave_on_terminate;
         self.config.skip_leave_on_interrupt = plan.skip_leave_on_interrupt;

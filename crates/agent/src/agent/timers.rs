@@ -4,7 +4,6 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::heed::Own;
 use crate::io::Outbox;
 use villein_core::time::Instant;
 
@@ -54,8 +53,7 @@ timers! {
     agent.surveys.deadline() => agent.surveys.on_tick(cx),
     None => agent.heed.answering.on_tick((&mut agent.follower, &mut agent.names), cx),
     agent.heed.asking.deadline() => {
-        let own = || Own { out: agent.work.reasons(), duties: agent.duties.running().collect() };
-        agent.heed.asking.on_tick((&mut agent.follower, &mut agent.names), own, cx);
+        agent.heed.asking.on_tick((&mut agent.follower, &mut agent.names), (&agent.work, &agent.duties), cx);
     },
     agent.names.deadline() => agent.names.on_tick(cx),
     agent.http.deadline() => agent.http.on_tick(cx),

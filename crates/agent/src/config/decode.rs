@@ -313,6 +313,7 @@ impl Decoder {
             (Slot::Files(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Checks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.refuse_kind((line, name), &slot, &other),
         }
     }
@@ -345,7 +346,12 @@ impl Decoder {
         let typed = |wanted| expected(wanted, value, &shown(value));
         let (reason, general) = match slot {
             Slot::Tags(_) => (expected_map(value), MAP),
-            Slot::Texts(_) | Slot::Handlers(_) | Slot::Files(_) | Slot::Checks(_) | Slot::Duties(_) => {
+            Slot::Texts(_)
+            | Slot::Handlers(_)
+            | Slot::Files(_)
+            | Slot::Checks(_)
+            | Slot::Duties(_)
+            | Slot::Services(_) => {
                 let reason = format!("source data must be an array or slice, got {}", kind(value));
                 self.bullets.push(format!("'{name}': {reason}"));
                 let general = if matches!(slot, Slot::Texts(_)) { TEXTS } else { LIST };

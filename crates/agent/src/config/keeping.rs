@@ -127,7 +127,7 @@ impl Keeping {
 }
 
 impl TagChange {
-    fn applied_to(&self, mut tags: Tags) -> Tags {
+    pub(crate) fn applied_to(&self, mut tags: Tags) -> Tags {
         for name in &self.delete {
             tags.remove(name);
         }

@@ -64,6 +64,7 @@ impl File {
                 (Slot::Files(place), Slot::Files(value)) => place.append(value),
                 (Slot::Checks(place), Slot::Checks(value)) => place.append(value),
                 (Slot::Duties(place), Slot::Duties(value)) => place.append(value),
+                (Slot::Services(place), Slot::Services(value)) => place.append(value),
                 (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
             }
         }

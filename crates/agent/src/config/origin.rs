@@ -50,7 +50,7 @@ impl Origins {
     /// Entries whose path or name stands in an earlier file too. No agent starts with them.
     pub fn copies(&self) -> Vec<Problem> {
         let mut found = Vec::new();
-        for (list, key) in [("files", "path"), ("checks", "name"), ("duties", "name")] {
+        for (list, key) in [("files", "path"), ("checks", "name"), ("duties", "name"), ("services", "name")] {
             let mut first = BTreeMap::new();
             let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
                 identities(&decoded.file, list)
@@ -128,6 +128,7 @@ fn length(file: &File, list: &str) -> Option<usize> {
         "files" => file.files.len(),
         "checks" => file.checks.len(),
         "duties" => file.duties.len(),
+        "services" => file.services.len(),
         _ => return None,
     })
 }
@@ -141,6 +142,7 @@ fn identities(file: &File, list: &str) -> Vec<Option<Text>> {
     match list {
         "files" => file.files.iter().map(|spec| spec.path.as_ref().map(plain)).collect(),
         "checks" => file.checks.iter().map(|spec| spec.name.clone()).collect(),
+        "services" => file.services.iter().map(|spec| spec.name.clone()).collect(),
         _ => file.duties.iter().map(|spec| spec.name.clone()).collect(),
     }
 }

@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::cx::Cx;
 use crate::errand::{TagChange, Waiter};
 use crate::escape;
-use crate::follow::host::OUT;
+use crate::work::tags::is_of_agent;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ impl OwnTags {
     /// Takes note of the tags that a client is about to change.
     pub(crate) fn on_command(&mut self, change: &TagChange) {
         let names = change.delete.iter().chain(change.set.keys());
-        self.commanded.extend(names.filter(|name| ***name != *OUT.as_bytes()).cloned());
+        self.commanded.extend(names.filter(|name| !is_of_agent(name)).cloned());
     }
 
     /// Takes up the tags of a configuration that was read again, which sets or deletes all that it has or had.
@@ -126,7 +126,7 @@ fn read(kept: &[u8]) -> Vec<Change> {
     let change = |word: &[u8]| {
         let parts: Vec<Option<Text>> = word.split(|byte| *byte == b':').map(part).collect::<Option<_>>()?;
         let [name, value, configured] = parts.try_into().ok()?;
-        Some(Change { name: name.filter(|name| **name != *OUT.as_bytes())?, value, configured })
+        Some(Change { name: name.filter(|name| !is_of_agent(name))?, value, configured })
     };
     kept.split(|byte| *byte == b' ').filter_map(change).collect()
 }

@@ -104,6 +104,7 @@ impl Config {
             exec: settings::exec(file)?,
             rpc_changes: settings::rpc_changes(file)?,
             duties: settings::duties(file)?,
+            services: settings::services(file)?,
             discover: file.discover.as_ref().map(discover),
             host_name: found.host_name,
             bind_port: found.bind_port,
@@ -186,6 +187,7 @@ impl Value {
             Slot::Files(files) => Value::records(files)?,
             Slot::Checks(checks) => Value::records(checks)?,
             Slot::Duties(duties) => Value::records(duties)?,
+            Slot::Services(services) => Value::records(services)?,
         })
     }
 
@@ -217,6 +219,7 @@ impl Value {
             (Slot::Files(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Checks(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Duties(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,
         }
         true
@@ -251,7 +254,7 @@ fn read_keys<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Keyrin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::table::{CheckSpec, DutySpec, File, FileSpec};
+    use crate::config::table::{CheckSpec, DutySpec, File, FileSpec, ServiceSpec};
     use villein_core::time::Duration;
 
     fn found() -> Found {
@@ -304,6 +307,13 @@ mod tests {
                 (_, Slot::Checks(checks)) => {
                     let web = CheckSpec { name: Some("web".into()), ..CheckSpec::default() };
                     *checks = vec![CheckSpec { command: Some("true".into()), ..web }];
+                }
+                (_, Slot::Services(services)) => {
+                    *services = vec![ServiceSpec {
+                        name: Some("web".into()),
+                        port: Some(80),
+                        ..ServiceSpec::default()
+                    }];
                 }
                 (_, Slot::Duties(duties)) => {
                     let vip = DutySpec { name: Some("vip".into()), ..DutySpec::default() };

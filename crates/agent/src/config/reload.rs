@@ -6,12 +6,12 @@
 //! level is refused.
 
 use crate::config::settings::{self, Merged};
-use crate::config::{Changes, CheckSpec, Config, DutySpec, File, FileSpec, Setting};
+use crate::config::{Changes, CheckSpec, Config, DutySpec, File, FileSpec, ServiceSpec, Setting};
 use crate::errand::TagChange;
 use crate::exec::allowed::Allowed;
-use crate::follow::host::OUT;
 use crate::handlers::handler::Handler;
 use crate::io::ConfigFile;
+use crate::work::tags::is_of_agent;
 use std::collections::BTreeSet;
 use villein_core::crypto::Key;
 use villein_core::member::Tags;
@@ -37,6 +37,7 @@ pub(crate) struct Plan {
     pub(crate) checks: Vec<CheckSpec>,
     pub(crate) exec: Allowed,
     pub(crate) duties: Vec<DutySpec>,
+    pub(crate) services: Vec<ServiceSpec>,
     pub(crate) rpc_changes: Changes,
     /// Change of tags: `None` if they are already right, or an error that says why they stay.
     pub(crate) tags: Result<Option<TagChange>, String>,
@@ -54,7 +55,7 @@ impl Reloading {
     /// Creates the state for an agent that starts with this configuration.
     pub(crate) fn new(config: &Config) -> Reloading {
         let tags = settings::tags(&config.sources.merged).unwrap_or_default();
-        Reloading { mentioned: tags.into_keys().collect() }
+        Reloading { mentioned: tags.into_keys().filter(|name| !is_of_agent(name)).collect() }
     }
 
     /// Plans the changes that these files make, for an agent with these tags. `Err` is the message for the operator.
@@ -67,6 +68,7 @@ impl Reloading {
         let Merged { file, mut warnings } = settings::merge(files, &config.sources.flags)?;
         let handlers = settings::handlers(&file)?;
         let (followed, checks) = (settings::files(&file)?, settings::checks(&file)?);
+        let services = settings::services(&file)?;
         let exec = settings::exec(&file)?;
         let rpc_changes = settings::rpc_changes(&file)?;
         // The voters stay the same until the next start.
@@ -85,6 +87,7 @@ impl Reloading {
             checks,
             exec,
             duties,
+            services,
             rpc_changes,
             tags: self.change_of_tags(&file, current),
             key: settings::key(&file).ok().flatten().and_then(Result::ok),
@@ -100,7 +103,7 @@ impl Reloading {
     /// file.
     fn change_of_tags(&mut self, file: &File, current: &Tags) -> Result<Option<TagChange>, String> {
         let mut set = settings::tags(file)?;
-        set.remove(&Text::from(OUT));
+        set.retain(|name, _| !is_of_agent(name));
         let gone = |name: &&Text| !set.contains_key(*name);
         let delete: Vec<Text> = self.mentioned.iter().filter(gone).cloned().collect();
         self.mentioned.extend(set.keys().cloned());

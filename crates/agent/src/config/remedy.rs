@@ -3,7 +3,7 @@
 //! Each function returns `None` if the words do not tell what was meant; the decoder then describes the type.
 //! Invariant: a proposed value has the type that its key wants.
 
-use super::table::{CheckSpec, DutySpec, FileSpec, Record, Slot};
+use super::table::{CheckSpec, DutySpec, FileSpec, Record, ServiceSpec, Slot};
 use crate::json::{Entry, Json};
 use crate::judge::name::{listed, names};
 use crate::judge::{Kind, address, command, general};
@@ -24,6 +24,7 @@ pub(super) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         Slot::Files(_) => records::<FileSpec>(value, "template")?,
         Slot::Checks(_) => records::<CheckSpec>(value, "command")?,
         Slot::Duties(_) => records::<DutySpec>(value, "run")?,
+        Slot::Services(_) => records::<ServiceSpec>(value, "check")?,
         Slot::Secret(_) | Slot::Number(_) | Slot::Positive(_) => return None,
     };
     Some(format!("write {meant}"))
@@ -66,6 +67,7 @@ pub(super) fn of_object(key: &str, value: &Json) -> String {
         ("exec", _) => Some("{\"allow\": [\"COMMAND\"]}".to_owned()),
         ("checks", Json::Text(_)) => of_command("command"),
         ("duties", Json::Text(_)) => of_command("run"),
+        ("services", Json::Text(_)) => Some(format!("{{\"name\": {}}} with a \"port\"", written(value))),
         ("files", Json::Text(_)) => {
             Some(format!("{{\"path\": {}}} with a \"format\" or a \"template\"", written(value)))
         }

@@ -7,7 +7,7 @@
 use super::decode::{Problem, decode};
 use super::odd::odd;
 use super::origin::Origins;
-use super::table::{CheckSpec, DutySpec, File, FileSpec, Record};
+use super::table::{CheckSpec, DutySpec, File, FileSpec, Record, ServiceSpec};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
 use crate::config::keeping;
 use crate::duties::offered;
@@ -18,6 +18,7 @@ use crate::follow::host::OUT;
 use crate::handlers::handler::Handler;
 use crate::io::{ConfigFile, Sink};
 use crate::names::Domain;
+use crate::services::SERVICES;
 use crate::work;
 use std::net::IpAddr;
 use std::path::Path;
@@ -116,6 +117,14 @@ pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
     }
 }
 
+/// Services of this host.
+pub fn services(file: &File) -> Result<Vec<ServiceSpec>, String> {
+    match work::offered::faults(&file.services).into_iter().next() {
+        Some((key, why)) => Err(format!("Invalid service of this host: '{key}' {why}")),
+        None => Ok(file.services.clone()),
+    }
+}
+
 /// Commands that this host runs for others.
 pub fn exec(file: &File) -> Result<Allowed, String> {
     allowed(file)
@@ -171,6 +180,10 @@ pub fn notices(file: &File) -> Vec<(&'static str, String)> {
         let text =
             format!("Warning: the tag '{OUT}' has no effect here: 'villein drain' and the checks set it");
         notices.push(("tags", text));
+    }
+    if file.tags.iter().any(|(name, _)| *name == *SERVICES) {
+        notices
+            .push(("tags", format!("Warning: the tag '{SERVICES}' has no effect here: 'services' sets it")));
     }
     if file.dns_domain.is_some() && file.dns_addr.is_none() {
         notices.push(("dns_domain", "Warning: 'dns_domain' has no effect without 'dns_addr'".to_owned()));
@@ -402,7 +415,7 @@ pub fn problems(file: &File) -> Vec<Problem> {
     });
     let others = file.refusals().map(|(key, reason)| (key.to_owned(), reason));
     let others = others.chain(follow::faults(&file.files)).chain(work::checks::faults(&file.checks));
-    let others = others.chain(offered::faults(file));
+    let others = others.chain(offered::faults(file)).chain(work::offered::faults(&file.services));
     let others = others.chain(allowed(file).err().map(|(at, why)| (format!("exec.allow[{at}]"), why)));
     handlers.chain(others).map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()
 }

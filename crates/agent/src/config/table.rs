@@ -60,6 +60,8 @@ pub enum Slot<'a> {
     Checks(&'a mut Vec<CheckSpec>),
     /// List of duties that this host offers; later ones are appended.
     Duties(&'a mut Vec<DutySpec>),
+    /// List of services that this host offers; later ones are appended.
+    Services(&'a mut Vec<ServiceSpec>),
 }
 
 /// Object with keys of its own, each with a place for its value.
@@ -92,6 +94,7 @@ macro_rules! field {
     (Files) => { Vec<FileSpec> };
     (Checks) => { Vec<CheckSpec> };
     (Duties) => { Vec<DutySpec> };
+    (Services) => { Vec<ServiceSpec> };
 }
 
 macro_rules! settings {
@@ -251,6 +254,8 @@ settings! {
         files: Files { reload: true },
         /// Commands that say whether this host can do its work; while one fails, templates and names leave the host out
         checks: Checks { reload: true },
+        /// Services that run on this host, each with its port and its own check
+        services: Services { reload: true },
         /// Address to answer DNS on, HOST:PORT
         dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
         /// Domain below which members have names in DNS
@@ -312,6 +317,8 @@ settings! {
         format: Text {},
         /// Jinja2 template that makes the file
         template: Path {},
+        /// Only hosts with this service, each with the port and the tags of the service
+        service: Text {},
         /// Only members whose tags match these expressions
         tags: Tags {},
         /// Only members whose whole name matches this expression
@@ -348,6 +355,27 @@ settings! {
         /// Longest time that a run may take
         timeout_ns: Duration { key: "timeout", default: "10s" },
         /// Failures in a row after which the host is left out
+        failures: Positive { default: "3" },
+    }
+}
+
+settings! {
+    /// Service that this host offers, as it is written in the configuration.
+    ServiceSpec:
+    "Services": {
+        /// Name of the service: letters, digits and '-'
+        name: Text {},
+        /// Port at which others reach it
+        port: Positive {},
+        /// Tags of the service, which count more than those of the host
+        tags: Tags {},
+        /// Command, http://HOST:PORT/PATH or tcp://HOST:PORT that succeeds while the service is well; without it something must listen at the port
+        check: Text {},
+        /// Pause between two checks
+        every_ns: Duration { key: "every", default: "10s" },
+        /// Longest time that a check may take
+        timeout_ns: Duration { key: "timeout", default: "10s" },
+        /// Failures in a row after which the service is left out
         failures: Positive { default: "3" },
     }
 }

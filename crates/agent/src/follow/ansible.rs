@@ -27,7 +27,7 @@ pub(super) fn render(members: &[Host]) -> Contents {
             continue;
         };
         let mut tags = Map::new();
-        for (tag, text) in &host.member.tags {
+        for (tag, text) in host.member.tags.iter().filter(|(tag, _)| **tag != *crate::services::SERVICES) {
             let (tag, text) = (tag.to_string(), text.to_string());
             if tag != OUT {
                 groups.entry(group(&tag, &text)).or_default().insert(name.clone(), value!({}));

@@ -3,10 +3,14 @@
 //! Decides which members are in the file, and how; does not decide when it is written. Everything that members announce
 //! is text of strangers: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
 
+use super::choice::Chosen;
 use super::host::Host;
 use super::template::{self, Template};
 use super::{ansible, hosts, listing, prometheus};
 use villein_rpc::response::Member;
+
+/// Port for Prometheus that stands for the port of each target's service.
+pub const OWN_PORT: u16 = 0;
 
 /// Form of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +22,7 @@ pub enum Form {
     },
     /// Targets for Prometheus (`file_sd`).
     Prometheus {
-        /// Port of all targets.
+        /// Port of all targets, or [`OWN_PORT`].
         port: u16,
     },
     /// Inventory for Ansible.
@@ -67,6 +71,16 @@ impl Form {
                 Ok(Contents { bytes, members: members.len(), ..Contents::default() })
             }
             Form::Template(template) => template::render(template, members, me),
+        }
+    }
+
+    /// The same, and a template gets the services too.
+    pub fn render_chosen(&self, chosen: &Chosen, me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
+        match self {
+            Form::Template(template) => {
+                template::render_with(template, (&chosen.members, &chosen.services), me)
+            }
+            _ => self.render(&chosen.members, me, now),
         }
     }
 }

@@ -93,10 +93,12 @@ impl Followed {
             (Source::Format(form), _) => form.clone(),
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
-        let members = cx.node.members().filter(|member| self.rule.filter.matches(member));
-        let mut members: Vec<Host> = members.map(|member| Host::of(&member, cx.node)).collect();
-        self.distances.steady(&mut members);
-        let mut contents = form.render(&members, &Host::of(&cx.node.local_member(), cx.node), now)?;
+        let node = cx.node;
+        let mut chosen =
+            self.rule.choice.of(&form, cx.roster.records(node).iter(), |name| Host::distance(name, node));
+        self.distances
+            .steady(chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)));
+        let mut contents = form.render_chosen(&chosen, &Host::of(&node.local_member(), node), now)?;
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
@@ -224,7 +226,11 @@ impl Followed {
 
     /// Whether the file says which hosts get work, and this member may be one of them.
     pub(super) fn gives_work_to(&self, member: &Member) -> bool {
-        matches!(self.rule.source, Source::Template(_)) && self.rule.filter.matches(member)
+        let has_services = member.tags.contains_key(crate::services::SERVICES.as_bytes());
+        let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
+        matches!(self.rule.source, Source::Template(_))
+            && (has_services && may_ask
+                || self.rule.choice.member(&crate::rpc::records::of_member(member)).is_some())
     }
 
     /// Whether the file is right for this state of the member table.

@@ -24,11 +24,12 @@ pub struct Host {
 impl Host {
     /// The member as this node sees it.
     pub(crate) fn of(member: &NodeMember, node: &Node) -> Host {
-        let distance = || {
-            let (from, to) = (node.coordinate(node.name())?, node.coordinate(&member.name)?);
-            Some(from.distance(to).as_secs_f64() * 1000.0)
-        };
-        Host { member: records::of_member(member), rtt_ms: distance() }
+        Host { member: records::of_member(member), rtt_ms: Host::distance(&member.name, node) }
+    }
+
+    /// Estimated round trip from this node to a member, in milliseconds.
+    pub(crate) fn distance(name: &[u8], node: &Node) -> Option<f64> {
+        Some(node.coordinate(node.name())?.distance(node.coordinate(name)?).as_secs_f64() * 1000.0)
     }
 
     /// Address of the member; `None` if it announced none that is valid.
@@ -61,7 +62,7 @@ pub(super) struct Distances(BTreeMap<Text, f64>);
 
 impl Distances {
     /// Gives members the distances that they had before, if these are still about right.
-    pub(super) fn steady(&mut self, members: &mut [Host]) {
+    pub(super) fn steady<'a>(&mut self, members: impl IntoIterator<Item = &'a mut Host>) {
         let before = std::mem::take(&mut self.0);
         for host in members {
             let Some(now) = host.rtt_ms else { continue };

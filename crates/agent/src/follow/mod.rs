@@ -8,6 +8,7 @@
 //! Invariant: after the last change of the members or a failure another round follows.
 
 mod ansible;
+pub mod choice;
 pub mod contents;
 mod file;
 mod group;
@@ -32,7 +33,8 @@ use crate::config::table::FileSpec;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
-use std::collections::BTreeSet;
+use crate::services::{self, SERVICES, State};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
@@ -62,6 +64,8 @@ struct Seen {
     failed: usize,
     /// Hosts that take no work.
     out: BTreeSet<Text>,
+    /// The tag with the services of each host.
+    services: BTreeMap<Text, Text>,
 }
 
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
@@ -157,10 +161,18 @@ impl Follower {
         }
         let failed = cx.node.stats().failed;
         let out: BTreeSet<Text> = cx.node.tagged(OUT.as_bytes()).map(|member| member.name).collect();
+        let tag = |mut member: Member| Some((member.name, member.tags.remove(SERVICES.as_bytes())?));
+        let services: BTreeMap<Text, Text> = cx.node.tagged(SERVICES.as_bytes()).filter_map(tag).collect();
+        let has_lost = |(host, before): (&Text, &Text)| {
+            let now = services.get(host).map_or(&[][..], |tag| tag);
+            **before != *now && !well(before).is_subset(&well(now))
+        };
         // A host that failed or was drained serves nobody, so it is not worth waiting for other changes.
-        let is_bad = failed > self.seen.failed || !out.is_subset(&self.seen.out);
+        let is_bad = failed > self.seen.failed
+            || !out.is_subset(&self.seen.out)
+            || self.seen.services.iter().any(has_lost);
         let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
-        (self.seen, self.glance) = (Seen { at: now, changes, failed, out }, None);
+        (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services }, None);
         self.groups.iter_mut().for_each(|group| group.change(urgency, now));
     }
 
@@ -215,6 +227,12 @@ impl Follower {
             group.on_child(child, output, &mut self.record, cx);
         }
     }
+}
+
+/// The services in this tag that get work.
+fn well(tag: &[u8]) -> BTreeSet<(String, u16)> {
+    let well = services::read(tag).into_iter().filter(|service| service.state == State::Well);
+    well.map(|service| (service.name, service.port)).collect()
 }
 
 /// Finds everything that is wrong with the entries of `files`, whatever the machine is: the place of each fault, and the

@@ -1,7 +1,8 @@
 //! Targets for Prometheus, as its `file_sd_configs` and `http_sd_configs` read them: one group for each member.
 
-use super::contents::{Contents, json};
-use super::host::{Host, OUT};
+use super::contents::{Contents, OWN_PORT, json};
+use super::host::Host;
+use crate::work::tags::is_of_agent;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -39,11 +40,12 @@ pub(super) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>
 
 /// The group of one member; `None` if it has no address.
 fn group(host: &Host, port: u16) -> Option<Value> {
-    let target = SocketAddr::new(host.ip()?, port).to_string();
+    let target =
+        SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
     // A label that comes and goes with a drain would begin all series and alarms of the host anew.
-    for (name, value) in host.member.tags.iter().filter(|(name, _)| **name != *OUT) {
+    for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
         labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
     }
     let mut group = Map::new();

@@ -1,6 +1,7 @@
 //! An entry of `files`, checked: which file holds which members, and how it is replaced.
 
-use super::contents::Form;
+use super::choice::Choice;
+use super::contents::{Form, OWN_PORT};
 use super::hosts::is_host_name;
 use super::round::Plan;
 use super::template::Template;
@@ -29,7 +30,7 @@ pub struct FileRule {
     /// Command that has a service read the file.
     pub(crate) reload: Option<Text>,
     pub(crate) source: Source,
-    pub(crate) filter: Filter,
+    pub(crate) choice: Choice,
     pub(crate) at_least: usize,
     pub(crate) settle: Duration,
 }
@@ -65,7 +66,7 @@ impl FileRule {
             return Err(("status", "matches none: alive, leaving, left, failed, or any".to_owned()));
         }
         Ok(FileRule {
-            filter,
+            choice: Choice::with(filter, spec.service.as_ref()).map_err(|why| ("service", why.to_owned()))?,
             plan: Plan { path, mode, check: given(&spec.check), is_strange: false },
             reload: given(&spec.reload),
             at_least: at_least.map_err(|_| ("at_least", "must not be negative".to_owned()))?,
@@ -88,6 +89,9 @@ fn source(spec: &FileSpec) -> Result<Source, Fault> {
         }
         (None, None) => {
             return Err(("format", format!("is missing: {} or a 'template'", FORMATS.join(", "))));
+        }
+        (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
+            Form::Prometheus { port: OWN_PORT }
         }
         (Some(name), None) => form(name, spec.port, spec.domain.as_ref())?,
     };
@@ -112,8 +116,10 @@ pub fn form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form
             }
         }
         "prometheus" => {
-            let port =
-                port.ok_or(("port", "is missing: the port that Prometheus asks, such as 9100".to_owned()))?;
+            let port = port.ok_or((
+                "port",
+                "is missing: the port that Prometheus asks, such as 9100; or name a service".to_owned(),
+            ))?;
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
             Ok(Form::Prometheus { port: port.ok_or(("port", "is no port: 1 to 65535".to_owned()))? })
         }

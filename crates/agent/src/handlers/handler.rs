@@ -11,6 +11,7 @@ mod meant;
 
 use crate::cluster::certainty::Contact;
 use crate::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE, HANDLER_QUEUE_MAX};
+use crate::services::changes::EVENT;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use villein_core::character;
@@ -35,6 +36,8 @@ enum Word {
     Query(Vec<u8>),
     /// Only handlers can name it.
     Contact(Contact),
+    /// The same.
+    Services,
 }
 
 pub(crate) const MEMBER_KINDS: [MemberEventKind; 5] = [
@@ -62,7 +65,11 @@ impl EventFilter {
         }
         let words = text.split(|&byte| byte == b',').map(trimmed);
         let contact = |word: &[u8]| Contact::ALL.into_iter().find(|known| known.name().as_bytes() == word);
-        let known = |word: &[u8]| Word::parse(word).or_else(|| contact(word).map(Word::Contact));
+        let known = |word: &[u8]| {
+            Word::parse(word)
+                .or_else(|| contact(word).map(Word::Contact))
+                .or_else(|| (word == EVENT.as_bytes()).then_some(Word::Services))
+        };
         let words = words.map(|word| known(word).ok_or_else(|| shown(word)));
         Ok(EventFilter { words: words.collect::<Result<Vec<Word>, String>>()? })
     }
@@ -75,6 +82,11 @@ impl EventFilter {
     /// Whether the filter names this news about the agent itself. `*` means only events that Serf's agent has too.
     pub(crate) fn names(&self, contact: Contact) -> bool {
         self.words.contains(&Word::Contact(contact))
+    }
+
+    /// Whether the filter names the changes of services.
+    pub(crate) fn names_services(&self) -> bool {
+        self.words.contains(&Word::Services)
     }
 
     /// The words of the list, as they are written in a filter.
@@ -137,6 +149,7 @@ impl Word {
             Word::Members(kind) => kind.name().as_bytes().to_vec(),
             Word::User(name) => named("user", name),
             Word::Query(name) => named("query", name),
+            Word::Services => EVENT.into(),
             Word::Contact(contact) => contact.name().as_bytes().to_vec(),
         }
     }

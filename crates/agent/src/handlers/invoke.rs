@@ -78,6 +78,14 @@ impl Invoker {
         }
     }
 
+    /// Gives changes of services to the handlers that name them.
+    pub(crate) fn on_services(&mut self, changes: &[crate::services::listing::Instance], cx: &mut Cx<'_>) {
+        let wanted = self.lanes_for(EventFilter::names_services);
+        if !wanted.is_empty() {
+            self.begin(wanted, &Job::of_services(crate::services::changes::lines(changes)), cx);
+        }
+    }
+
     /// Places of the handlers with such a filter.
     fn lanes_for(&self, is_wanted: impl Fn(&EventFilter) -> bool) -> Vec<usize> {
         (0..self.lanes.len()).filter(|place| is_wanted(&self.lanes[*place].handler.filter)).collect()

@@ -7,6 +7,7 @@ use crate::cluster::certainty::Contact;
 use crate::escape;
 use crate::handlers::handler::{Handler, MEMBER_KINDS};
 use crate::io::Spawn;
+use crate::services::changes::EVENT;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::member::{Event, Member, MemberEventKind, QueryKey, Tags};
@@ -93,6 +94,11 @@ impl Job {
         Job { kind: contact.name(), query: None, members: None, variables: Vec::new(), stdin: Arc::default() }
     }
 
+    /// Makes the job for changes of services, with a line for each.
+    pub(crate) fn of_services(lines: Vec<u8>) -> Job {
+        Job { kind: EVENT, query: None, members: None, variables: Vec::new(), stdin: lines.into() }
+    }
+
     /// Makes the job again that had this kind, these [`values`](Job::values) and this input. Nobody waits for the answer
     /// any more if it is a query. `None` if there is no such job.
     pub(crate) fn restored(kind: &str, values: Vec<Text>, stdin: &[u8]) -> Option<Job> {
@@ -103,6 +109,7 @@ impl Job {
             return Some(Job::of_contact(contact));
         }
         let (kind, names) = match kind {
+            EVENT => return Some(Job::of_services(stdin.to_vec())),
             "user" => ("user", &EVENT_VARIABLES[..2]),
             "query" => (QUERY, &EVENT_VARIABLES[2..]),
             _ => return None,

@@ -28,9 +28,9 @@ impl Answering {
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews) {
         self.questions.retain(|question| question.call != call);
         if let CallNews::Heard { body, .. } = news
-            && let Some(Words::Heed { node, out }) = Words::decode(body)
+            && let Some(Words::Heed { node, out, services }) = Words::decode(body)
         {
-            let saying = Saying::new(node.into(), out.map(Into::into));
+            let saying = Saying::new(node.into(), [out, services].map(|tag| tag.map(Into::into)));
             self.questions.push(Question { call, saying, told: String::new() });
         }
     }

@@ -3,14 +3,14 @@
 //! Agents of Serf and of older releases cannot say, so they get a time ([`HEED_MUTE`]). Invariant: each client is answered
 //! once, when its time is over at the latest.
 
-use super::Saying;
+use super::{Said, Saying};
 use crate::cx::Cx;
 use crate::errand::{Errand, Ticket, Waiter};
 use crate::follow::Follower;
-use crate::follow::host::OUT;
 use crate::limits::{HEED_CALLS, HEED_LAG, HEED_MUTE, HEED_NAMED, HEED_RETRY};
 use crate::names::Names;
 use crate::words::Words;
+use crate::work::Work;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -22,15 +22,6 @@ use villein_rpc::Reply as Body;
 use villein_rpc::request;
 use villein_rpc::response::Finding;
 
-/// State of this host, beside what its members know.
-#[derive(Debug, Default)]
-pub(crate) struct Own {
-    /// Reasons why it takes no work.
-    pub(crate) out: Vec<String>,
-    /// Duties that still run here.
-    pub(crate) duties: Vec<String>,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Asking {
     clients: BTreeMap<Ticket, Client>,
@@ -41,6 +32,8 @@ pub(crate) struct Asking {
 #[derive(Debug)]
 struct Client {
     until: Instant,
+    /// The service that it means; empty for the host.
+    service: Text,
     /// Whether it waits until this host takes work, or until it takes none.
     wants_work: bool,
     /// Whether it also waits for the end of duties.
@@ -83,7 +76,12 @@ enum Step {
 impl Asking {
     pub(crate) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
         let until = cx.clock.now + Duration::from_nanos(wanted.timeout);
-        let client_of = Client { until, wants_work: wanted.work, wants_duties: wanted.duties };
+        let client_of = Client {
+            until,
+            service: wanted.service.clone(),
+            wants_work: wanted.work,
+            wants_duties: wanted.duties,
+        };
         self.clients.insert(client, client_of);
     }
 
@@ -135,40 +133,35 @@ impl Asking {
     pub(crate) fn on_tick(
         &mut self,
         (follower, names): (&mut Follower, &mut Names),
-        own: impl FnOnce() -> Own,
+        (work, duties): (&Work, &crate::duties::Duties),
         cx: &mut Cx<'_>,
     ) {
         if self.clients.is_empty() {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
             return;
         }
-        let out = cx.node.local_member().tags.remove(OUT.as_bytes());
-        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.saying.out != out) {
+        let said = super::said(&cx.node.local_member());
+        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.saying.said != said) {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
-            self.inquiry = Some(Inquiry::new(out, cx));
+            self.inquiry = Some(Inquiry::new(said, cx));
         }
         let Some(inquiry) = &mut self.inquiry else { return };
-        let (own, now) = (own(), cx.clock.now);
+        let now = cx.clock.now;
         let obstacles = inquiry.obstacles((follower, names), cx);
         inquiry.next = inquiry.next_look(now);
+        let own = |client: &Client| {
+            let running = duties
+                .running()
+                .filter(|_| client.wants_duties)
+                .map(|duty| format!("the duty {duty} still runs here"));
+            work.obstacles(&client.service, client.wants_work).into_iter().chain(running).collect::<Vec<_>>()
+        };
         let is_over = |_: &Ticket, client: &mut Client| {
-            let is_true = if client.wants_work { own.out.is_empty() } else { !own.out.is_empty() };
-            let is_free = !client.wants_duties || own.duties.is_empty();
-            is_true && is_free && obstacles.is_empty() || client.until <= now
+            obstacles.is_empty() && own(client).is_empty() || client.until <= now
         };
         for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = obstacles.clone();
-            let name = Text::from(cx.node.name());
-            if wanted.wants_work {
-                left.extend(own.out.iter().map(|why| (name.clone(), why.clone())));
-            } else if own.out.is_empty() {
-                left.push((name.clone(), "takes work again".to_owned()));
-            }
-            if wanted.wants_duties {
-                left.extend(
-                    own.duties.iter().map(|duty| (name.clone(), format!("the duty {duty} still runs here"))),
-                );
-            }
+            left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let left = left.into_iter().map(finding).take(HEED_NAMED).collect();
@@ -184,7 +177,7 @@ impl Asking {
 }
 
 impl Inquiry {
-    fn new(out: Option<Text>, cx: &Cx<'_>) -> Inquiry {
+    fn new(said: Said, cx: &Cx<'_>) -> Inquiry {
         let now = cx.clock.now;
         let name = Text::from(cx.node.name());
         let live = cx.node.members().filter(|member| member.status == Status::Alive && member.name != name);
@@ -194,7 +187,7 @@ impl Inquiry {
             (member.name, Other { to, step, why: "has not answered yet".to_owned() })
         };
         let others = live.map(other).collect();
-        let saying = Saying::new(name, out);
+        let saying = Saying::new(name, said);
         Inquiry { saying, began: now, changes: cx.node.changes(), others, heeded: None, next: None }
     }
 
@@ -242,8 +235,8 @@ impl Inquiry {
         let is_due = |other: &Other| matches!(other.step, Step::Waiting(at) if at <= now);
         for (name, other) in self.others.iter_mut().filter(|(_, other)| is_due(other)).take(room) {
             other.step = Step::Calling;
-            let out = self.saying.out.as_deref();
-            let body = Words::Heed { node: &self.saying.node, out }.encode();
+            let [out, services] = self.saying.said.each_ref().map(Option::as_deref);
+            let body = Words::Heed { node: &self.saying.node, out, services }.encode();
             cx.command(Waiter::Heed(name.clone()), Command::Call { to: other.to, body });
         }
     }

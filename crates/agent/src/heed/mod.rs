@@ -1,6 +1,6 @@
 //! `drain` returns when it is true: every member has followed what this host says of its work.
 //!
-//! A host takes work or not, and says so in a tag ([`OUT`]). A member has followed when its files are written, their
+//! A host and its services take work or not, and it says so in its tags. A member has followed when its files are written, their
 //! service has read them, and its DNS answers accordingly. `asking` is the side of the host, which calls each live member;
 //! `answering` that of the members. Both use [`Saying`], because the host has files of its own as well.
 //!
@@ -9,14 +9,14 @@
 mod answering;
 mod asking;
 
-pub(crate) use self::asking::Own;
-
 use self::answering::Answering;
 use self::asking::Asking;
 use crate::cx::Cx;
 use crate::follow::Follower;
 use crate::follow::host::OUT;
 use crate::names::Names;
+use crate::services::SERVICES;
+use villein_core::member::Member;
 use villein_core::text::Text;
 
 /// Both sides of this agent.
@@ -26,26 +26,31 @@ pub(crate) struct Heed {
     pub(crate) answering: Answering,
 }
 
+/// The tags [`OUT`] and [`SERVICES`] of a host.
+type Said = [Option<Text>; 2];
+
+fn said(member: &Member) -> Said {
+    [OUT, SERVICES].map(|name| member.tags.get(name.as_bytes()).cloned())
+}
+
 /// What a host says of its work, and how far this agent has followed.
 #[derive(Debug)]
 struct Saying {
     node: Text,
-    /// Why the host takes no work; `None` if it does.
-    out: Option<Text>,
+    said: Said,
     /// State of the member table in which this agent knew it first.
     known: Option<u64>,
 }
 
 impl Saying {
-    fn new(node: Text, out: Option<Text>) -> Saying {
-        Saying { node, out, known: None }
+    fn new(node: Text, said: Said) -> Saying {
+        Saying { node, said, known: None }
     }
 
     /// Why this agent has not followed yet; `None` if it has.
     fn obstacle(&mut self, follower: &mut Follower, names: &mut Names, cx: &Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
-        let Some(member) = member.filter(|member| member.tags.get(OUT.as_bytes()) == self.out.as_ref())
-        else {
+        let Some(member) = member.filter(|member| said(member) == self.said) else {
             self.known = None;
             return Some("has not heard of it yet".to_owned());
         };

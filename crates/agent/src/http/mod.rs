@@ -28,7 +28,7 @@ use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
 use crate::status::{self, StatusErrand, Viewer};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -302,17 +302,7 @@ impl Http {
         | Event::QueryFailed { key, .. }
         | Event::QueryDone { key }) = event
         else {
-            if !cx.config.answers_http && self.journal.is_none() {
-                return;
-            }
-            let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
-            let Some(fields) = records::event(event, cx.clock, cx.node) else { return };
-            let record = journal.push(fields);
-            let streams = self.sessions.values().filter(|session| session.is_streaming());
-            for conn in streams.map(|session| session.conn).collect::<Vec<_>>() {
-                self.send(conn, &record, cx);
-            }
-            return;
+            return self.publish(|cx| records::event(event, cx.clock, cx.node), cx);
         };
         let Some(&conn) = self.queries.get(key) else { return };
         let Some(session) = self.sessions.get_mut(&conn) else { return };
@@ -325,6 +315,24 @@ impl Http {
                 return self.close(conn, cx);
             }
             self.run(conn, standing, cx);
+        }
+    }
+
+    /// Sends the record with these fields to all streams, and keeps it for those that come back.
+    pub(crate) fn publish(
+        &mut self,
+        fields: impl FnOnce(&Cx<'_>) -> Option<Map<String, Value>>,
+        cx: &mut Cx<'_>,
+    ) {
+        if !cx.config.answers_http && self.journal.is_none() {
+            return;
+        }
+        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let Some(fields) = fields(cx) else { return };
+        let record = journal.push(fields);
+        let streams = self.sessions.values().filter(|session| session.is_streaming());
+        for conn in streams.map(|session| session.conn).collect::<Vec<_>>() {
+            self.send(conn, &record, cx);
         }
     }
 

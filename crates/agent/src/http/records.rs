@@ -7,6 +7,8 @@ use crate::gojson::Lossy;
 use crate::io::Clock;
 use crate::report::log::civil_date;
 use crate::rpc::records;
+use crate::services::changes::EVENT;
+use crate::services::listing::Instance;
 use serde_json::{Map, Value, json};
 use villein_core::Node;
 use villein_core::member::{Event, Member};
@@ -36,6 +38,16 @@ pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<Stri
     record.insert("time".to_owned(), time(clock.unix_seconds).into());
     record.extend(rest.into_iter().map(|(key, value)| (key.to_owned(), value)));
     Some(record)
+}
+
+/// The fields of the event about these changes of services.
+pub(crate) fn services(changes: &[Instance], clock: Clock) -> Map<String, Value> {
+    let fields = [
+        ("type", EVENT.into()),
+        ("time", time(clock.unix_seconds).into()),
+        ("services", crate::services::listing::json(changes)),
+    ];
+    fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
 fn named(name: &[u8], payload: Option<&[u8]>) -> Vec<(&'static str, Value)> {

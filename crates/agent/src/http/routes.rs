@@ -9,11 +9,13 @@ use super::request::{Method, Request};
 use crate::access::Need;
 use crate::cluster::certainty::Standing;
 use crate::cx::Cx;
-use crate::follow::contents::Form;
+use crate::follow::choice::Choice;
+use crate::follow::contents::{Form, OWN_PORT};
 use crate::follow::host::Host;
 use crate::gojson::Object;
 use crate::rpc::filter::Filter;
 use crate::rpc::stats;
+use crate::services::listing::{self, state};
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::Node;
@@ -48,7 +50,8 @@ fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
         ["metrics"] | ["v1", "info" | "coordinates"] => (Method::Get, Need::Read, &[]),
         ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
         ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
-        ["v1", "targets"] => (Method::Get, Need::Read, &["port", "name", "status", "tag"]),
+        ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
+        ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state"]),
         ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
         ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
         ["v1", "queries", _] => (Method::Post, Need::Change, &["timeout", "node", "tag"]),
@@ -120,21 +123,24 @@ pub(super) fn next(
             return Next::Events { for_browser: request.accept.contains("text/event-stream"), since };
         }
         ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
-        ["v1", "events", _] => {
-            let coalesce = match request.parameter("coalesce").map(Text::as_bytes) {
-                None | Some(b"true") => true,
-                Some(b"false") => false,
-                Some(_) => return Next::Answer(refuse(400, "coalesce is true or false")),
-            };
-            let payload = (!body.is_empty()).then(|| body.into());
-            return Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce });
-        }
+        ["v1", "services", ref name @ ..] => services(name.first().copied(), request, cx),
+        ["v1", "events", _] => return fire(request, body),
         _ => match Asking::of(request, &request.path[2], body, cx.node) {
             Ok((asking, params)) => return Next::Ask(asking, params),
             Err(why) => Err(why),
         },
     };
     Next::Answer(result.unwrap_or_else(|why| refuse(400, &why)))
+}
+
+fn fire(request: &Request, body: &[u8]) -> Next {
+    let coalesce = match request.parameter("coalesce").map(Text::as_bytes) {
+        None | Some(b"true") => true,
+        Some(b"false") => false,
+        Some(_) => return Next::Answer(refuse(400, "coalesce is true or false")),
+    };
+    let payload = (!body.is_empty()).then(|| body.into());
+    Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce })
 }
 
 fn wrong_method(wanted: Method, path: &[&str]) -> Answer {
@@ -194,19 +200,40 @@ fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
     Ok(line(&json!({"members": members})))
 }
 
-fn targets(request: &Request, cx: &Cx<'_>) -> Result<Answer, String> {
+fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let service = request.parameter("service");
+    let port = match request.parameter("port") {
+        None if service.is_some() => Some(OWN_PORT),
+        port => port.and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0),
+    };
     let port =
-        request.parameter("port").and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0);
-    let port = port.ok_or("the port that Prometheus asks is missing, or none: write port=9100")?;
-    let filter = filter(request, "alive|failed")?;
+        port.ok_or("the port that Prometheus asks is missing, or none: write port=9100, or service=NAME")?;
+    let choice =
+        Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
     if let Some((_, why)) = cx.doubt {
         // After an error Prometheus keeps its targets. A shorter list would end alarms.
         return Ok(refuse(503, why));
     }
-    let chosen = cx.node.members().filter(|member| filter.matches(member));
-    let hosts: Vec<Host> = chosen.map(|member| Host::of(&member, cx.node)).collect();
-    let contents = Form::Prometheus { port }.render(&hosts, &Host::default(), None)?;
-    Ok(Answer::new(JSON, contents.bytes))
+    let form = Form::Prometheus { port };
+    let chosen = choice.of(&form, cx.roster.records(cx.node).iter(), |_| None);
+    Ok(Answer::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
+}
+
+fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let states = [state::WELL, state::ILL, state::STARTING, state::DRAINED, state::OUT, state::FAILED];
+    let wanted = request.parameter("state");
+    if wanted.is_some_and(|wanted| !states.iter().any(|state| *wanted == **state)) {
+        return Err(format!("state is one of {}", states.join(", ")));
+    }
+    if let Some((_, why)) = cx.doubt {
+        return Ok(refuse(503, why));
+    }
+    let members = cx.roster.records(cx.node);
+    let mut all = listing::of(members.iter());
+    all.retain(|one| {
+        name.is_none_or(|name| one.service == name) && wanted.is_none_or(|state| *state == *one.state)
+    });
+    Ok(Answer::new(JSON, line(&json!({"services": listing::json(&all)}))))
 }
 
 fn info(with_commands: bool, cx: &Cx<'_>) -> Answer {

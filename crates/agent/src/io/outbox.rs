@@ -1,8 +1,8 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
 use super::{
-    Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Process,
-    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
+    Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe,
+    Process, Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
 };
 use std::fmt;
 use std::net::SocketAddr;
@@ -41,6 +41,7 @@ enum Entry {
     Keep(Option<(ChildId, bool)>, Range<usize>),
     KeepOnly(Range<usize>),
     Adopt(ChildId, Process),
+    Probe(ChildId, Probe),
 }
 
 impl Outbox {
@@ -79,6 +80,7 @@ impl Outbox {
                 })
             }
             Entry::KeepOnly(range) => Action::Keep(KeepOp::Replace(Contents(self.at(range)))),
+            Entry::Probe(id, probe) => Action::Probe { id: *id, probe },
             Entry::Adopt(id, process) => Action::Adopt { id: *id, process },
         })
     }
@@ -165,6 +167,10 @@ impl Outbox {
 
     pub(crate) fn adopt(&mut self, id: ChildId, process: Process) {
         self.entries.push(Entry::Adopt(id, process));
+    }
+
+    pub(crate) fn probe(&mut self, id: ChildId, probe: Probe) {
+        self.entries.push(Entry::Probe(id, probe));
     }
 
     pub(crate) fn read_config(&mut self, paths: Vec<PathBuf>) {

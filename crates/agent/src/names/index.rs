@@ -6,6 +6,7 @@
 
 use super::message::is_label;
 use crate::follow::host::OUT;
+use crate::services::{self, SERVICES, State};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,7 +17,10 @@ use villein_core::time::Duration;
 /// Tag with the port of the service that a member offers.
 const PORT: &str = "port";
 
-/// A live member.
+/// Label below which services have their names, as if it were a tag.
+const SERVICE: &[u8] = b"service";
+
+/// A live member, or one of its services.
 #[derive(Debug, PartialEq)]
 pub(super) struct Host {
     /// Name below the domain, if the member has one.
@@ -30,7 +34,7 @@ pub(super) struct Host {
 /// All live members.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// The members, nearest first. The other fields have their places here.
+    /// The members, nearest first, and behind them their services. The other fields have their places here.
     hosts: Vec<Host>,
     by_name: BTreeMap<Vec<u8>, usize>,
     /// Members that take work, by the name and then by the value of each tag.
@@ -71,13 +75,33 @@ impl Index {
         // Members come sorted by name, and those at the same distance stay so.
         members.sort_by_key(|(distance, _)| *distance);
         let mut index = Index { by_name: names(&members), ..Index::default() };
-        for (place, (_, member)) in members.into_iter().enumerate() {
+        let (count, mut services) = (members.len(), Vec::new());
+        for (place, (_, mut member)) in members.into_iter().enumerate() {
+            let offered = services::of(&member.tags);
+            member.tags.remove(SERVICES.as_bytes());
             let label = label(&member.name).filter(|label| index.by_name.get(&lower(label)) == Some(&place));
             if member.status == Status::Alive && !member.tags.contains_key(OUT.as_bytes()) {
-                for (name, value) in
-                    member.tags.iter().filter(|(name, value)| is_label(name) && is_label(value))
+                // A service counts instead of a tag that says the same.
+                let is_service = |name: &[u8], value: &[u8]| {
+                    name.eq_ignore_ascii_case(SERVICE)
+                        && offered.iter().any(|one| value.eq_ignore_ascii_case(one.name.as_bytes()))
+                };
+                for (name, value) in member
+                    .tags
+                    .iter()
+                    .filter(|(name, value)| is_label(name) && is_label(value) && !is_service(name, value))
                 {
                     slot(slot(&mut index.by_tag, &lower(name)), &lower(value)).push(place);
+                }
+                for service in offered.iter().filter(|service| service.state == State::Well) {
+                    slot(slot(&mut index.by_tag, SERVICE), &lower(service.name.as_bytes()))
+                        .push(count + services.len());
+                    services.push(Host {
+                        label: label.map(Box::from),
+                        ip: member.addr.ip(),
+                        port: Some(service.port),
+                        tags: Tags::new(),
+                    });
                 }
             }
             let ip = member.addr.ip();
@@ -87,6 +111,7 @@ impl Index {
             let port = member.tags.get(PORT.as_bytes()).and_then(|port| port_of(port));
             index.hosts.push(Host { label: label.map(Box::from), ip, port, tags: member.tags });
         }
+        index.hosts.append(&mut services);
         index
     }
 
@@ -235,6 +260,20 @@ pub(super) mod tests {
             [Some(1), None, Some(4)]
         );
         assert_eq!((index.at([10, 0, 0, 1].into()).count(), index.tagged(b"role", b"web").count()), (1, 0));
+    }
+
+    #[test]
+    fn a_service_counts_instead_of_the_tag_of_its_name() {
+        let index = index([
+            member(b"a", 1, &[("service", "web"), ("port", "1")]),
+            member(b"b", 2, &[("service", "web"), (SERVICES, "!web:2;+db:5")]),
+            member(b"c", 3, &[("service", "web"), ("port", "1"), (SERVICES, "+Web:3")]),
+            member(b"d", 4, &[(OUT, "drained"), (SERVICES, "+web:4")]),
+        ]);
+        let hosts =
+            |name: &[u8]| index.tagged(SERVICE, name).map(|host| (last(host), host.port)).collect::<Vec<_>>();
+        assert_eq!((hosts(b"web"), hosts(b"db")), (vec![(1, Some(1)), (3, Some(3))], vec![(2, Some(5))]));
+        assert!(!index.has_tag(SERVICES.as_bytes()));
     }
 
     #[test]

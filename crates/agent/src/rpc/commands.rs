@@ -19,6 +19,7 @@ use crate::handlers::handler::EventFilter;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::report::log::level_named;
 use crate::report::throttle::Throttle;
+use crate::services::{self, SERVICES};
 use crate::status::{StatusErrand, Viewer};
 use crate::work::until::Drained;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
@@ -66,7 +67,18 @@ impl Session {
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Leave => self.pass_on(seq, |ticket| Errand::End(EndErrand::LeaveFor(ticket)), cx),
             Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Drain(body) => self.drain(seq, body, cx),
+            Request::Drain(body) => {
+                let drained = drained(body.off, body.seconds, cx);
+                self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Drain(ticket, drained)), cx)
+            }
+            Request::DrainService(body) => {
+                let drained = drained(body.off, body.seconds, cx);
+                self.pass_on(
+                    seq,
+                    |ticket| Errand::Work(WorkErrand::DrainService(ticket, body.name, drained)),
+                    cx,
+                )
+            }
             Request::Heed(body) => {
                 self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Heed(ticket, body)), cx)
             }
@@ -215,17 +227,26 @@ impl Session {
                 cx,
             );
         }
+        if body.tags.keys().chain(&body.delete_tags).any(|name| *name == *SERVICES) {
+            return self.refuse(
+                seq,
+                &format!("only 'services' in the configuration changes the tag {SERVICES}"),
+                cx,
+            );
+        }
         let change = crate::errand::TagChange { delete: body.delete_tags, set: body.tags };
+        let tags = change.applied_to(cx.node.local_member().tags);
+        let services = services::of(&tags);
+        let excess = crate::work::tags::excess(&tags, &services, cx.config.node.protocol);
+        if !services.is_empty() && excess > 0 {
+            return self.refuse(
+                seq,
+                &format!("these tags and the services of this host are {excess} bytes too long together"),
+                cx,
+            );
+        }
         let waiter = Waiter::Rpc(self.wait(seq), RequestKind::Plain);
         cx.errand(Errand::ChangeTags(waiter, change));
-        Outcome::Answered
-    }
-
-    fn drain(&mut self, seq: u64, body: request::Drain, cx: &mut Cx<'_>) -> Outcome {
-        let end = || cx.clock.unix_seconds.saturating_add_unsigned(body.seconds);
-        let drained = Drained { until: (body.seconds > 0).then(end) };
-        let errand = WorkErrand::Drain(self.wait(seq), (!body.off).then_some(drained));
-        cx.errand(Errand::Work(errand));
         Outcome::Answered
     }
 
@@ -342,6 +363,12 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
         RequestKind::Respond | RequestKind::Plain | RequestKind::KeyChange | RequestKind::KeyList => {}
     }
     why.to_string()
+}
+
+fn drained(off: bool, seconds: u64, cx: &Cx<'_>) -> Option<Drained> {
+    (!off).then(|| Drained {
+        until: (seconds > 0).then(|| cx.clock.unix_seconds.saturating_add_unsigned(seconds)),
+    })
 }
 
 /// Reason why this agent cannot know all members; empty if it can.

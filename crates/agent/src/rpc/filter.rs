@@ -53,14 +53,23 @@ impl Filter {
 
     /// Whether all expressions match a member; a missing tag counts as empty.
     pub(crate) fn matches(&self, member: &Member) -> bool {
+        self.matches_all(&member.name, member.status.name().as_bytes(), &member.tags)
+    }
+
+    /// The same for a member as clients get it.
+    pub(crate) fn matches_record(&self, member: &villein_rpc::response::Member) -> bool {
+        self.matches_all(&member.name, &member.status, &member.tags)
+    }
+
+    fn matches_all(&self, name: &[u8], status: &[u8], tags: &villein_core::member::Tags) -> bool {
         let optional =
             |expr: &Option<Expression>, value: &[u8]| expr.as_ref().is_none_or(|expr| expr.is_match(value));
-        optional(&self.name, &member.name)
-            && optional(&self.status, member.status.name().as_bytes())
+        optional(&self.name, name)
+            && optional(&self.status, status)
             && self
                 .tags
                 .iter()
-                .all(|(tag, expr)| expr.is_match(member.tags.get(tag).map_or(&[], |value| value.as_bytes())))
+                .all(|(tag, expr)| expr.is_match(tags.get(tag).map_or(&[], |value| value.as_bytes())))
     }
 }
 

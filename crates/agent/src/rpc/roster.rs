@@ -8,6 +8,7 @@ use std::sync::Arc;
 use villein_core::Node;
 use villein_core::text::Text;
 use villein_rpc::Reply;
+use villein_rpc::response::Member;
 
 /// Encoded lists of members; empty until a client asks for one.
 #[derive(Debug, Default)]
@@ -16,12 +17,35 @@ pub(crate) struct Roster {
     all: Option<Vec<u8>>,
     /// The list that a client of HTTP asked for last, with the parameters of that request.
     chosen: Option<(Vec<(Text, Text)>, Arc<[u8]>)>,
+    records: Option<Records>,
+}
+
+/// All members as records, which files and answers share.
+#[derive(Debug)]
+struct Records {
+    /// State of the member table of which they were made.
+    changes: u64,
+    members: Arc<[Member]>,
+    /// Whether they were used since the node's last tick.
+    is_used: bool,
 }
 
 impl Roster {
-    /// Drops the answers, because the node gets an input.
-    pub(crate) fn forget(&mut self) {
-        *self = Roster::default();
+    /// Drops the answers, because the node gets an input. The records stay for as long as they are used.
+    pub(crate) fn forget(&mut self, is_tick: bool) {
+        self.records.take_if(|records| is_tick && !std::mem::take(&mut records.is_used));
+        (self.all, self.chosen) = (None, None);
+    }
+
+    /// All members, sorted by name.
+    pub(crate) fn records(&mut self, node: &Node) -> Arc<[Member]> {
+        let changes = node.changes();
+        self.records.take_if(|records| records.changes != changes);
+        let members = || node.members().map(|member| records::of_member(&member)).collect();
+        let records =
+            self.records.get_or_insert_with(|| Records { changes, members: members(), is_used: true });
+        records.is_used = true;
+        records.members.clone()
     }
 
     /// Body of the answer with all members, encoded if necessary.

@@ -74,7 +74,12 @@ pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
         stats.insert("doubt".into(), section([("reason", why.into())]));
     }
     let duties = duties(cx);
-    let lists = [("checks", &cx.counters.checks), ("duties", &duties), ("files", &cx.counters.files)];
+    let lists = [
+        ("checks", &cx.counters.checks),
+        ("duties", &duties),
+        ("files", &cx.counters.files),
+        ("services", &cx.counters.services),
+    ];
     for (name, lines) in lists {
         if !lines.is_empty() {
             let lines = lines.iter().map(|(key, value)| (Text::from(&**key), Text::from(&**value)));

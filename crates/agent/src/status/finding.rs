@@ -14,12 +14,13 @@ pub(crate) mod kind {
     pub(crate) const KEY: &str = "key";
     pub(crate) const OVERLOAD: &str = "overload";
     pub(crate) const PORT: &str = "port";
+    pub(crate) const SERVICE: &str = "service";
     pub(crate) const SETTINGS: &str = "settings";
     pub(crate) const STUCK: &str = "stuck";
     pub(crate) const WRITE: &str = "write";
     /// Faults that an agent finds on its own host and counts in a metric. A lost contact has a metric of its own.
-    pub(crate) const COUNTED: [&str; 10] =
-        [CHECK, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SETTINGS, STUCK, WRITE];
+    pub(crate) const COUNTED: [&str; 11] =
+        [CHECK, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, WRITE];
 
     pub(crate) const CONTACT: &str = "contact";
     pub(crate) const CLOCK: &str = "clock";

@@ -5,6 +5,7 @@
 use crate::cx::Cx;
 use crate::follow::host::OUT;
 use crate::limits::{HISTORY, HISTORY_TOGETHER, WHY_DAY};
+use crate::services::{self, SERVICES};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
@@ -17,6 +18,8 @@ pub(crate) struct History {
     pub(super) event: Option<Change>,
     /// Why members take no work, as last seen.
     out: BTreeMap<Text, Text>,
+    /// The tags with the services of members, as last seen.
+    services: BTreeMap<Text, Text>,
     /// Time at which this agent met its first other member.
     met: Option<Instant>,
 }
@@ -56,7 +59,7 @@ impl History {
             Some(why) => self.out.insert(member.name.clone(), why.clone()),
             None => self.out.remove(&member.name),
         };
-        let now = cx.clock.now;
+        let (now, services) = (cx.clock.now, self.change_of_services(kind, member));
         Some(match kind {
             MemberEventKind::Join if *member.name == *cx.node.name() => return None,
             // The first members that an agent meets were there before it.
@@ -70,11 +73,28 @@ impl History {
             MemberEventKind::Leave => "left".to_owned(),
             MemberEventKind::Failed => "failed".to_owned(),
             MemberEventKind::Reap => "was forgotten".to_owned(),
-            MemberEventKind::Update if before.as_ref() == out => "changed its tags".to_owned(),
+            MemberEventKind::Update if before.as_ref() == out => {
+                services.unwrap_or_else(|| "changed its tags".to_owned())
+            }
             MemberEventKind::Update => {
                 out.map_or_else(|| "takes work again".to_owned(), |why| format!("takes no work: {why}"))
             }
         })
+    }
+
+    fn change_of_services(&mut self, kind: MemberEventKind, member: &Member) -> Option<String> {
+        let before = match member.tags.get(SERVICES.as_bytes()).filter(|_| kind != MemberEventKind::Reap) {
+            Some(tag) => self.services.insert(member.name.clone(), tag.clone()),
+            None => self.services.remove(&member.name),
+        };
+        let (before, now) = (services::read(&before.unwrap_or_default()), services::of(&member.tags));
+        let changed = now
+            .iter()
+            .filter(|new| !before.iter().any(|old| (&old.name, old.state) == (&new.name, new.state)));
+        let changed = changed.map(|new| format!("{} {}", new.name, new.state.reason().unwrap_or("is well")));
+        let gone = before.iter().filter(|old| !now.iter().any(|new| new.name == old.name));
+        let all: Vec<String> = changed.chain(gone.map(|old| format!("{} is removed", old.name))).collect();
+        (!all.is_empty()).then(|| format!("(service {})", all.join(", ")))
     }
 
     /// The changes of the last day, the newest first.

@@ -7,7 +7,7 @@ use villein_rpc::response::{Status, StatusFault, StatusItem};
 /// One line of JSON. Each list stands under its title in lower case, with `_` for spaces.
 pub fn json(status: &Status) -> String {
     let fault = |fault: &StatusFault| {
-        let StatusFault { weight, kind, subject, text: words, remedy, hosts } = fault;
+        let StatusFault { weight, kind, subject, text: words, remedy, hosts, .. } = fault;
         let hosts: Vec<Value> = hosts.iter().map(|host| text(host)).collect();
         json!({"weight": text(weight), "kind": text(kind), "subject": text(subject), "text": text(words), "remedy": text(remedy), "hosts": hosts})
     };

@@ -8,6 +8,7 @@ use super::report::Report;
 use crate::cx::Cx;
 use crate::follow::host::{Host, OUT};
 use crate::limits::HISTORY_SHOWN;
+use crate::services::listing::{self, Instance};
 use crate::why::absence;
 use villein_core::member::Member;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
@@ -43,8 +44,10 @@ pub(super) fn view(
     };
     let changes = history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
     let seen = account.traces.into_iter().filter(|trace| account.failures > 0 || trace.kind != "heard");
+    let (_, checks): (_, Vec<StatusItem>) = details("Services");
     let lists = [
         ("About", about(member, known, cx)),
+        ("Services", services(member, &checks)),
         details("Checks"),
         details("Files"),
         details("Duties"),
@@ -69,6 +72,18 @@ pub(super) fn view(
     )
 }
 
+/// The services of a member, with what it has said of their `checks`.
+fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
+    let line = |one: Instance| {
+        let check = checks
+            .iter()
+            .find(|check| check.name == *one.service)
+            .map(|check| format!("; its check {}", check.text));
+        item(one.service, format!("port {}, {}{}", one.addr.port(), one.state, check.unwrap_or_default()))
+    };
+    listing::of([&crate::rpc::records::of_member(member)]).into_iter().map(line).collect()
+}
+
 fn about(member: &Member, report: Option<&Report>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let release = match report {
         Some(report) => Some(report.version.as_str()),
@@ -80,8 +95,11 @@ fn about(member: &Member, report: Option<&Report>, cx: &Cx<'_>) -> Vec<StatusIte
         (Some(reasons), Some(report)) => Some(with_age(&reasons.to_string(), report.drained)),
         _ => out_of_service(member, None, cx).map(|item| item.text.to_string()),
     };
-    let tags =
-        member.tags.iter().filter(|(name, _)| **name != *OUT).map(|(name, value)| format!("{name}={value}"));
+    let tags = member
+        .tags
+        .iter()
+        .filter(|(name, _)| !crate::work::tags::is_of_agent(name))
+        .map(|(name, value)| format!("{name}={value}"));
     let rtt_ms = Host::of(member, cx.node).rtt_ms.filter(|_| *member.name != *cx.node.name());
     let facts = [
         ("address", Some(member.socket_addr().to_string())),

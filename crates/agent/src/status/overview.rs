@@ -6,6 +6,8 @@ use super::report::{Gathered, is_there};
 use crate::cx::Cx;
 use crate::follow::host::OUT;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
+use crate::services::{self, listing};
+use crate::work::tags::is_of_agent;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{Absence, Member, Status as State};
 use villein_core::note::Level;
@@ -61,8 +63,11 @@ pub(super) fn of_cluster(
             .map(|event| timed(cx.clock.now.since(event.at), "event", event.name.to_string(), cx)),
     );
     last.sort_by_key(|item| -item.at);
+    let out =
+        |host| out_of_service(host, gathered, cx).into_iter().chain(drained_services(host, gathered, cx));
     let lists = [
-        ("Out of service", hosts.iter().filter_map(|host| out_of_service(host, gathered, cx)).collect()),
+        ("Out of service", hosts.iter().flat_map(out).collect()),
+        ("Services", offered(&hosts)),
         ("Duties", gathered.map(held).unwrap_or_default()),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
@@ -119,7 +124,15 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Finding) -> StatusFault {
     let hosts = if finding.kind == kind::NOBODY { Vec::new() } else { hosts };
     let (weight, kind, remedy) =
         (finding.weight.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
-    StatusFault { weight, kind, subject: subject.into(), text: text.into(), remedy, hosts }
+    StatusFault {
+        weight,
+        kind,
+        subject: subject.into(),
+        text: text.into(),
+        why: finding.why.as_str().into(),
+        remedy,
+        hosts,
+    }
 }
 
 /// Lines for the failed hosts. What they have in common stands before their names, because it points to the cause.
@@ -127,7 +140,7 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
     let mut failed: BTreeMap<Text, Finding> = failed.into_iter().collect();
     let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
     for host in hosts.iter().filter(|_| failed.len() >= FAILED_TOGETHER) {
-        for tag in host.tags.iter().filter(|(name, _)| **name != *OUT) {
+        for tag in host.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
             tagged.entry(tag).or_default().push(&host.name);
         }
     }
@@ -146,6 +159,7 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
             kind: kind::FAILED.into(),
             subject: subject.into(),
             text: text.into(),
+            why: Text::default(),
             remedy,
             hosts,
         }
@@ -204,6 +218,49 @@ pub(super) fn out_of_service(host: &Member, gathered: Option<&Gathered>, cx: &Cx
     let own = || u64::try_from(cx.clock.unix_seconds.saturating_sub(cx.counters.drained_at?)).ok();
     let seconds = if *host.name == *cx.node.name() { own() } else { reported() };
     Some(item(host.name.clone(), with_age(&reasons, seconds)))
+}
+
+fn drained_services(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let age = |name: &str| {
+        let (all, later) = if *host.name == *cx.node.name() {
+            (&super::report::drained_services(cx), 0)
+        } else {
+            let gathered = gathered?;
+            (
+                &gathered.reports.get(&host.name)?.as_ref().ok()?.drained_services,
+                cx.clock.now.since(gathered.at).as_secs(),
+            )
+        };
+        all.iter().find(|(known, _)| known == name).map(|(_, seconds)| seconds.saturating_add(later))
+    };
+    let drained = services::of(&host.tags)
+        .into_iter()
+        .filter(|one| one.state == services::State::Drained && host.status == State::Alive);
+    drained
+        .map(|one| {
+            item(host.name.clone(), format!("service {} {}", one.name, with_age("drained", age(&one.name))))
+        })
+        .collect()
+}
+
+/// For each service the number of hosts on which it gets work.
+fn offered(hosts: &[Member]) -> Vec<StatusItem> {
+    let hosts: Vec<_> = hosts
+        .iter()
+        .filter(|host| host.tags.contains_key(services::SERVICES.as_bytes()))
+        .map(crate::rpc::records::of_member)
+        .collect();
+    let line = |all: &[listing::Instance]| {
+        let well = all.iter().filter(|one| one.state == listing::state::WELL).count();
+        let text = match all {
+            [one] if well == 1 => format!("on {}", one.host),
+            _ if well == all.len() => format!("on {well} hosts"),
+            _ if well == 0 => "on nobody".to_owned(),
+            _ => format!("on {well} of {} hosts", all.len()),
+        };
+        item(all[0].service.as_str(), text)
+    };
+    listing::of(&hosts).chunk_by(|one, other| one.service == other.service).map(line).collect()
 }
 
 /// Adds to the reasons of a host since when it is drained.

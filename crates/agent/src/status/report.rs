@@ -27,6 +27,8 @@ pub(crate) struct Report {
     pub(super) findings: Vec<Finding>,
     /// Seconds since it was drained.
     pub(super) drained: Option<u64>,
+    /// The same for each of its services that is drained.
+    pub(super) drained_services: Vec<(String, u64)>,
     /// Its knowledge as a voter, and the offers of hosts.
     pub(crate) voter: Option<(KnownLeases, Vec<(Text, Offer)>)>,
     /// State of its checks, files and duties, if that was asked for: title, name, text.
@@ -44,6 +46,7 @@ impl Report {
         if has_details {
             for (title, lines) in [
                 ("Checks", &cx.counters.checks),
+                ("Services", &cx.counters.services),
                 ("Files", &cx.counters.files),
                 ("Duties", &stats::duties(cx)),
             ] {
@@ -56,8 +59,16 @@ impl Report {
             .drained_at
             .map(|at| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0));
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Report { version, unix_seconds: cx.clock.unix_seconds, findings, drained, voter: None, details }
-            .bounded()
+        Report {
+            version,
+            unix_seconds: cx.clock.unix_seconds,
+            findings,
+            drained,
+            drained_services: drained_services(cx),
+            voter: None,
+            details,
+        }
+        .bounded()
     }
 
     /// Reads the answer of another agent, or says why there is none.
@@ -71,6 +82,9 @@ impl Report {
     fn bounded(mut self) -> Report {
         self.findings.sort_by_key(|finding| finding.weight);
         self.findings.truncate(REPORT_FINDINGS);
+        self.drained_services.retain(|(name, _)| crate::services::is_name(name.as_bytes()));
+        self.drained_services.truncate(REPORT_FINDINGS);
+        self.drained_services.shrink_to_fit();
         let texts = self
             .findings
             .iter_mut()
@@ -81,6 +95,12 @@ impl Report {
         }
         self
     }
+}
+
+/// The drained services of this host, each with the seconds since then.
+pub(super) fn drained_services(cx: &Cx<'_>) -> Vec<(String, u64)> {
+    let age = |at: i64| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0);
+    cx.counters.drained_services.iter().map(|(name, at)| (name.clone(), age(*at))).collect()
 }
 
 /// Whether a member can be asked for a report now.

@@ -1,36 +1,37 @@
-//! Whether this host takes work: not while an operator has drained it, not while one of its checks fails, and not while the
-//! machine shuts down.
+//! Whether this host and its services take work: not while an operator has drained them, not while a check fails, and not
+//! while the machine shuts down.
 //!
-//! The host stays a member. The reason travels as the tag [`OUT`], which agents of Serf and of older releases carry too,
-//! so templates and names leave the host out everywhere. This part alone sets the tag: commands and the configuration
-//! leave it as it is.
+//! The host stays a member. Its reason travels as the tag [`OUT`], and its services as [`SERVICES`]. Agents of Serf and of
+//! older releases carry both. This part alone sets them: commands and the configuration leave them as they are.
 //!
-//! Invariant: whenever no change of tags is under way, the tag says what this part knows.
+//! Invariant: whenever no change of tags is under way, the tags say what this part knows.
 
+mod check;
 pub mod checks;
+pub(crate) mod offered;
+pub mod tags;
+pub mod test;
 pub(crate) mod until;
 
 use self::checks::Checks;
+use self::offered::Offered;
+use self::tags::Fitted;
 use self::until::Drained;
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::errand::{Errand, TagChange, Ticket};
-use crate::errand::{RequestKind, Waiter};
+use crate::errand::{Errand, RequestKind, TagChange, Ticket, Waiter, WorkErrand};
 use crate::escape;
 use crate::follow::host::OUT;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::WORK_RETRY;
-use std::collections::BTreeMap;
+use crate::services::{self, SERVICES, State};
+use crate::status::finding::{Finding, Weight, kind};
 use villein_core::command::{Command, Reply};
-use villein_core::limits::META;
+use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_core::wire::serf::encode_meta;
-
-/// Value of the tag when the reasons are too long for the node's tags.
-const SHORT: &str = "yes";
 
 /// Word before the time of a drain, in seconds since 1970, in what is kept.
 const SINCE: &str = "since ";
@@ -41,12 +42,17 @@ pub fn is_drain(why: &str) -> bool {
 }
 
 /// Readiness of this host to work.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Work {
     drained: Option<Drained>,
     /// Whether the machine shuts down. That ends with the boot, so nothing keeps it.
     shuts_down: bool,
     checks: Checks,
+    offered: Offered,
+    /// Services for which the tags have no room, as the log has named them.
+    left_out: String,
+    /// Whether checks run: the agent has started, and does not leave.
+    is_running: bool,
     /// What an earlier life has kept about this host.
     before: String,
     /// Whether a change of the tag is under way.
@@ -60,53 +66,69 @@ impl Work {
     /// file knows, and has the node announce it from the beginning. A host with checks takes no work before they have
     /// succeeded, unless its [surroundings](Work::settle_in) say that it is the same boot.
     pub(crate) fn new(config: &mut Config, restored: &Restored, now: Instant) -> Work {
-        let name = Text::from(OUT);
-        let kept = config.node.tags.remove(&name).filter(|_| config.tags_file.is_some());
-        let told = if restored.drained.is_empty() { kept } else { Some(restored.drained.clone()) };
-        let before = told.unwrap_or_default().to_string();
+        let [out, services] = [OUT, SERVICES]
+            .map(|name| config.node.tags.remove(name.as_bytes()).filter(|_| config.tags_file.is_some()));
+        let before = if restored.drained.is_empty() {
+            let drained = services::read(&services.unwrap_or_default())
+                .into_iter()
+                .filter(|service| service.state == State::Drained);
+            let parts = drained.map(|service| format!("service {} drained", service.name));
+            out.map(|out| out.to_string()).into_iter().chain(parts).collect::<Vec<_>>().join("; ")
+        } else {
+            restored.drained.to_string()
+        };
         let checks = Checks::restored(&config.checks, None, now);
-        let (drained, shuts_down, is_telling, retry) = (Drained::read(&before), false, false, None);
-        let work = Work { drained, shuts_down, checks, before, is_telling, retry };
-        if let Some(reasons) = work.told() {
-            let fits = |reasons: &str| {
-                let mut tags = config.node.tags.clone();
-                tags.insert(OUT.into(), reasons.into());
-                let mut bytes = Vec::new();
-                encode_meta(&tags, config.node.protocol, &mut bytes);
-                bytes.len() <= META
-            };
-            if let Some(reasons) = [&reasons, SHORT].into_iter().find(|reasons| fits(reasons)) {
-                config.node.tags.insert(name, reasons.into());
-            }
-        }
+        let offered = Offered::restored(&config.services, &parts(&before), None, now);
+        let work = Work { drained: Drained::read(&before), checks, offered, before, ..Work::default() };
+        let fitted = work.fitted(&config.node.tags, config.node.protocol);
+        config.node.tags.extend(if fitted.excess == 0 { fitted.tags } else { Tags::new() });
         work
     }
 
     /// Lets the last results of the checks count, if this host has not been booted since.
     pub(crate) fn settle_in(&mut self, cx: &mut Cx<'_>) {
-        let reasons: Vec<String> = self.before.split("; ").map(str::to_owned).collect();
-        let since = reasons.iter().find_map(|reason| reason.strip_prefix(SINCE)?.parse().ok());
+        let (kept, boot) = (parts(&self.before), boot(cx));
+        let since = kept.iter().find_map(|part| part.strip_prefix(SINCE)?.parse().ok());
         cx.counters.drained_at = since.filter(|_| self.drained.is_some());
-        if reasons.contains(&boot(cx)) {
-            self.checks = Checks::restored(&cx.config.checks, Some(&reasons), cx.clock.now);
-            self.tell(cx);
+        if !kept.iter().any(|part| part.ends_with(&boot)) {
+            return;
+        }
+        self.checks =
+            Checks::restored(&cx.config.checks, kept.contains(&boot).then_some(&kept[..]), cx.clock.now);
+        self.offered = Offered::restored(&cx.config.services, &kept, Some(&boot), cx.clock.now);
+        self.keep(cx);
+        // A change that waits for the tags file would come after the first contact with others.
+        let (mut tags, (change, _)) = (cx.node.local_member().tags, self.change(cx));
+        if !is_told(&change, &tags) {
+            tags.retain(|name, _| !tags::is_of_agent(name));
+            tags.extend(change.set);
+            cx.command(Waiter::Nobody, Command::SetTags(tags));
         }
     }
 
     /// Starts the checks: the agent runs.
     pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
-        self.checks.begin(cx);
+        self.is_running = true;
+        self.tell_room(cx);
     }
 
     /// Ends the checks: the agent leaves.
     pub(crate) fn stop(&mut self) {
-        self.checks.stop();
+        self.is_running = false;
     }
 
-    /// Takes up the checks of the configuration after it was read.
+    /// Takes up the checks and services of the configuration after it was read.
     pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
         self.checks.replace(cx);
+        self.offered.replace(cx);
         self.tell(cx);
+    }
+
+    /// Looks whether the services fit beside tags that have changed.
+    pub(crate) fn on_tags(&mut self, cx: &mut Cx<'_>) {
+        if self.is_running && self.retry.is_none() && !cx.config.services.is_empty() {
+            self.tell(cx);
+        }
     }
 
     /// Drains the host, or ends that. The client is answered when the cluster has been told.
@@ -114,17 +136,24 @@ impl Work {
         let before = std::mem::replace(&mut self.drained, drained);
         if before.is_some() && drained.is_none() {
             // Services were changed meanwhile. What was known of them says nothing.
-            self.checks.begin_anew(cx.clock.now);
+            self.checks
+                .0
+                .iter_mut()
+                .chain(self.offered.checks_mut())
+                .for_each(|check| check.begin_anew(cx.clock.now));
         }
-        let (change, fits) = self.change(cx);
-        let waiter = Waiter::Rpc(client, RequestKind::Plain);
-        if !fits {
-            // The client hears why. What the cluster cannot be told must not come into force later.
+        let (change, excess) = self.change(cx);
+        if excess > 0 {
+            // What the cluster cannot be told must not come into force later.
             self.drained = before;
-            return cx.errand(Errand::ChangeTags(waiter, change));
+            let why = format!(
+                "the tags of this host are {excess} bytes too long to say that it takes no work: delete or shorten one"
+            );
+            return cx.errand(Errand::Work(WorkErrand::Refuse(client, why)));
         }
         if before.is_none() {
             cx.counters.drained_at = Some(cx.clock.unix_seconds);
+            self.offered.on_host_drained();
         }
         let text = match (drained, self.told()) {
             (Some(drained), _) => format!("this host is {drained}"),
@@ -133,7 +162,25 @@ impl Work {
         };
         cx.log(Level::Info, "agent", &escape::line(text.as_bytes()));
         self.keep(cx);
-        cx.errand(Errand::ChangeTags(waiter, change));
+        cx.errand(Errand::ChangeTags(Waiter::Rpc(client, RequestKind::Plain), change));
+    }
+
+    /// The same for one service.
+    pub(crate) fn drain_service(
+        &mut self,
+        client: Ticket,
+        name: &Text,
+        drained: Option<Drained>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Err(why) = self.offered.drain(name, drained, cx) {
+            return cx.errand(Errand::Work(WorkErrand::Refuse(client, why)));
+        }
+        let state = drained.map_or_else(|| "not drained any more".to_owned(), |drained| drained.to_string());
+        cx.log(Level::Info, "agent", &format!("service '{name}' is {state}"));
+        self.keep(cx);
+        let (change, _) = self.change(cx);
+        cx.errand(Errand::ChangeTags(Waiter::Rpc(client, RequestKind::Plain), change));
     }
 
     /// Takes the host out until the next boot: the machine shuts down. The client is answered when the cluster has been
@@ -153,23 +200,44 @@ impl Work {
             cx.log(Level::Info, "agent", "this host takes work again: the time of its drain is over");
             self.tell(cx);
         }
-        if self.checks.on_tick(is_awaited, cx) || self.retry.take_if(|at| *at <= cx.clock.now).is_some() {
+        let ended = self.offered.end_drains(cx.clock.unix_seconds);
+        for name in &ended {
+            cx.log(
+                Level::Info,
+                "agent",
+                &format!("service '{name}' is not drained any more: the time is over"),
+            );
+        }
+        let mut has_changed = !ended.is_empty();
+        for check in self.checks.0.iter_mut().chain(self.offered.checks_mut()) {
+            has_changed |= check.on_tick((self.is_running, is_awaited), cx);
+        }
+        if has_changed || self.retry.take_if(|at| *at <= cx.clock.now).is_some() {
             self.tell(cx);
         }
     }
 
     /// Time at which something is due.
     pub(crate) fn deadline(&self, cx: crate::io::Clock) -> Option<Instant> {
-        let end = self.drained.and_then(|drained| drained.until).map(|until| {
+        let ends = self.drained.and_then(|drained| drained.until).into_iter().chain(self.offered.next_end());
+        let end = ends.min().map(|until| {
             let seconds = u64::try_from(until - cx.unix_seconds).unwrap_or(0);
             cx.now + villein_core::time::Duration::from_secs(seconds)
         });
-        [end, self.checks.deadline(), self.retry].into_iter().flatten().min()
+        let checks =
+            self.checks.0.iter().chain(self.offered.checks()).map(|check| check.deadline(self.is_running));
+        checks.chain([end, self.retry]).flatten().min()
     }
 
     /// Handles the end of a child, which may be a check.
     pub(crate) fn on_child(&mut self, child: (ChildId, &ChildStatus), output: &[u8], cx: &mut Cx<'_>) {
-        if self.checks.on_child(child, output, cx) {
+        if self
+            .checks
+            .0
+            .iter_mut()
+            .chain(self.offered.checks_mut())
+            .any(|check| check.on_child(child, output, cx))
+        {
             self.tell(cx);
         }
     }
@@ -192,11 +260,18 @@ impl Work {
     /// Keeps what the next life must know: a drain, and the last results of the checks with the boot for which they count.
     fn keep(&mut self, cx: &mut Cx<'_>) {
         let drained = self.drained.map(|drained| drained.to_string());
+        let services = self.offered.kept(&boot(cx));
+        cx.counters.drained_services = self.offered.drains();
         let boot = (!cx.config.checks.is_empty() && self.checks.are_known()).then(|| boot(cx));
         cx.counters.drained_at.take_if(|_| drained.is_none());
         let since = cx.counters.drained_at.map(|at| format!("{SINCE}{at}"));
-        let kept: Vec<String> =
-            drained.into_iter().chain(since).chain(self.checks.failing()).chain(boot).collect();
+        let kept: Vec<String> = drained
+            .into_iter()
+            .chain(since)
+            .chain(self.checks.failing())
+            .chain(boot)
+            .chain(services)
+            .collect();
         let kept = kept.join("; ");
         if self.before != kept {
             self.before.clone_from(&kept);
@@ -204,30 +279,58 @@ impl Work {
         }
     }
 
-    /// Changes the tag if it does not say what is known.
+    /// Changes the tags if they do not say what is known.
     fn tell(&mut self, cx: &mut Cx<'_>) {
         self.keep(cx);
+        self.tell_room(cx);
         let (change, _) = self.change(cx);
-        let name = Text::from(OUT);
-        if !self.is_telling && cx.node.local_member().tags.get(&name) != change.set.get(&name) {
+        if !self.is_telling && !is_told(&change, &cx.node.local_member().tags) {
             self.is_telling = true;
             cx.errand(Errand::ChangeTags(Waiter::Work, change));
         }
     }
 
-    /// The change that has the tag say what is known, in short if there is no room for more; and whether that fits.
-    fn change(&self, cx: &Cx<'_>) -> (TagChange, bool) {
-        let delete = vec![OUT.into()];
-        let Some(reasons) = self.told() else {
-            return (TagChange { delete, set: BTreeMap::new() }, true);
-        };
-        let fits = |reasons: &str| {
-            let all = cx.node.local_member().tags.into_iter().chain([(OUT.into(), reasons.into())]);
-            cx.node.check_tags(&all.collect()).is_ok()
-        };
-        let reasons = if fits(&reasons) { reasons } else { SHORT.to_owned() };
-        let fits = fits(&reasons);
-        (TagChange { delete, set: [(OUT.into(), reasons.into())].into() }, fits)
+    /// Names the services for which the tags have no room.
+    fn tell_room(&mut self, cx: &mut Cx<'_>) {
+        let (tags, protocol, services) =
+            (cx.node.local_member().tags, cx.config.node.protocol, self.offered.services());
+        let names: Vec<&str> =
+            services[self.fitted(&tags, protocol).services..].iter().map(|service| &*service.name).collect();
+        let left_out = names.join(", ");
+        if self.left_out == left_out {
+            return;
+        }
+        cx.counters.troubles.clear(kind::SETTINGS, "services");
+        if !left_out.is_empty() {
+            let why = format!(
+                "{left_out}: tags and services are {} bytes too long",
+                tags::excess(&tags, &services, protocol)
+            );
+            cx.log(Level::Warn, "agent", &format!("services are not offered: {why}. Remedy: {ROOM}"));
+            let finding = Finding::new(Weight::Bad, kind::SETTINGS, "are not offered", ROOM);
+            cx.counters.troubles.raise(finding.of("services").because(&why), cx.clock.now);
+        }
+        self.left_out = left_out;
+    }
+
+    fn fitted(&self, tags: &Tags, protocol: u8) -> Fitted {
+        tags::fit(tags, self.told().as_deref(), &self.offered.services(), protocol)
+    }
+
+    /// The change that has the tags say what is known, and the bytes by which that is too long.
+    fn change(&self, cx: &Cx<'_>) -> (TagChange, usize) {
+        let fitted = self.fitted(&cx.node.local_member().tags, cx.config.node.protocol);
+        (TagChange { delete: vec![OUT.into(), SERVICES.into()], set: fitted.tags }, fitted.excess)
+    }
+
+    /// Why it is not true yet that this service takes work, or that it takes none. An empty name means the host.
+    pub(crate) fn obstacles(&self, service: &[u8], wants_work: bool) -> Vec<String> {
+        if wants_work {
+            let telling = self.is_telling.then(|| "tells the cluster".to_owned());
+            return self.reasons().into_iter().chain(self.offered.reasons(service)).chain(telling).collect();
+        }
+        let works = self.takes_work() && (service.is_empty() || self.offered.reasons(service).is_empty());
+        works.then(|| "takes work again".to_owned()).into_iter().collect()
     }
 
     /// Whether the host takes work.
@@ -236,7 +339,7 @@ impl Work {
     }
 
     /// All reasons why the host takes no work.
-    pub(crate) fn reasons(&self) -> Vec<String> {
+    fn reasons(&self) -> Vec<String> {
         // Agents of older releases look for a drain at the beginning.
         let drained = self.drained.map(|drained| drained.to_string());
         let shuts_down = self.shuts_down.then(|| "shuts down".to_owned());
@@ -249,6 +352,17 @@ impl Work {
         let reasons = self.reasons();
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }
+}
+
+/// Remedy for services that do not fit.
+pub(crate) const ROOM: &str = "shorten names or tags, or give tags that all services share to the host";
+
+fn is_told(change: &TagChange, tags: &Tags) -> bool {
+    change.delete.iter().all(|name| tags.get(name) == change.set.get(name))
+}
+
+fn parts(kept: &str) -> Vec<String> {
+    kept.split("; ").map(str::to_owned).collect()
 }
 
 /// Name of the present boot, in what is kept.

@@ -9,7 +9,8 @@ use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::config::{Config, Machine, Recipe};
 use villein_agent::io::{
-    Action, Caller, ChildStatus, Clock, Conn, ConnEvent, ConnOp, Input, Lookup, Outbox, Socket, StreamId,
+    Action, Caller, ChildStatus, Clock, Conn, ConnEvent, ConnOp, Input, Lookup, Outbox, Probe, Socket,
+    StreamId,
 };
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
@@ -228,6 +229,24 @@ impl Cluster {
                 self.then(move |cluster| {
                     cluster.give_one(at, Input::ChildExited { id, status, output: &output, output_total });
                 });
+            }
+            Action::Probe {
+                id,
+                probe: probe @ (Probe::Connect { port, .. } | Probe::Listeners { port }),
+            } => {
+                let (status, output) = match (self.nodes[at].ports.get(port), probe) {
+                    (None, Probe::Connect { .. }) => (1, "connection refused"),
+                    (found, _) => (0, found.copied().unwrap_or_default()),
+                };
+                self.later(
+                    at,
+                    Input::ChildExited {
+                        id,
+                        status: ChildStatus::Exited(status),
+                        output: output.as_bytes(),
+                        output_total: 0,
+                    },
+                );
             }
             action => self.nodes[at].perform(self.now, action),
         }

@@ -58,6 +58,8 @@ pub(crate) struct Host {
     pub(crate) ran: Vec<String>,
     /// Programs that run, until a test ends them.
     pub(crate) programs: Vec<(ChildId, Program)>,
+    /// What probes find at each port. Other ports refuse connections.
+    pub(crate) ports: BTreeMap<u16, &'static str>,
     /// Processes of an earlier agent for which this one waits.
     pub(crate) adopted: Vec<(ChildId, Process)>,
     pub(crate) killed: Vec<(ChildId, Kill)>,
@@ -96,7 +98,9 @@ impl Host {
             Action::Print(bytes) => self.printed.push_str(text(bytes)),
             Action::PrintError(bytes) => self.printed_errors.push_str(text(bytes)),
             Action::Exit(status) => self.exit = Some(status),
-            Action::Conn { .. } | Action::File { .. } => unreachable!("the cluster answers these"),
+            Action::Conn { .. } | Action::File { .. } | Action::Probe { .. } => {
+                unreachable!("the cluster answers these")
+            }
         }
     }
 

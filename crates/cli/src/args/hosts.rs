@@ -10,6 +10,9 @@ use crate::help;
 /// Flags of `drain`.
 #[derive(Args, Debug)]
 pub struct DrainArgs {
+    /// Only this service, not the whole host
+    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    pub service: Option<Text>,
     /// Let the host take work again
     #[arg(long, require_equals = true, action = ArgAction::Set)]
     #[arg(default_value = "false", value_parser = boolean())]
@@ -45,6 +48,9 @@ pub struct ExecArgs {
     /// Only nodes whose whole name matches this expression
     #[arg(long, value_name = "REGEX", default_value = "", value_parser = text::<Text>())]
     pub name: Text,
+    /// Only hosts with this service, whether it is well or not
+    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    pub service: Option<Text>,
     /// Also on hosts that are drained
     #[arg(long, require_equals = true, action = ArgAction::Set)]
     #[arg(default_value = "false", value_parser = boolean())]

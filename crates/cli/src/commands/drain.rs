@@ -9,7 +9,7 @@ use std::time::Duration;
 use villein_agent::escape;
 use villein_core::gotext::duration;
 use villein_core::time::Duration as Time;
-use villein_rpc::request::{Drain, Heed};
+use villein_rpc::request::{Drain, DrainService, Heed};
 use villein_rpc::response::{Finding, refusal};
 use villein_rpc::{Client, RpcError};
 
@@ -31,22 +31,31 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect(&args.rpc)?;
     if args.shutdown {
         client.retire().map_err(failed("Error draining this host"))?;
+    } else if let Some(name) = args.service.clone() {
+        client
+            .drain_service(DrainService { name, off: args.off, seconds })
+            .map_err(failed("Error draining the service"))?;
     } else {
         client.drain(Drain { off: args.off, seconds }).map_err(failed("Error draining this host"))?;
     }
     // At a shutdown, the end of duties may have to wait for the end of this command.
-    let heed = Heed { work: args.off, duties: !args.off && !args.shutdown, timeout };
+    let duties = !args.off && !args.shutdown && args.service.is_none();
+    let heed = Heed { service: args.service.clone().unwrap_or_default(), work: args.off, duties, timeout };
+    let who = args
+        .service
+        .as_ref()
+        .map_or_else(|| "This host".to_owned(), |name| format!("The service {name} of this host"));
     let left = hear(&mut client, heed)?;
     let told = if args.off { "takes work again" } else { "takes no more work" };
     if left.is_empty() {
-        writeln!(out, "This host {told}, and every live member knows.")?;
+        writeln!(out, "{who} {told}, and every live member knows.")?;
         return Ok(());
     }
     let told = if args.off { "is not drained any more" } else { told };
     let time = duration(Time::from_nanos(timeout));
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     let text = format!(
-        "This host {told}. After {time} it still waits for:{}",
+        "{who} {told}. After {time} it still waits for:{}",
         left.into_iter().map(line).collect::<String>()
     );
     Err(Failure::Message(text.into()))
@@ -65,9 +74,11 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
             "-shutdown goes with neither -for nor -off: it ends with the next boot",
         )));
     }
+    if args.shutdown && args.service.is_some() {
+        return Err(Failure::Misuse(Some("-shutdown means the whole host: leave -service out")));
+    }
     if !args.words.is_empty() {
-        let mistake =
-            "Only the host of the agent can be drained: drain takes no words. To end a drain, write -off";
+        let mistake = "Only the host of the agent can be drained: drain takes no words. To end a drain, write -off; for one service, -service=NAME";
         return Err(Failure::Misuse(Some(mistake)));
     }
     Ok(nanos.div_ceil(1_000_000_000))

@@ -68,6 +68,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     if let Some(text) = members::doubt(&incomplete) {
         remark(text);
     }
+    let members = who::with_service(members, args)?;
     let who = Who::new(args, members.clone())?;
     let rollout = Rollout::new(who.asked.clone(), args, most.min(AT_ONCE))?;
     let mut lead = Dispatcher {

@@ -41,7 +41,7 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
             ("dropped", _) | ("serf", "failed" | "health_score") if value != "0" => Some(Colour::Odd),
             ("files", _) if value.contains("not written") || value.contains("stays") => Some(Colour::Bad),
             ("encryption", _) => Some(Colour::Bad),
-            ("checks", _) if value.starts_with("fails") => Some(Colour::Bad),
+            ("checks" | "services", _) if value.starts_with("fails") => Some(Colour::Bad),
             ("doubt", _) => Some(Colour::Bad),
             ("tags", OUT) => Some(Colour::Odd),
             _ => None,

@@ -43,6 +43,7 @@ pub(crate) mod render;
 pub(crate) mod replay;
 mod rotation;
 pub(crate) mod rtt;
+pub(crate) mod services;
 pub(crate) mod status;
 pub(crate) mod tags;
 pub(crate) mod validate;

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use villein_agent::ending::failure;
-use villein_agent::follow::contents::Form;
+use villein_agent::follow::choice::Choice;
+use villein_agent::follow::contents::{Form, OWN_PORT};
 use villein_agent::follow::host::Host;
 use villein_agent::follow::round::{Answer, Change, Plan, Round, Wish};
 use villein_agent::follow::rule::{self, ANY, MODE};
@@ -15,7 +16,7 @@ use villein_agent::io::ChildStatus;
 use villein_host::files;
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
-use villein_rpc::response::{Listing, Member, incomplete};
+use villein_rpc::response::{Listing, incomplete};
 
 use super::rtt::distance_of;
 use super::{Failure, Outcome, connect, failed, remark, tag_filter};
@@ -36,8 +37,10 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     };
     let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
     let mut client = connect(&args.rpc)?;
+    let choice = Choice::new(&filter, args.service.as_ref())
+        .map_err(|why| Failure::Message(format!("Error retrieving members: {why}").into()))?;
     let Listing { mut members, incomplete: doubt } =
-        client.members_filtered(filter).map_err(failed("Error retrieving members"))?;
+        client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why = b"This agent cannot know its members now: it has not reached its cluster yet, is cut off, or leaves.";
         return Err(Failure::Remark(why.to_vec()));
@@ -46,17 +49,13 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let stats = client.stats().map_err(failed("Error querying agent"))?;
     let name =
         stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..])).cloned().unwrap_or_default();
-    let me = client.members().map_err(failed("Error retrieving members"))?;
-    let me = me.into_iter().find(|member| member.name == name).unwrap_or_default();
+    let me = members.iter().find(|member| member.name == name).cloned().unwrap_or_default();
     // Each distance is a request of its own.
+    let chosen = choice.of(&form, &members, |other| distance_of(&mut client, &name, other));
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
-    let mut host = |member: Member| {
-        let rtt_ms = if wants_rtt { distance_of(&mut client, &name, &member.name) } else { None };
-        Host { member, rtt_ms }
-    };
-    let (members, me): (Vec<Host>, Host) = (members.into_iter().map(&mut host).collect(), host(me));
+    let me = Host { member: me, rtt_ms: wants_rtt.then(|| distance_of(&mut client, &name, &name)).flatten() };
     let make = |now: Option<&[u8]>| {
-        let contents = form.render(&members, &me, now)?;
+        let contents = form.render_chosen(&chosen, &me, now)?;
         for why in &contents.left_out {
             remark(&format!("left out: {why}"));
         }
@@ -90,6 +89,9 @@ fn refused(why: String) -> Failure {
 fn form(args: &RenderArgs) -> Result<Form, Failure> {
     match (&args.templates[..], args.format.is_empty()) {
         ([path], true) => template(path, args).map(Form::Template).map_err(refused),
+        ([], false) if args.format == "prometheus" && args.service.is_some() && args.port.is_none() => {
+            Ok(Form::Prometheus { port: OWN_PORT })
+        }
         ([], false) => rule::form(&args.format.to_string(), args.port, args.domain.as_ref())
             .map_err(|(key, why)| refused(format!("-{key}: {why}"))),
         _ => Err(Failure::Misuse(Some("One template or a -format must be specified"))),

@@ -6,7 +6,10 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use villein_agent::follow::choice::Choice;
+use villein_agent::follow::host::OUT;
 use villein_rpc::request::MemberFilter;
+use villein_rpc::response::Member;
 use villein_rpc::{Client, RpcError};
 
 use super::{Failure, Outcome, connect, failed, tag_filter};
@@ -24,6 +27,12 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     }
     let filter =
         MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
+    let choice = args
+        .service
+        .as_ref()
+        .map(|name| Choice::new(&filter, Some(name)))
+        .transpose()
+        .map_err(|why| Failure::Remark(why.into()))?;
     let wanted = usize::try_from(args.count).map_err(|_| {
         Failure::Remark("-count cannot be negative: write the number of members to wait for.".into())
     })?;
@@ -31,7 +40,14 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     let begin = Instant::now();
     let mut client: Option<Client> = None;
     loop {
-        let counted = count(&mut client, args, &filter);
+        let counted = match &choice {
+            // The agent does not know that tags of a service count too.
+            Some(choice) => ask(&mut client, args, &MemberFilter::default()).map(|members| {
+                let hosts = members.iter().filter_map(|member| choice.member(member));
+                hosts.filter(|host| !host.tags.contains_key(OUT.as_bytes())).count()
+            }),
+            None => ask(&mut client, args, &filter).map(|members| members.len()),
+        };
         if let Ok(count) = counted
             && count >= wanted
         {
@@ -51,8 +67,8 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     }
 }
 
-/// Counts the members that match. A connection that is lost is made anew the next time.
-fn count(client: &mut Option<Client>, args: &WaitArgs, filter: &MemberFilter) -> Result<usize, Failure> {
+/// Asks for the members that match. A connection that is lost is made anew the next time.
+fn ask(client: &mut Option<Client>, args: &WaitArgs, filter: &MemberFilter) -> Result<Vec<Member>, Failure> {
     let connected = match client {
         Some(connected) => connected,
         None => client.insert(connect(&args.rpc)?),
@@ -61,5 +77,5 @@ fn count(client: &mut Option<Client>, args: &WaitArgs, filter: &MemberFilter) ->
     if matches!(result, Err(ref error) if !matches!(error, RpcError::Refused(_))) {
         *client = None;
     }
-    result.map(|listing| listing.members.len()).map_err(failed("Error retrieving members"))
+    result.map(|listing| listing.members).map_err(failed("Error retrieving members"))
 }

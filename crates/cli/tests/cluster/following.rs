@@ -73,15 +73,15 @@ impl Drop for Web {
 /// The examples of the package, as a user would change them.
 const HAPROXY: &str = include_str!("../../../dist/examples/haproxy.cfg.j2");
 const NGINX: &str = include_str!("../../../dist/examples/nginx-web.conf.j2");
-const NGINX_AROUND: [&str; 2] = [
+pub(crate) const NGINX_AROUND: [&str; 2] = [
     "daemon on;\npid FOLDER/nginx.pid;\nerror_log FOLDER/nginx.log;\nevents {}\nhttp {\naccess_log off;\n",
     "}\n",
 ];
 
 /// Has the balancers read their files, and starts them if they do not run.
-const HAPROXY_RELOAD: &str =
+pub(crate) const HAPROXY_RELOAD: &str =
     "cd FOLDER && haproxy -D -p haproxy.pid -f haproxy.cfg -sf $(cat haproxy.pid 2>/dev/null)";
-const NGINX_RELOAD: &str = "cd FOLDER && nginx -q -t -c $PWD/nginx.conf && { nginx -c $PWD/nginx.conf -s reload 2>/dev/null || nginx -c $PWD/nginx.conf; }";
+pub(crate) const NGINX_RELOAD: &str = "cd FOLDER && nginx -q -t -c $PWD/nginx.conf && { nginx -c $PWD/nginx.conf -s reload 2>/dev/null || nginx -c $PWD/nginx.conf; }";
 
 fn haproxy() -> String {
     HAPROXY.replace("bind :80", "bind 127.0.0.1:8080")
@@ -116,7 +116,7 @@ fn balancer(folder: &Folder) -> String {
 
 /// Balancers that have put themselves into the background, and wrote their process numbers into this folder. They end
 /// with the test.
-struct Balancers<'a>(&'a Folder);
+pub(crate) struct Balancers<'a>(pub(crate) &'a Folder);
 
 impl Drop for Balancers<'_> {
     fn drop(&mut self) {

@@ -40,6 +40,7 @@ mod runtime;
 mod runtimes;
 mod serfclient;
 mod service;
+mod services;
 mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;

@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const NOBODY: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 26] = [
+const COMMANDS: [&str; 27] = [
     "agent",
     "doctor",
     "drain",
@@ -32,6 +32,7 @@ const COMMANDS: [&str; 26] = [
     "render",
     "replay",
     "rtt",
+    "services",
     "status",
     "tags",
     "validate",

@@ -1,7 +1,7 @@
 //! Commands about whether the agent's host takes work.
 
 use super::{Client, RpcError};
-use crate::request::{Drain, Heed, Request};
+use crate::request::{Drain, DrainService, Heed, Request};
 use crate::response::Finding;
 use std::time::Duration;
 
@@ -9,6 +9,11 @@ impl Client {
     /// Says whether the agent's host takes work. Returns when the agent has told the cluster.
     pub fn drain(&mut self, drain: Drain) -> Result<(), RpcError> {
         self.call(&Request::Drain(drain), None)
+    }
+
+    /// The same for one service of the host.
+    pub fn drain_service(&mut self, drain: DrainService) -> Result<(), RpcError> {
+        self.call(&Request::DrainService(drain), None)
     }
 
     /// Waits until all members have followed whether the agent's host takes work. Returns what still hinders that when the

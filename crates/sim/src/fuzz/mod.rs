@@ -18,6 +18,7 @@ mod names;
 mod operations;
 mod rpc;
 mod seeds;
+mod services;
 mod snapshot;
 mod streams;
 mod templates;
@@ -34,6 +35,7 @@ pub use names::names;
 pub use operations::operations;
 pub use rpc::rpc;
 pub use seeds::{Seed, seeds};
+pub use services::services;
 pub use snapshot::snapshot;
 pub use streams::streams;
 pub use templates::templates;
@@ -45,7 +47,7 @@ use villein_core::wire::serf::{Codec, Parts, Settings};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     ("config", config),
     ("datagrams", datagrams),
     ("events", events),
@@ -57,6 +59,7 @@ pub const TARGETS: [Target; 14] = [
     ("names", names),
     ("operations", operations),
     ("rpc", rpc),
+    ("services", services),
     ("snapshot", snapshot),
     ("streams", streams),
     ("templates", templates),

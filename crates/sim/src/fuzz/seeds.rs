@@ -65,6 +65,14 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     }
     seeds.push(("events", fs::read(crates.join("agent/tests/golden/events"))?));
     seeds.push(("templates", fs::read(crates.join("dist/examples/haproxy.cfg.j2"))?));
+    let services = [
+        "+web:8080:version:1.4%20b;!db:5432;-a:1;?b:2",
+        "http://[::1]:80/health?a#b",
+        "tcp://localhost:1",
+        "HTTP/1.1 503 No\r\n",
+        "127.0.0.1\n::1\n",
+    ];
+    seeds.extend(services.map(|text| ("services", text.into())));
     seeds.extend(of_questions());
     seeds.extend(of_clients_and_files());
     seeds.extend(HANDLERS.map(|line| ("handlers", line.into())));

@@ -3,7 +3,7 @@
 //! A member is left out only if the template works without it and fails with it. Invariant: the search is bounded, and a
 //! template that works for no member is itself at fault.
 
-use super::{VARIABLES, values};
+use super::{Seen, VARIABLES, values};
 use crate::limits::{TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
 use villein_template::{Cause, Fault, Filled, Template, Value};
 
@@ -11,8 +11,8 @@ use villein_template::{Cause, Fault, Filled, Template, Value};
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
 
 /// Fills a template in with all members that it can take.
-pub(super) fn fill(template: &mut Template, members: &[Value], me: &Value) -> Result<Outcome, Fault> {
-    match template.fill(&values(members.to_vec(), me), TEMPLATE_STEPS) {
+pub(super) fn fill(template: &mut Template, members: &[Seen<'_>], me: &Value) -> Result<Outcome, Fault> {
+    match template.fill(&values(members.to_vec(), me, Vec::new()), TEMPLATE_STEPS) {
         Ok(filled) => Ok((filled, Vec::new())),
         Err(fault) if members.len() < 2 || !may_be_of_a_member(&fault) => Err(fault),
         // A misspelt variable in a branch is not the fault of the members that take it.
@@ -35,7 +35,7 @@ fn may_be_of_a_member(fault: &Fault) -> bool {
 
 struct Search<'a> {
     template: &'a mut Template,
-    members: &'a [Value],
+    members: &'a [Seen<'a>],
     me: &'a Value,
     /// Attempts with several members that are left.
     trials: usize,
@@ -45,7 +45,7 @@ impl Search<'_> {
     /// Fills the template in with the members at these places. `None` if the search must end.
     fn fill(&mut self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
         let members = places.iter().map(|&place| self.members[place].clone()).collect();
-        Some(self.template.fill(&values(members, self.me), steps))
+        Some(self.template.fill(&values(members, self.me, Vec::new()), steps))
             .filter(|result| result.as_ref().err().is_none_or(may_be_of_a_member))
     }
 

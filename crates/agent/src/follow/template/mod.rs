@@ -12,12 +12,14 @@ pub use villein_template::shell_word;
 use super::contents::Contents;
 use super::host::Host;
 use crate::config::decode::nearest;
+use crate::services::SERVICES;
 use crate::{encoding, escape};
+use std::collections::BTreeMap;
 use std::path::Path;
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
-const VARIABLES: [&str; 3] = ["members", "self", "ansible_managed"];
+const VARIABLES: [&str; 4] = ["members", "services", "self", "ansible_managed"];
 
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
@@ -101,10 +103,9 @@ fn meant(expression: &str) -> Option<&'static str> {
 
 /// A member as templates see it.
 fn seen(host: &Host) -> Value {
-    member(
-        host,
-        &host.member.tags.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
-    )
+    // With this tag a file that lists all tags would change with the state of every service.
+    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES);
+    member(host, &tags.map(|(name, value)| (name.to_string(), value.to_string())).collect())
 }
 
 fn member(host: &Host, tags: &Value) -> Value {
@@ -112,28 +113,60 @@ fn member(host: &Host, tags: &Value) -> Value {
     context! { name => host.name(), addr, port => host.member.port, tags, status, rtt_ms => host.rtt_ms }
 }
 
-fn values(members: Vec<Value>, me: &Value) -> Value {
-    context! { members => Value::from(members), self => me, ansible_managed => "Ansible managed" }
+/// A host as a template sees it, in the list of this service or else in `members`.
+type Seen<'a> = (Option<&'a str>, Value);
+
+/// The variables of a template. `unknown` is the list of a service that nobody offers.
+fn values(hosts: Vec<Seen<'_>>, me: &Value, unknown: Vec<Value>) -> Value {
+    let (mut members, mut services) = (Vec::new(), BTreeMap::<String, Vec<Value>>::new());
+    for (service, host) in hosts {
+        service.map_or(&mut members, |name| services.entry(name.to_owned()).or_default()).push(host);
+    }
+    let services = villein_template::lists(services, unknown);
+    context! { members => Value::from(members), services, self => me, ansible_managed => "Ansible managed" }
 }
 
-/// Fills a template in. It does not get members that should get no work, whose text could end a line, or at which it fails.
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
+    render_with(template, (members, &[]), me)
+}
+
+/// Fills a template in. It does not get hosts that should get no work, whose text could end a line, or at which it fails.
+pub(super) fn render_with(
+    template: &Template,
+    (members, services): (&[Host], &[(String, Host)]),
+    me: &Host,
+) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
-    let (odd, kept): (Vec<&Host>, Vec<&Host>) = members
-        .iter()
-        .filter(|host| host.takes_work())
-        .partition(|host| host.has_control_characters() || host.ip().is_none());
-    let all: Vec<Value> = kept.iter().copied().map(seen).collect();
+    let services = services.iter().map(|(name, host)| (Some(name.as_str()), host));
+    let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
+        .filter(|(_, host)| host.takes_work())
+        .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());
+    let all: Vec<Seen<'_>> = kept.iter().map(|(service, host)| (*service, seen(host))).collect();
     let (filled, failed) =
         blame::fill(&mut compiled, &all, &seen(me)).map_err(|fault| template.told(&fault))?;
-    let about = |host: &Host, why: &str| format!("'{}' {why}", escape::line(&host.member.name));
+    let mut lengths = BTreeMap::<Option<&str>, usize>::new();
+    for (list, _) in &all {
+        *lengths.entry(*list).or_default() += 1;
+    }
+    for (place, fault) in &failed {
+        let length = lengths.entry(all[*place].0).or_default();
+        *length -= 1;
+        // A template that works for nobody in a list is itself at fault, and must not empty a balancer.
+        if *length == 0 {
+            return Err(template.told(fault));
+        }
+    }
+    let about = |(service, host): (Option<&str>, &Host), why: &str| {
+        let service = service.map(|name| format!(" with its service {name}")).unwrap_or_default();
+        format!("'{}'{service} {why}", escape::line(&host.member.name))
+    };
     let odd =
-        odd.iter().map(|host| about(host, "has a control character in its name or a tag, or no address"));
+        odd.iter().map(|host| about(*host, "has a control character in its name or a tag, or no address"));
     let blamed = failed
         .iter()
         .map(|(place, fault)| about(kept[*place], &format!("fails in {}", template.told(fault))));
     Ok(Contents {
-        members: kept.len() - failed.len(),
+        members: lengths.get(&None).copied().unwrap_or(0),
         left_out: odd.chain(blamed).collect(),
         remarks: filled
             .remarks

@@ -29,7 +29,9 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     }
     let mut remarks = template.remarks(&compiled);
     let me = made_up(1);
-    if let Err(fault) = compiled.fill(&values(vec![me.clone(), made_up(2)], &me), TEMPLATE_STEPS) {
+    let both = vec![me.clone(), made_up(2)];
+    let members = both.iter().map(|host| (None, host.clone())).collect();
+    if let Err(fault) = compiled.fill(&values(members, &me, both), TEMPLATE_STEPS) {
         match fault.cause {
             Cause::Undefined if !is_misspelt(&fault) => {}
             Cause::Undefined if template.text.contains("from_json") => {}

@@ -58,6 +58,7 @@ fn word(text: &str) -> Option<String> {
         ("user" | "event", name) => Some(format!("user:{name}")),
         ("query", name) => Some(format!("query:{name}")),
         ("member" | "members", "" | "*") => Some(MEMBER_KINDS.map(MemberEventKind::name).join(",")),
+        (kind, _) if kind.starts_with("service") => Some(crate::services::changes::EVENT.to_owned()),
         (kind, "") => {
             let start = kind.get(..TELLING)?;
             MEMBER_KINDS

@@ -89,7 +89,13 @@ impl Dispatcher {
         while self.rollout.may_begin(Instant::now()) {
             let pause = if self.spare.is_on() { LOOK } else { MEMBERS };
             if self.looked.is_none_or(|looked| looked.elapsed() > pause) {
-                let members = client.members().map_err(failed("Error retrieving members"))?;
+                let mut members = client.members().map_err(failed("Error retrieving members"))?;
+                if let Some(name) = &self.who.service {
+                    members = members
+                        .iter()
+                        .filter_map(|member| villein_agent::services::host_of(member, name))
+                        .collect();
+                }
                 self.looked = Some(Instant::now());
                 self.spare.look(&members);
                 self.who.look_again(members, &mut self.rollout);

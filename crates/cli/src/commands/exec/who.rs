@@ -3,6 +3,7 @@
 use villein_agent::follow::host::OUT;
 use villein_agent::judge::command::quoted;
 use villein_agent::judge::expression::{glob, meant};
+use villein_agent::services::host_of;
 use villein_agent::work::is_drain;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
@@ -26,6 +27,8 @@ pub(super) struct Who {
     pub(super) skipped: Vec<(Text, String)>,
     /// Whether drained members are asked too.
     pub(super) all: bool,
+    /// The service whose hosts are meant.
+    pub(super) service: Option<Text>,
 }
 
 /// Decision about a member that matches.
@@ -72,7 +75,7 @@ impl Who {
             let hint = proposal(&members, &args.name).filter(|_| is_unknown).map(|text| format!(" {text}"));
             return Err(Failure::Message(format!("No member matches.{}", hint.unwrap_or_default()).into()));
         }
-        let mut who = Who { all: args.all, ..Who::default() };
+        let mut who = Who { all: args.all, service: args.service.clone(), ..Who::default() };
         for member in members.into_iter().filter(matches) {
             who.add(member);
         }
@@ -109,6 +112,24 @@ impl Who {
             }
         }
     }
+}
+
+/// The members as hosts of the service that is meant, if one is. It is a mistake if none has it, or one that is named.
+pub(super) fn with_service(members: Vec<Member>, args: &ExecArgs) -> Result<Vec<Member>, Failure> {
+    let Some(service) = &args.service else { return Ok(members) };
+    let lacks = |member: &&Member| args.nodes.contains(&member.name) && host_of(member, service).is_none();
+    if let Some(member) = members.iter().find(lacks) {
+        return Err(Failure::Message(
+            format!("{} has no service {}.", quote(&member.name), quote(service)).into(),
+        ));
+    }
+    let hosts: Vec<Member> = members.iter().filter_map(|member| host_of(member, service)).collect();
+    if hosts.is_empty() {
+        return Err(Failure::Message(
+            format!("No host has the service {}: 'villein services' lists them.", quote(service)).into(),
+        ));
+    }
+    Ok(hosts)
 }
 
 /// Sorts names as people do: `web2` stands before `web10`.

@@ -80,6 +80,7 @@ impl Screen {
             (member.status.to_string(), colour),
         ];
         if !self.is_classic {
+            tags.remove(villein_agent::services::SERVICES.as_bytes());
             let out =
                 tags.remove(OUT.as_bytes()).filter(|_| member.status == "alive").map(|why| why.to_string());
             let out = out.map(|why| if work::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });

@@ -1,0 +1,298 @@
+//! Services in a simulated cluster: checks, drains, restarts, room in the tags, and all who use them.
+
+mod lab;
+
+use lab::cluster::{Cluster, config_of};
+use lab::{contains, handlers};
+use villein_agent::config::{Config, FileSpec, ServiceSpec};
+use villein_agent::io::{ConfigFile, Input, Surroundings};
+use villein_core::snapshot::Restored;
+use villein_core::time::Duration;
+use villein_rpc::Request;
+use villein_rpc::request::{Drain, DrainService, Heed, TagChange};
+
+const SECOND: Duration = Duration::from_secs(1);
+const CLIENT: u64 = 1;
+const OK: &str = "HTTP/1.1 200 OK\r\n";
+const ILL: &str = "HTTP/1.1 503 Service Unavailable\r\n";
+const BOTH: &str = "{% for name in ['web', 'db'] %}{% for s in services[name] %}{{ s.name }}:{{ s.port }} {% endfor %}|{% endfor %}";
+
+fn service(name: &str, port: i64, check: &str) -> ServiceSpec {
+    let (every_ns, failures) = (Some(1_000_000_000), Some(1));
+    ServiceSpec {
+        name: Some(name.into()),
+        port: Some(port),
+        check: Some(check.into()),
+        every_ns,
+        failures,
+        ..ServiceSpec::default()
+    }
+}
+
+fn server(number: u8) -> Config {
+    let mut config = config_of(&format!("s{number}"), number + 1);
+    (config.node.native, config.node.snapshot) = (true, true);
+    config.node.tags = [("port".into(), "1".into()), ("version".into(), "0".into())].into();
+    let web = ServiceSpec {
+        tags: vec![("version".into(), format!("1.{number}").into())],
+        ..service("web", 80, "http://127.0.0.1/")
+    };
+    config.services = vec![web, service("db", 5432, "")];
+    config
+}
+
+/// A balancer with these templates, each for a service or for none, and the servers `s1` and `s2`.
+fn site(templates: &[(&str, Option<&str>)]) -> Cluster {
+    let mut config = config_of("lb", 1);
+    (config.node.native, config.answers_http, config.handlers) =
+        (true, true, handlers(&["service-change=changed"]));
+    let file = |(at, (_, service)): (usize, &(&str, Option<&str>))| FileSpec {
+        path: Some(format!("/{at}").into()),
+        template: Some(format!("/{at}.j2").into()),
+        service: service.map(Into::into),
+        ..FileSpec::default()
+    };
+    config.files = templates.iter().enumerate().map(file).collect();
+    let mut cluster = Cluster::default();
+    cluster.start_with(
+        config,
+        templates
+            .iter()
+            .enumerate()
+            .map(|(at, (text, _))| (format!("/{at}.j2"), (*text).to_owned()))
+            .collect(),
+    );
+    for number in [1, 2] {
+        let at = start(&mut cluster, server(number), Restored::default(), "first");
+        cluster.join(at, 0);
+    }
+    cluster.pass(SECOND * 15);
+    cluster
+}
+
+fn start(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) -> usize {
+    let at = settle(cluster, config, restored, boot);
+    cluster.begin(at);
+    cluster.local_client(at, CLIENT);
+    at
+}
+
+/// Makes an agent that is about to start.
+fn settle(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) -> usize {
+    let at = cluster.add(config, restored);
+    cluster.nodes[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
+    cluster.give(at, Input::Surroundings(Surroundings { boot: boot.to_owned(), ..Surroundings::default() }));
+    at
+}
+
+fn tag(cluster: &Cluster, at: usize) -> String {
+    cluster.nodes[at]
+        .agent
+        .node()
+        .local_member()
+        .tags
+        .get(&b"villein_services"[..])
+        .map(ToString::to_string)
+        .unwrap_or_default()
+}
+
+fn file(cluster: &Cluster, at: usize) -> &str {
+    cluster.nodes[0].files.get(&format!("/{at}")).map_or("", |text| text)
+}
+
+fn drain(name: &str, off: bool, seconds: u64) -> Request {
+    Request::DrainService(DrainService { name: name.into(), off, seconds })
+}
+
+fn heed(service: &str, work: bool) -> Request {
+    Request::Heed(Heed { service: service.into(), work, duties: false, timeout: 5_000_000_000 })
+}
+
+/// Sends a request, and returns its answer when it has come.
+fn answer(cluster: &mut Cluster, at: usize, request: &Request) -> String {
+    cluster.take(at, CLIENT);
+    cluster.request(at, CLIENT, 1, request);
+    loop {
+        match cluster.take(at, CLIENT) {
+            bytes if bytes.is_empty() => cluster.pass(SECOND / 20),
+            bytes => return String::from_utf8_lossy(&bytes).into_owned(),
+        }
+    }
+}
+
+fn get(cluster: &mut Cluster, path: &str) -> String {
+    cluster.browse(
+        0,
+        7,
+        "127.0.0.1:40000",
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
+    );
+    cluster.pass(SECOND / 10);
+    cluster.page(0, 7)
+}
+
+#[test]
+fn a_service_goes_and_comes_by_itself() {
+    let old = "{% for m in members %}{{ m.name }}:{{ m.tags.port }}={{ m.tags.version }}/{{ m.tags | length }} {% endfor %}";
+    let mut cluster = site(&[
+        (BOTH, None),
+        (old, Some("web")),
+        ("{{ services.items() | map('first') | join }}{{ services.none }}", None),
+    ]);
+    assert_eq!(
+        [0, 1, 2].map(|at| file(&cluster, at)),
+        ["s1:80 s2:80 |s1:5432 s2:5432 |", "s1:80=1.1/2 s2:80=1.2/2 ", "dbweb[]"]
+    );
+    let targets = get(&mut cluster, "/v1/targets?service=web");
+    assert!(targets.contains("127.0.0.2:80") && !targets.contains("villein_"), "{targets}");
+    cluster.nodes[1].ports.insert(80, ILL);
+    while tag(&cluster, 1).starts_with('+') {
+        cluster.pass(SECOND / 20);
+    }
+    cluster.pass(SECOND / 2);
+    assert_eq!(file(&cluster, 0), "s2:80 |s1:5432 s2:5432 |");
+    assert!(get(&mut cluster, "/v1/status").contains("on s1: fails for 0 s: 503 Service Unavailable"));
+    assert!(
+        get(&mut cluster, "/v1/services/web?state=ill")
+            .contains(r#""host":"s1","address":"127.0.0.2","port":80,"state":"ill""#)
+    );
+    assert_eq!(
+        get(&mut cluster, "/v1/targets?service=web").split_once('[').map(|(_, body)| body),
+        targets.split_once('[').map(|(_, body)| body)
+    );
+    cluster.nodes[2].ports.remove(&80);
+    cluster.pass(SECOND * 3);
+    assert_eq!(
+        [0, 1].map(|at| file(&cluster, at)),
+        ["|s1:5432 s2:5432 |", "s2:80=1.2/2 "],
+        "at_least keeps the second one"
+    );
+    cluster.nodes[1].ports.insert(80, OK);
+    cluster.pass(SECOND * 5 / 2);
+    assert_eq!(file(&cluster, 0), "s1:80 |s1:5432 s2:5432 |");
+}
+
+#[test]
+fn a_template_that_fails_for_a_whole_service_writes_nothing() {
+    let cluster = site(&[
+        ("{% for s in services.web %}{{ s.tags.nothing }}{% endfor %}", None),
+        ("{% for s in services.web %}{{ 1 // (s.tags.version[-1] | int - 1) }}{% endfor %}", None),
+    ]);
+    assert!(cluster.nodes[0].printed.contains("file /0 not written"), "{}", cluster.nodes[0].printed);
+    assert!(
+        cluster.nodes[0].printed.contains("'s1' with its service web fails in") && file(&cluster, 1) == "1"
+    );
+}
+
+#[test]
+fn a_drain_returns_when_it_is_true() {
+    let mut cluster = site(&[(BOTH, None)]);
+    assert!(answer(&mut cluster, 1, &drain("www", false, 0)).contains("no service \"www\": it has web, db"));
+    answer(&mut cluster, 1, &drain("web", false, 0));
+    assert!(!answer(&mut cluster, 1, &heed("web", false)).contains("What"));
+    assert_eq!(file(&cluster, 0), "s2:80 |s1:5432 s2:5432 |");
+    assert!(get(&mut cluster, "/v1/status").contains("\"verdict\":\"well\""));
+    cluster.nodes[1].ports.insert(80, ILL);
+    answer(&mut cluster, 1, &drain("web", true, 0));
+    assert!(answer(&mut cluster, 1, &heed("web", true)).contains("service web fails"));
+    // The end of a host's drain waits for the services that were not ill before it.
+    answer(&mut cluster, 1, &Request::Drain(Drain::default()));
+    cluster.nodes[1].ports.remove(&5432);
+    answer(&mut cluster, 1, &Request::Drain(Drain { off: true, seconds: 0 }));
+    let left = answer(&mut cluster, 1, &heed("", true));
+    assert!(left.contains("service db fails") && !left.contains("web"), "{left}");
+    answer(&mut cluster, 2, &drain("db", false, 10));
+    cluster.pass(SECOND * 8);
+    assert_eq!(file(&cluster, 0), "s2:80 ||");
+    cluster.pass(SECOND * 4);
+    assert_eq!(file(&cluster, 0), "s2:80 |s2:5432 |");
+}
+
+#[test]
+fn a_restart_keeps_results_and_a_boot_only_drains() {
+    let mut before = site(&[]);
+    answer(&mut before, 1, &drain("db", false, 0));
+    before.nodes[2].ports.insert(80, ILL);
+    before.pass(SECOND * 2);
+    for (at, boot, expected) in
+        [(1, "first", "+-"), (1, "second", "?-"), (2, "first", "!+"), (2, "second", "??")]
+    {
+        let mut cluster = Cluster::default();
+        settle(
+            &mut cluster,
+            server(at),
+            Restored::parse(&before.nodes[usize::from(at)].snapshot, false),
+            boot,
+        );
+        let signs: String = tag(&cluster, 0).split(';').map(|entry| &entry[..1]).collect();
+        assert_eq!(signs, expected, "{at} {boot}");
+    }
+}
+
+#[test]
+fn a_reload_takes_no_service_out_before_its_check_has_failed() {
+    let mut cluster = site(&[]);
+    cluster.nodes[1].is_answered = false;
+    let text = r#"{"services": [{"name": "web", "port": 80, "check": "new"}, {"name": "db", "port": 1, "check": "new"}, {"name": "x", "port": 2, "check": "new"}]}"#;
+    cluster.give(
+        1,
+        Input::ConfigRead(Ok(vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }].into())),
+    );
+    assert_eq!(tag(&cluster, 1), "+web:80;?db:1;?x:2");
+}
+
+#[test]
+fn services_that_fill_the_tags_leave_room_for_a_drain() {
+    let mut config = server(1);
+    config.services.extend((0..60).map(|number| service(&format!("s{number}"), 5432, "")));
+    let mut cluster = Cluster::default();
+    start(&mut cluster, config, Restored::default(), "first");
+    let offered = tag(&cluster, 0).split(';').count();
+    assert!(
+        cluster.nodes[0].printed.contains(&format!("services are not offered: s{}, ", offered - 2))
+            && offered > 30
+    );
+    let tags =
+        Request::Tags(TagChange { tags: [("some".into(), "thing".into())].into(), ..TagChange::default() });
+    assert!(answer(&mut cluster, 0, &tags).contains("bytes too long together"));
+    answer(&mut cluster, 0, &Request::Drain(Drain { off: false, seconds: 60 }));
+    assert!(cluster.nodes[0].agent.node().local_member().tags.contains_key(&b"villein_out"[..]));
+    assert_eq!(tag(&cluster, 0).split(';').count(), offered);
+
+    let mut config = config_of("full", 9);
+    config.node.tags.insert("a".into(), "x".repeat(500).into());
+    start(&mut cluster, config, Restored::default(), "first");
+    assert!(answer(&mut cluster, 1, &Request::Drain(Drain::default())).contains("are 11 bytes too long"));
+}
+
+#[test]
+fn handlers_that_name_it_hear_of_each_change() {
+    let mut cluster = site(&[]);
+    cluster.nodes[0].is_answered = false;
+    let mut heard = |deed: &dyn Fn(&mut Cluster)| {
+        deed(&mut cluster);
+        cluster.pass(SECOND * 15);
+        let (id, spawn) = cluster.nodes[0].spawned.pop().expect("a handler runs");
+        assert!(spawn.env.contains(&(b"SERF_EVENT".into(), b"service-change".into())));
+        cluster.give(
+            0,
+            Input::ChildExited {
+                id,
+                status: villein_agent::io::ChildStatus::Exited(0),
+                output: b"",
+                output_total: 0,
+            },
+        );
+        String::from_utf8_lossy(&spawn.stdin).replace('\t', " ")
+    };
+    assert_eq!(heard(&|all| _ = all.nodes[1].ports.remove(&5432)), "s1 127.0.0.2 db 5432 ill\n");
+    assert_eq!(
+        heard(&|all| all.nodes[2].exit = Some(1)),
+        "s2 127.0.0.3 db 5432 failed\ns2 127.0.0.3 web 80 failed\n"
+    );
+    assert_eq!(
+        heard(&|all| all.request(1, CLIENT, 1, &Request::Leave)),
+        "s1 127.0.0.2 db 5432 gone\ns1 127.0.0.2 web 80 gone\n"
+    );
+    assert!(contains(get(&mut cluster, "/v1/events").as_bytes(), b"\"type\":\"service-change\""));
+}

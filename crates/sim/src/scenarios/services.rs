@@ -1,0 +1,107 @@
+//! What the change of a service costs, compared with that of a tag in a cluster without services.
+
+use super::{Request, Size};
+use crate::cluster::Cluster;
+use crate::progress;
+use crate::report::numbers::{count, number, seconds};
+use crate::report::{Report, Table};
+use crate::statistics::median;
+use crate::world::{Sight, Watcher, World};
+use villein_agent::services::{SERVICES, Service, State, write};
+use villein_core::command::Command;
+use villein_core::io::{Action, StreamOp};
+use villein_core::member::Tags;
+use villein_core::time::Duration;
+
+const OFFERED: [(&str, u16); 5] =
+    [("web", 8080), ("api", 8081), ("postgres", 5432), ("redis", 6379), ("node-exporter", 9100)];
+
+/// Number of changes, of which the median is shown.
+const CHANGES: usize = 7;
+
+/// Time for one change. That of an idle cluster is taken off.
+const ROUND: Duration = Duration::from_secs(4);
+
+/// Bytes of the headers of IP and UDP.
+const HEADERS: usize = 28;
+
+/// Difference between equal times that is still chance.
+const CHANCE: f64 = 1.25;
+
+/// Bytes that are sent, and the time at which the member table of a node last changed.
+struct Cost {
+    bytes: usize,
+    changes: Vec<u64>,
+    last: f64,
+    began: villein_core::time::Instant,
+}
+
+impl Watcher for Cost {
+    fn see(&mut self, world: &World, sight: &Sight<'_>) {
+        match sight {
+            Sight::Action(_, Action::Send { bytes, .. }) => self.bytes += bytes.len() + HEADERS,
+            Sight::Action(_, Action::Stream { op: StreamOp::Write(bytes), .. }) => self.bytes += bytes.len(),
+            Sight::Handled(host) => {
+                let now = world.node(*host).map_or(0, villein_core::Node::changes);
+                if std::mem::replace(&mut self.changes[host.index()], now) != now {
+                    self.last = world.now().since(self.began).as_secs_f64();
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn tags(has_services: bool, is_changed: bool) -> Tags {
+    let service = |(name, port): (&str, u16)| {
+        let state = if is_changed && name == "web" { State::Ill } else { State::Well };
+        Service { name: name.to_owned(), port, tags: Tags::new(), state }
+    };
+    let mut tags: Tags =
+        [("role".into(), if is_changed && !has_services { "bbbbbbbbbb" } else { "aaaaaaaaaa" }.into())]
+            .into();
+    tags.extend(has_services.then(|| (SERVICES.into(), write(&OFFERED.map(service)).into())));
+    tags
+}
+
+/// Bytes for each node, and seconds until the last one knows.
+fn measure(request: &Request, nodes: usize, has_services: bool) -> [f64; 2] {
+    let Cluster { mut world, hosts } =
+        Cluster::settled(&request.seed, nodes, |config| config.tags = tags(has_services, false));
+    let mut round = |changed: Option<usize>| {
+        let changes =
+            hosts.iter().map(|host| world.node(*host).map_or(0, villein_core::Node::changes)).collect();
+        let mut cost = Cost { bytes: 0, changes, last: 0.0, began: world.now() };
+        changed.map(|at| {
+            world.tell(world.now(), hosts[at * 7919 % nodes], Command::SetTags(tags(has_services, true)))
+        });
+        progress::run("a change", &mut world, ROUND, &mut cost);
+        (cost.bytes as f64, cost.last)
+    };
+    let idle = [round(None), round(None)][1].0;
+    let (bytes, times): (Vec<f64>, Vec<f64>) = (0..CHANGES).map(|at| round(Some(at))).unzip();
+    [(median(&bytes) - idle) / nodes as f64, median(&times)]
+}
+
+pub(super) fn run(request: &Request) -> Report {
+    let nodes = if request.size == Size::Quick { 60 } else { 1000 };
+    let [tag, service] = [false, true].map(|has_services| measure(request, nodes, has_services));
+    let mut report = Report::new("services", "What does the change of a service cost?");
+    report.text(format!(
+        "{} nodes; the median of {CHANGES} changes, with the headers of packets.",
+        count(nodes as u64)
+    ));
+    report.claim(
+        service[0] <= 2.0 * tag[0],
+        "a service that falls ill costs at most twice the bytes of a changed tag",
+    );
+    report.claim(service[1] <= CHANCE * tag[1], "all know it as soon");
+    let mut table = Table::new("One change", ["", "bytes for each node", "until all know"]);
+    for (name, [bytes, time]) in
+        [("a tag of ten letters, and no services", tag), ("one of five services", service)]
+    {
+        table = table.row([name.to_owned(), number(bytes), seconds(time)]);
+    }
+    report.table(table);
+    report
+}
