@@ -370,6 +370,12 @@ pub const EXAM_LARGE: u32 = 5;
 /// hundred tests.
 pub const EXAM_LOST: u8 = 3;
 
+/// Time for which new streams share one list of members. Round trips hardly change meanwhile.
+pub const HTTP_STATE_AGE: Duration = Duration::from_secs(5);
+
+/// Longest record about members that `recent` repeats. The state has all of them anyway.
+pub const HTTP_RECENT_MEMBERS_BYTES: usize = 8 << 10;
+
 /// Shortest time between two surveys of all members for `status`, however many look.
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 

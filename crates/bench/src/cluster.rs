@@ -75,7 +75,7 @@ pub(crate) fn rpc_addr(number: usize) -> SocketAddr {
 
 impl Agent {
     /// Starts an agent that is killed when this program ends, for whatever reason.
-    fn start(command: &Command) -> Result<Agent, String> {
+    pub(crate) fn start(command: &Command) -> Result<Agent, String> {
         let mut guarded = Command::new("setpriv");
         guarded.args(["--pdeathsig", "KILL", "--"]).arg(command.get_program()).args(command.get_args());
         guarded.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -4,6 +4,7 @@ mod convergence;
 mod detection;
 mod duties;
 mod footprint;
+mod growth;
 mod handlers;
 mod join;
 mod loss;
@@ -60,6 +61,7 @@ scenarios! {
     rpc, "how many requests an agent answers, and what they cost";
     handlers, "how many handlers an agent runs, and whether a slow one holds up anything";
     overload, "how many events per second reach everybody, and what too many do";
+    growth, "what many files and many pages cost an agent with many members, and whether it answers pings meanwhile";
     duties, "whether one host at a time does what one host shall do, and for how long nobody does, while hosts fail";
     loss, "who is believed dead, and what is missed, while packets are lost";
 }

@@ -84,6 +84,10 @@ pub struct Driver {
     /// Deadline of the agent after the last turn.
     deadline: Option<Virtual>,
     next_overflow: Virtual,
+    /// Whether the last turn took longer than [`limits::TURN`].
+    was_long: bool,
+    /// Time at which free memory goes back to the system.
+    trim: Option<Virtual>,
     #[cfg(any(test, feature = "conformance"))]
     turns: Arc<AtomicU64>,
 }
@@ -141,6 +145,8 @@ impl Driver {
             late: mpsc::channel(),
             deadline: None,
             next_overflow: Virtual::ORIGIN,
+            was_long: false,
+            trim: None,
             #[cfg(any(test, feature = "conformance"))]
             turns: Arc::default(),
         }
@@ -179,11 +185,13 @@ impl Driver {
         self.machine.answers.extend((!remarks.is_empty()).then_some(Arrival::Remarks(remarks)));
     }
 
-    /// Handles arrivals, up to [`limits::ARRIVALS_PER_TURN`], and a deadline that has passed.
+    /// Handles arrivals, up to [`limits::ARRIVALS_PER_TURN`] and for [`limits::TURN`], and a deadline that has passed.
     pub fn turn(&mut self, net: &mut impl Net) -> Turn {
         #[cfg(any(test, feature = "conformance"))]
         self.turns.fetch_add(1, Ordering::Relaxed);
-        let mut ended = None;
+        let (mut ended, end) = (None, self.clock.now() + limits::TURN);
+        // What has gathered during a long turn comes before the next long piece of work.
+        let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         if !self.started {
             self.started = true;
             let surroundings = std::mem::take(&mut self.surroundings);
@@ -194,11 +202,13 @@ impl Driver {
                 ended = self.give(Input::EventsRead(&events), net);
             }
         }
-        for _ in 0..limits::ARRIVALS_PER_TURN {
-            if ended.is_some() {
+        for taken in 0..limits::ARRIVALS_PER_TURN {
+            if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
                 break;
             }
-            let Some(arrival) = self.machine.answers.pop_front().or_else(|| self.inbox.take()) else { break };
+            let next = || if overdue > 0 { self.inbox.take_datagram() } else { self.inbox.take() };
+            let Some(arrival) = self.machine.answers.pop_front().or_else(next) else { break };
+            overdue = overdue.saturating_sub(1);
             if matches!(arrival, Arrival::AddressLost { .. } | Arrival::Listening { .. }) {
                 self.listen(net);
             }
@@ -213,9 +223,25 @@ impl Driver {
             ended = self.give(Input::Tick, net);
             self.deadline = self.agent.deadline();
         }
+        self.was_long = self.clock.now() >= end;
+        self.tend_memory(now, ended.is_some());
         match ended {
             Some(status) => Turn::Exit(status),
             None => Turn::Continue,
+        }
+    }
+
+    /// Whether the last turn was so long that the sockets must be looked at before the next one.
+    pub fn was_long(&self) -> bool {
+        self.was_long
+    }
+
+    fn tend_memory(&mut self, now: Virtual, has_ended: bool) {
+        if self.was_long || self.machine.conns.len() > limits::TRIM_CONNECTIONS {
+            self.trim = Some(now + limits::TRIM_AFTER);
+        } else if !has_ended && self.trim.take_if(|at| *at <= now).is_some() {
+            self.outbox = Outbox::new();
+            crate::memory::trim();
         }
     }
 

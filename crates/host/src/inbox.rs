@@ -368,6 +368,11 @@ impl Inbox {
         !self.others.is_empty() || !lock(&self.shared).datagrams.is_empty()
     }
 
+    /// Number of datagrams that wait.
+    pub(crate) fn datagrams(&self) -> usize {
+        lock(&self.shared).datagrams.len()
+    }
+
     /// Takes the oldest arrival, in turn from the datagrams and from everything else.
     pub fn take(&mut self) -> Option<Arrival> {
         let other = || self.others.try_recv().ok();
@@ -380,7 +385,7 @@ impl Inbox {
         Some(arrival)
     }
 
-    fn take_datagram(&self) -> Option<Arrival> {
+    pub(crate) fn take_datagram(&self) -> Option<Arrival> {
         let mut shared = lock(&self.shared);
         let (socket, from, bytes) = shared.datagrams.pop_front()?;
         shared.datagram_bytes -= bytes.len();

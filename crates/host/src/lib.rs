@@ -38,6 +38,7 @@ mod links;
 pub mod listener;
 mod listing;
 pub mod machine;
+mod memory;
 pub mod multicast;
 pub mod notify;
 mod orphans;

@@ -270,3 +270,16 @@ pub const CLOCK_READINGS: u32 = 5;
 
 /// Bytes of an answer to a probe that are read behind its first line. Pages about health are shorter.
 pub const PROBE_REST: u64 = 1 << 20;
+
+/// Time after which a turn takes no further arrival. One input can take longer, such as that for a large file; then the sockets
+/// are read before the next one, so that pings are answered.
+pub const TURN: Duration = Duration::from_millis(5);
+
+/// Pause after such a turn. Only while its tasks wait is an event loop sure to ask the kernel for news.
+pub const TURN_PAUSE: Duration = Duration::from_micros(200);
+
+/// Quiet time after large work until free memory goes back to the system.
+pub const TRIM_AFTER: Duration = Duration::from_secs(3);
+
+/// Number of connections that count as large work.
+pub const TRIM_CONNECTIONS: usize = 100;

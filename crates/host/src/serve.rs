@@ -69,6 +69,9 @@ async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Verbs<L>) -> u8 {
             driver.finish();
             return status;
         }
+        if driver.was_long() {
+            L::sleep(limits::TURN_PAUSE).await;
+        }
         if driver.is_ready() {
             // Lets the tasks that read and write run too.
             future::yield_now().await;

@@ -33,7 +33,7 @@ pub(super) struct Group {
 }
 
 /// Reader of the files of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reader {
     /// The service that this command has read them.
     Service(Text),

@@ -98,29 +98,27 @@ impl Follower {
 
     /// Takes up the files of the configuration after it was read. Templates are read again.
     pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
-        let mut before: Vec<Followed> =
-            self.groups.iter_mut().flat_map(|group| std::mem::take(&mut group.files)).collect();
-        let mut files: Vec<(Reader, Vec<Followed>)> = Vec::new();
+        let before = self.groups.iter_mut().flat_map(|group| std::mem::take(&mut group.files));
+        let mut before: BTreeMap<PathBuf, Followed> =
+            before.map(|file| (file.rule.plan.path.clone(), file)).collect();
+        let mut places: BTreeMap<Reader, usize> =
+            self.groups.iter().map(|group| group.reader().clone()).zip(0..).collect();
+        let mut files: BTreeMap<usize, Vec<Followed>> = BTreeMap::new();
         for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
-            let reader = Reader::of(&rule);
-            let same = before.iter().position(|file| file.rule.spec == rule.spec).map(|at| before.remove(at));
-            let mut file = same.unwrap_or_else(|| Followed::new(rule, self.lost.clone()));
-            file.is_stale = true;
-            match files.iter_mut().find(|(other, _)| *other == reader) {
-                Some((_, files)) => files.push(file),
-                None => files.push((reader, vec![file])),
-            }
-        }
-        for (reader, files) in files {
-            let at = self.groups.iter().position(|group| *group.reader() == reader).unwrap_or_else(|| {
-                self.groups.push(Group::new(reader, cx.clock.now));
+            let at = *places.entry(Reader::of(&rule)).or_insert_with_key(|reader| {
+                self.groups.push(Group::new(reader.clone(), cx.clock.now));
                 self.groups.len() - 1
             });
+            let same = before.remove(&rule.plan.path).filter(|file| file.rule.spec == rule.spec);
+            let mut file = same.unwrap_or_else(|| Followed::new(rule, self.lost.clone()));
+            file.is_stale = true;
+            files.entry(at).or_default().push(file);
+        }
+        let listed: BTreeSet<String> = files.values().flatten().map(Followed::shown).collect();
+        cx.counters.troubles.retain(crate::status::finding::kind::FILE, |path| listed.contains(path));
+        for (at, files) in files {
             self.groups[at].restart(files, cx.clock.now);
         }
-        let is_listed =
-            |path: &str| cx.config.files.iter().any(|spec| spec.path.as_deref() == Some(path.as_ref()));
-        cx.counters.troubles.retain(crate::status::finding::kind::FILE, is_listed);
         cx.counters.files.clear();
         cx.counters.file_remarks.clear();
         if !self.groups.is_empty() {
@@ -238,17 +236,13 @@ fn well(tag: &[u8]) -> BTreeSet<(String, u16)> {
 /// Finds everything that is wrong with the entries of `files`, whatever the machine is: the place of each fault, and the
 /// reason.
 pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
-    let mut found = Vec::new();
+    let (mut found, mut paths) = (Vec::new(), BTreeSet::<PathBuf>::new());
     for (index, spec) in specs.iter().enumerate() {
         if let Err((key, why)) = FileRule::new(spec) {
             found.push((format!("files[{index}].{key}"), why));
         }
-        let parts = |spec: &FileSpec| {
-            let path = spec.path.as_ref()?;
-            Some(path.components().filter(|part| *part != Component::CurDir).collect::<PathBuf>())
-        };
-        let is_same = |other: &&FileSpec| parts(other).is_some_and(|path| Some(path) == parts(spec));
-        if specs[..index].iter().any(|other| is_same(&other)) {
+        let plain = |path: &PathBuf| path.components().filter(|part| *part != Component::CurDir).collect();
+        if spec.path.as_ref().is_some_and(|path| !paths.insert(plain(path))) {
             found.push((format!("files[{index}].path"), "stands in an earlier entry too".to_owned()));
         }
     }

@@ -9,7 +9,10 @@
 use super::records::line;
 use crate::cx::Cx;
 use crate::io::{Contents, FileId, FileOp};
-use crate::limits::{HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_RECORDS};
+use crate::limits::{
+    HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_MEMBERS_BYTES,
+    HTTP_RECENT_RECORDS,
+};
 use crate::owners::FileOwner;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -164,10 +167,20 @@ impl Journal {
         }
     }
 
-    /// The last events, for a new client.
-    pub(super) fn recent(&self) -> Vec<Fields> {
+    /// The last events, for a new client; without those about many members, whom it gets anyway.
+    pub(super) fn recent(&self) -> Vec<&[u8]> {
         let first = self.entries.len().saturating_sub(HTTP_RECENT_RECORDS);
-        self.entries.range(first..).filter_map(Entry::fields).collect()
+        // The type follows the identifier, and both are the agent's own text.
+        let is_about_many = |record: &[u8]| {
+            let kind = record.split(|byte| *byte == b',').nth(1).unwrap_or_default();
+            record.len() > HTTP_RECENT_MEMBERS_BYTES
+                && (kind.starts_with(b"\"type\":\"member-") || kind == b"\"type\":\"service-change\"")
+        };
+        self.entries
+            .range(first..)
+            .filter_map(|entry| entry.record.as_deref())
+            .filter(|record| !is_about_many(record))
+            .collect()
     }
 
     /// Events after the one with this identifier. `None` if the identifier is not of this node: its client may have got
@@ -228,6 +241,12 @@ mod tests {
             assert_eq!(told(&journal, &id), expected, "{id}");
         }
         assert_eq!(journal.recent().len(), HTTP_RECENT_RECORDS);
+        let mut long = Journal::new(b"node", b"start");
+        for kind in ["member-join", "user"] {
+            let fields = [("type", kind.to_owned()), ("more", "x".repeat(HTTP_RECENT_MEMBERS_BYTES))];
+            long.push(fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect());
+        }
+        assert_eq!(long.recent(), [long.entries[1].record.as_deref().expect("it is the event")]);
         journal.push(event(&"x".repeat(HTTP_JOURNAL_BYTES)));
         assert_eq!(journal.entries.len(), 0, "a record that fits nowhere is not kept");
     }

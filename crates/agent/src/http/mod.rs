@@ -13,10 +13,10 @@ pub(crate) mod records;
 mod request;
 mod routes;
 mod session;
+mod state;
 
 use self::answer::{Answer, JSON, begin_stream, refuse};
 use self::journal::Journal;
-use self::records::line;
 use self::request::{Method, Request};
 use self::routes::Next;
 use self::session::{Doing, Session};
@@ -28,7 +28,7 @@ use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
 use crate::status::{self, StatusErrand, Viewer};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -43,6 +43,7 @@ use villein_rpc::response::Status;
 pub(crate) struct Http {
     sessions: BTreeMap<u64, Session>,
     journal: Option<Journal>,
+    state: state::State,
     queries: BTreeMap<QueryKey, u64>,
     /// Time at which idle connections are looked for.
     sweep: Option<Instant>,
@@ -188,23 +189,9 @@ impl Http {
         let Doing::Resuming { for_browser, since } = &session.doing else { return };
         let sequel = since.as_deref().and_then(|id| journal.since(id));
         let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
-            let members = cx.node.members().map(|member| {
-                let mut record = records::member(&member, cx.node, cx.node.name());
-                if let Some(ago) = cx.node.gone_for(&member.name) {
-                    record["since"] =
-                        records::time(cx.clock.unix_seconds.saturating_sub_unsigned(ago.as_secs())).into();
-                }
-                record
-            });
-            line(&json!({
-                "id": sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after),
-                "type": "members",
-                "time": records::time(cx.clock.unix_seconds),
-                "self": records::text(cx.node.name()),
-                "missed": since.is_some(),
-                "recent": if sequel.is_some() { Vec::new() } else { journal.recent() },
-                "members": members.collect::<Vec<_>>(),
-            }))
+            let id = sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after);
+            let recent = if sequel.is_some() { Vec::new() } else { journal.recent() };
+            self.state.record(id, since.is_some(), &recent, cx)
         });
         session.doing = Doing::Streaming { for_browser: *for_browser };
         for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
@@ -341,6 +328,7 @@ impl Http {
         if self.sweep.take_if(|at| *at <= cx.clock.now).is_none() {
             return;
         }
+        self.state.tend(cx);
         let silent = |session: &Session| cx.clock.now.since(session.active_at);
         // A request that comes byte by byte has no more time than none at all.
         let since =

@@ -115,7 +115,7 @@ pub(super) fn next(
         },
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => Ok(info(access::check(request, peer, Need::Change, cx.config).is_ok(), cx)),
-        ["v1", "coordinates"] => Ok(coordinates(cx)),
+        ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => {
             // An `EventSource` comes back with the URL of its first request, so the header is the newer one.
             let since =
@@ -244,12 +244,18 @@ fn info(with_commands: bool, cx: &Cx<'_>) -> Answer {
     Answer::new(JSON, line(&Value::Object(sections.collect())))
 }
 
-fn coordinates(cx: &Cx<'_>) -> Answer {
-    let known = cx.node.members().filter_map(|member| {
-        let coordinate = cx.node.coordinate(&member.name)?;
+fn coordinates(cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let node = cx.node;
+    let known = node.members().filter_map(|member| {
+        let coordinate = node.coordinate(&member.name)?;
         let place =
             json!({"vec": coordinate.vec, "height": coordinate.height, "adjustment": coordinate.adjustment});
         Some((member.name.to_string(), place))
     });
-    Answer::new(JSON, line(&json!({"coordinates": known.collect::<Map<String, Value>>()})))
+    // Every page asks for them when it opens. No list of members has such a parameter.
+    let key = [("coordinates".into(), Text::default())];
+    let body = cx
+        .roster
+        .chosen(&key, || Ok(line(&json!({"coordinates": known.collect::<Map<String, Value>>()}))))?;
+    Ok(Answer::new(JSON, body))
 }
