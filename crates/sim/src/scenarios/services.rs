@@ -1,4 +1,4 @@
-//! What the change of a service costs, compared with that of a tag in a cluster without services.
+//! What the change of a service costs, compared with that of a tag: in the same cluster, and in one without services.
 
 use super::{Request, Size};
 use crate::cluster::Cluster;
@@ -52,29 +52,36 @@ impl Watcher for Cost {
     }
 }
 
-fn tags(has_services: bool, is_changed: bool) -> Tags {
+/// The tags of a node: which of them change, and whether it has services.
+#[derive(Clone, Copy, PartialEq)]
+enum Case {
+    Service,
+    Tag,
+    TagAlone,
+}
+
+fn tags(case: Case, is_changed: bool) -> Tags {
+    let is_ill = is_changed && case == Case::Service;
     let service = |(name, port): (&str, u16)| {
-        let state = if is_changed && name == "web" { State::Ill } else { State::Well };
+        let state = if is_ill && name == "web" { State::Ill } else { State::Well };
         Service { name: name.to_owned(), port, tags: Tags::new(), state }
     };
-    let mut tags: Tags =
-        [("role".into(), if is_changed && !has_services { "bbbbbbbbbb" } else { "aaaaaaaaaa" }.into())]
-            .into();
-    tags.extend(has_services.then(|| (SERVICES.into(), write(&OFFERED.map(service)).into())));
+    let role = if is_changed && !is_ill { "bbbbbbbbbb" } else { "aaaaaaaaaa" };
+    let mut tags: Tags = [("role".into(), role.into())].into();
+    tags.extend((case != Case::TagAlone).then(|| (SERVICES.into(), write(&OFFERED.map(service)).into())));
     tags
 }
 
 /// Bytes for each node, and seconds until the last one knows.
-fn measure(request: &Request, nodes: usize, has_services: bool) -> [f64; 2] {
+fn measure(request: &Request, nodes: usize, case: Case) -> [f64; 2] {
     let Cluster { mut world, hosts } =
-        Cluster::settled(&request.seed, nodes, |config| config.tags = tags(has_services, false));
+        Cluster::settled(&request.seed, nodes, |config| config.tags = tags(case, false));
     let mut round = |changed: Option<usize>| {
         let changes =
             hosts.iter().map(|host| world.node(*host).map_or(0, villein_core::Node::changes)).collect();
         let mut cost = Cost { bytes: 0, changes, last: 0.0, began: world.now() };
-        changed.map(|at| {
-            world.tell(world.now(), hosts[at * 7919 % nodes], Command::SetTags(tags(has_services, true)))
-        });
+        changed
+            .map(|at| world.tell(world.now(), hosts[at * 7919 % nodes], Command::SetTags(tags(case, true))));
         progress::run("a change", &mut world, ROUND, &mut cost);
         (cost.bytes as f64, cost.last)
     };
@@ -85,7 +92,8 @@ fn measure(request: &Request, nodes: usize, has_services: bool) -> [f64; 2] {
 
 pub(super) fn run(request: &Request) -> Report {
     let nodes = if request.size == Size::Quick { 60 } else { 1000 };
-    let [tag, service] = [false, true].map(|has_services| measure(request, nodes, has_services));
+    let [service, tag, alone] =
+        [Case::Service, Case::Tag, Case::TagAlone].map(|case| measure(request, nodes, case));
     let mut report = Report::new("services", "What does the change of a service cost?");
     report.text(format!(
         "{} nodes; the median of {CHANGES} changes, with the headers of packets.",
@@ -97,11 +105,17 @@ pub(super) fn run(request: &Request) -> Report {
     );
     report.claim(service[1] <= CHANCE * tag[1], "all know it as soon");
     let mut table = Table::new("One change", ["", "bytes for each node", "until all know"]);
-    for (name, [bytes, time]) in
-        [("a tag of ten letters, and no services", tag), ("one of five services", service)]
-    {
+    for (name, [bytes, time]) in [
+        ("one of five services", service),
+        ("a tag of ten letters", tag),
+        ("the same tag where no host has services", alone),
+    ] {
         table = table.row([name.to_owned(), number(bytes), seconds(time)]);
     }
     report.table(table);
+    report.note(format!(
+        "Every change repeats all tags of its host, so five services make each one {} times as large.",
+        number(service[0] / alone[0])
+    ));
     report
 }
