@@ -185,6 +185,19 @@ fn a_template_that_fails_for_a_whole_service_writes_nothing() {
 }
 
 #[test]
+fn a_template_that_prints_whole_hosts_has_their_distances() {
+    let mut cluster = site(&[("{{ members[0] | to_json }} {{ services.web[0] | to_json }}", None)]);
+    // Distances are measured by now.
+    answer(&mut cluster, 2, &drain("db", false, 0));
+    cluster.pass(SECOND * 2);
+    assert!(
+        file(&cluster, 0).matches("\"rtt_ms\"").count() == 2 && !file(&cluster, 0).contains("null"),
+        "{}",
+        file(&cluster, 0)
+    );
+}
+
+#[test]
 fn a_drain_returns_when_it_is_true() {
     let mut cluster = site(&[(BOTH, None)]);
     assert!(answer(&mut cluster, 1, &drain("www", false, 0)).contains("no service \"www\": it has web, db"));

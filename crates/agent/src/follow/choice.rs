@@ -55,8 +55,9 @@ impl Choice {
         members: impl IntoIterator<Item = &'a Member>,
         mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
     ) -> Chosen {
-        let wants = |word: &str| matches!(form, Form::Template(template) if template.text.contains(word));
-        let (wants_services, wants_rtt) = (wants("services"), wants("rtt_ms"));
+        let wants_services = matches!(form, Form::Template(template) if template.text.contains("services"));
+        // A template can show a distance without naming it, as with `to_json`.
+        let wants_rtt = matches!(form, Form::Template(_));
         let mut chosen = Chosen::default();
         for member in members {
             let mut known = None;

@@ -51,9 +51,10 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..])).cloned().unwrap_or_default();
     let me = members.iter().find(|member| member.name == name).cloned().unwrap_or_default();
     // Each distance is a request of its own.
-    let chosen = choice.of(&form, &members, |other| distance_of(&mut client, &name, other));
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
-    let me = Host { member: me, rtt_ms: wants_rtt.then(|| distance_of(&mut client, &name, &name)).flatten() };
+    let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
+    let chosen = choice.of(&form, &members, &mut rtt_ms);
+    let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;
         for why in &contents.left_out {
