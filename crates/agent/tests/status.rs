@@ -432,7 +432,7 @@ fn fits(text: &str, pattern: &str) -> bool {
     regex::Regex::new(&format!("^{pattern}$")).expect("it is escaped").is_match(text)
 }
 
-/// What Prometheus has after ten minutes in this state, with the targets of `web2` or of the only host.
+/// The series of Prometheus after ten minutes in this state, with the targets of `web2` or of the only host.
 fn series(cluster: &mut Cluster) -> Vec<Value> {
     let node = cluster.nodes[cluster.nodes.len().min(2) - 1].agent.node();
     let is_target = |name: &str| {

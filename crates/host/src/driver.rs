@@ -190,7 +190,7 @@ impl Driver {
         #[cfg(any(test, feature = "conformance"))]
         self.turns.fetch_add(1, Ordering::Relaxed);
         let (mut ended, end) = (None, self.clock.now() + limits::TURN);
-        // What has gathered during a long turn comes before the next long piece of work.
+        // Datagrams that arrived during a long turn come before the next long piece of work.
         let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         if !self.started {
             self.started = true;

@@ -104,7 +104,7 @@ records! {
         pub duty: u64 = "Duty",
         /// The `Seq` of the last request for the lease; 0 if there was none on this connection.
         pub lock: u64 = "Lock",
-        /// What the guard can do.
+        /// Ability of the guard.
         pub state: Ability = "State",
         /// The reason, which names what fails; empty for [`Ability::Able`].
         pub why: Text = "Why",

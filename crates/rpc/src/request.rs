@@ -17,7 +17,7 @@ use std::fmt;
 /// The only version of the protocol (rpc.md 6.1).
 pub const VERSION: i32 = 1;
 
-/// What follows the header of an answer.
+/// The part of an answer behind its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answered {
     /// Nothing.

@@ -54,7 +54,7 @@ impl Finding {
     }
 }
 
-/// What the status has found out about the hosts.
+/// Facts about the hosts that the status has found.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
     /// Those whose own findings are known already.

@@ -61,7 +61,7 @@ pub(super) fn findings(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> 
     found
 }
 
-/// What this agent sees of a member: it has failed, or does so again and again.
+/// The finding of this agent about a member: it has failed, or does so again and again.
 pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
     let name = &member.name;
     if member.status == Status::Failed {

@@ -170,7 +170,7 @@ impl Overseer {
         let mut asked: Vec<_> =
             others.into_iter().map(|other| (other, Words::Recall { node: name })).collect();
         asked.extend(can_report(&member, cx).then_some((member, Words::Report { has_details: true })));
-        // What an agent without its cluster would ask leads nowhere.
+        // An agent without its cluster would get no answers.
         asked.retain(|_| cx.doubt.is_none());
         Survey::begin(Topic::Member(viewer, question), asked, cx);
     }

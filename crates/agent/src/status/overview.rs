@@ -338,7 +338,7 @@ pub(super) fn timed(ago: Duration, name: impl Into<Text>, text: impl Into<Text>,
     StatusItem { at: cx.clock.unix_seconds.saturating_sub_unsigned(ago.as_secs()), ..item(name, text) }
 }
 
-/// What `doctor` says of a host that is out of service. A check that fails has a finding of its own.
+/// The note of `doctor` about a host that is out of service. A check that fails has a finding of its own.
 pub(super) fn takes_no_work(reasons: &str) -> Finding {
     let remedy = if reasons.starts_with("drained") { "'villein drain -off' ends a drain" } else { "" };
     Finding::new(Weight::Note, kind::SETTINGS, "this host takes no work", remedy).because(reasons)

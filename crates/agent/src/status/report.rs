@@ -18,7 +18,7 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response::Duties;
 
-/// What an agent says about its host. A new field needs a new message.
+/// The report of an agent about its host. A new field needs a new message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(super) version: String,

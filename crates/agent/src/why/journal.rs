@@ -220,7 +220,7 @@ impl Journal {
         failures.map(move |at| now.since(*at)).filter(|ago| *ago < WHY_DAY)
     }
 
-    /// What was seen of the present failure of a member, in a few words; empty if this agent has seen nothing.
+    /// Evidence of the present failure of a member, in a few words; empty if this agent has seen nothing.
     pub(crate) fn evidence(&self, node: &[u8]) -> String {
         let open = || self.members.get(node).into_iter().flat_map(Record::open);
         let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Sight::Told;

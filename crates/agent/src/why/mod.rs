@@ -55,7 +55,7 @@ impl Why {
         );
     }
 
-    /// What this agent has seen of a member, and the others that are to be asked.
+    /// The evidence of this agent about a member, and the others that are to be asked.
     pub(crate) fn question(&mut self, node: &Text, cx: &Cx<'_>) -> (Question, Vec<Member>) {
         let now = cx.clock.now;
         let traces = cx.journal.recall(node, addr_of(node, cx), now);

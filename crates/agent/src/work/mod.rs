@@ -144,7 +144,7 @@ impl Work {
         }
         let (change, excess) = self.change(cx);
         if excess > 0 {
-            // What the cluster cannot be told must not come into force later.
+            // A drain that the cluster cannot be told must not come into force later.
             self.drained = before;
             let why = format!(
                 "the tags of this host are {excess} bytes too long to say that it takes no work: delete or shorten one"

@@ -97,7 +97,7 @@ impl Offered {
         Offered(specs.iter().filter_map(|spec| read(spec).ok()).map(offer).collect())
     }
 
-    /// What the next agent must know.
+    /// Drains and results of checks, for the next agent.
     pub(super) fn kept(&self, boot: &str) -> Vec<String> {
         let of = |Offer { service, check, drained, .. }: &Offer| {
             let result =

@@ -12,7 +12,7 @@ use villein_core::gotext;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// What a check does.
+/// The method of a check.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Test {
     /// Runs this command line, which must end with 0.

@@ -51,14 +51,14 @@ pub(crate) struct Host {
     pub(crate) files: BTreeMap<String, String>,
     /// Those of them on which a process has a lock.
     pub(crate) locked: BTreeSet<String>,
-    /// What a voter has written down for the next one.
+    /// The file that a voter has written for the next one.
     pub(crate) memory: Option<Vec<u8>>,
     /// Scripts that run until a test ends them, and the command lines of those that have ended at once.
     pub(crate) spawned: Vec<(ChildId, Spawn)>,
     pub(crate) ran: Vec<String>,
     /// Programs that run, until a test ends them.
     pub(crate) programs: Vec<(ChildId, Program)>,
-    /// What probes find at each port. Other ports refuse connections.
+    /// Findings of probes, by port. Other ports refuse connections.
     pub(crate) ports: BTreeMap<u16, &'static str>,
     /// Processes of an earlier agent for which this one waits.
     pub(crate) adopted: Vec<(ChildId, Process)>,

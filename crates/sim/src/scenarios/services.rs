@@ -1,4 +1,4 @@
-//! What the change of a service costs, compared with that of a tag: in the same cluster, and in one without services.
+//! The cost of the change of a service, compared with that of a tag: in the same cluster, and in one without services.
 
 use super::{Request, Size};
 use crate::cluster::Cluster;
