@@ -165,7 +165,7 @@ impl Asker {
         let number = match &wish.state {
             State::Proposing { round, .. } => Some(round.ballot),
             State::Holding(Hold { number, .. }) | State::Lost { number, .. } => Some(*number),
-            State::Queued | State::Waiting { .. } | State::Preparing { .. } => None,
+            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Preparing { .. } => None,
         };
         if wish.is_asking() {
             Round::new(self.top, cx).say(self.life, &Ask::new(&name, Request::Withdraw), cx);
@@ -247,6 +247,7 @@ impl Asker {
             {
                 self.prepare(id, cx);
             }
+            State::Resting { until, .. } if *until <= now + cx.terms.rest() / 2 => self.prepare(id, cx),
             State::Preparing { round, .. } | State::Proposing { round, .. } if round.resend_at <= now => {
                 if round.repeat(cx) {
                     wish.send(life, cx);
@@ -326,7 +327,12 @@ impl Asker {
             _ if !wish.want.waits => (TRY + self.rng.duration_below(TRY), false),
             _ => (time + self.rng.duration_below(time * 2 / 5), true),
         };
-        wish.state = State::Waiting { until: cx.now + pause, is_patient };
+        wish.state = match wish.round() {
+            Some(round) if is_patient && round.yes == 0 && round.no == round.rest => {
+                State::Resting { until: cx.now + cx.terms.rest(), ballot: round.ballot }
+            }
+            _ => State::Waiting { until: cx.now + pause, is_patient },
+        };
         if !wish.is_low && wish.want.waits && wish.told.as_ref() != Some(&why) {
             wish.told = Some(why.clone());
             cx.said.events.push((id, Event::Waiting(why)));
@@ -338,7 +344,7 @@ impl Asker {
 
     /// Takes the answer of a voter to an ask of this life, or of an earlier one.
     pub(super) fn hear(&mut self, voter: usize, life: u64, answer: Answer, cx: &mut Cx<'_>) {
-        let Answer { name, ballot, next, what, ends_in } = answer;
+        let Answer { name, ballot, next, what, ends_in, may_rest } = answer;
         let reach = self.top.saturating_add(limits::BALLOT_LEAP);
         self.top = self.top.max(next.saturating_sub(1).min(reach));
         let bit = 1 << voter;
@@ -352,6 +358,10 @@ impl Asker {
         }
         if what == Reply::Free && life == self.life {
             return self.on_free(voter, &name, cx);
+        }
+        if !may_rest {
+            // This voter answers after the majority, and would forget a host that rests.
+            self.wake(|ballot_of_rest| ballot_of_rest == ballot, cx);
         }
         let own = self.life;
         let is_its = |wish: &mut Wish| {
@@ -370,6 +380,10 @@ impl Asker {
                 hold.round.agree(bit, is_long);
                 hold.rivals |= if rival.is_some_and(|rival| rival > priority) { bit } else { 0 };
             }
+            (State::Preparing { round, .. }, Reply::Held { by }) if may_rest => {
+                round.rest |= bit;
+                return self.refuse(id, voter, Why::Held(by), cx);
+            }
             (_, Reply::Held { by }) => return self.refuse(id, voter, Why::Held(by), cx),
             (_, Reply::Turn) => return self.refuse(id, voter, Why::Turn, cx),
             (_, Reply::Abstain) => {
@@ -387,6 +401,22 @@ impl Asker {
         self.count(id, cx);
     }
 
+    /// Lets all wishes that rest ask again soon.
+    pub(super) fn end_rests(&mut self, cx: &Cx<'_>) {
+        self.wake(|_| true, cx);
+    }
+
+    /// The same for those that rest since one of these ballots.
+    fn wake(&mut self, is_meant: impl Fn(u64) -> bool, cx: &Cx<'_>) {
+        for wish in self.wishes.values_mut() {
+            if let State::Resting { until, ballot } = wish.state
+                && is_meant(ballot)
+            {
+                wish.state = State::Waiting { until: until.min(cx.now + cx.terms.time), is_patient: true };
+            }
+        }
+    }
+
     /// Takes note that a voter has another list.
     pub(super) fn on_other_list(&mut self, voter: usize, cx: &mut Cx<'_>) {
         for id in self.wishes.keys().copied().collect::<Vec<WantId>>() {
@@ -394,12 +424,14 @@ impl Asker {
         }
     }
 
-    /// A place is free, says a voter.
+    /// A voter says that it is time to ask.
     fn on_free(&mut self, voter: usize, name: &Text, cx: &mut Cx<'_>) {
         let life = self.life;
         for wish in self.wishes.values_mut().filter(|wish| wish.want.name == *name) {
             match &mut wish.state {
-                State::Waiting { until, is_patient } => (*until, *is_patient) = (cx.now, false),
+                State::Waiting { .. } | State::Resting { .. } => {
+                    wish.state = State::Waiting { until: cx.now, is_patient: false };
+                }
                 State::Preparing { round, .. } if round.no & 1 << voter != 0 => {
                     round.reopen(1 << voter);
                     wish.send(life, cx);

@@ -83,7 +83,8 @@ pub struct Ask {
 struct More {
     /// Milliseconds.
     ends_in: u32,
-    tries: bool,
+    /// [`Ask::tries`], or [`Answer::may_rest`].
+    flag: bool,
 }
 
 /// Question to a voter.
@@ -133,6 +134,10 @@ pub struct Answer {
     /// do it.
     #[serde(skip)]
     pub ends_in: Duration,
+    /// Whether the host is so far back in the queue that it need not ask again for long. The voter wakes it with
+    /// [`Reply::Free`].
+    #[serde(skip)]
+    pub may_rest: bool,
 }
 
 /// Answer of a voter.
@@ -168,7 +173,7 @@ pub enum Reply {
     },
     /// The voter knows too many leases.
     Full,
-    /// A place is free, and the receiver may take it. This answers no question.
+    /// The receiver shall ask now: a place is free, or its rest is over. This answers no question.
     Free,
 }
 
@@ -176,6 +181,13 @@ impl Ask {
     /// An ask that needs no time. Its round sets the ballot.
     pub fn new(name: &Text, what: Request) -> Ask {
         Ask { name: name.clone(), ballot: 0, what, ends_in: Duration::ZERO, tries: false }
+    }
+}
+
+impl Answer {
+    /// An answer with nothing behind the message.
+    pub fn new(name: &Text, ballot: u64, next: u64, what: Reply) -> Answer {
+        Answer { name: name.clone(), ballot, next, what, ends_in: Duration::ZERO, may_rest: false }
     }
 }
 
@@ -211,10 +223,12 @@ impl Message {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         native::append(self, &mut bytes);
-        let more = |ends_in, tries| More { ends_in: millis(ends_in), tries };
+        let more = |ends_in, flag| More { ends_in: millis(ends_in), flag };
         let behind: Vec<More> = match self {
             Message::Asks(letter) => letter.words.iter().map(|ask| more(ask.ends_in, ask.tries)).collect(),
-            Message::Answers(letter) => letter.words.iter().map(|word| more(word.ends_in, false)).collect(),
+            Message::Answers(letter) => {
+                letter.words.iter().map(|word| more(word.ends_in, word.may_rest)).collect()
+            }
             Message::Tells(_) => Vec::new(),
         };
         if behind.iter().any(|more| *more != More::default()) {
@@ -235,13 +249,15 @@ fn with_more(mut message: Message, behind: Vec<More>) -> Option<Message> {
     if behind.len() != count || behind.iter().any(|more| more.ends_in > longest) {
         return None;
     }
-    for (place, More { ends_in, tries }) in behind.into_iter().enumerate() {
+    for (place, More { ends_in, flag }) in behind.into_iter().enumerate() {
         let ends_in = Duration::from_millis(ends_in.into());
         match &mut message {
             Message::Asks(letter) => {
-                (letter.words[place].ends_in, letter.words[place].tries) = (ends_in, tries);
+                (letter.words[place].ends_in, letter.words[place].tries) = (ends_in, flag);
             }
-            Message::Answers(letter) => letter.words[place].ends_in = ends_in,
+            Message::Answers(letter) => {
+                (letter.words[place].ends_in, letter.words[place].may_rest) = (ends_in, flag);
+            }
             Message::Tells(_) => {}
         }
     }

@@ -131,6 +131,11 @@ impl Terms {
         self.time * 3 / 10
     }
 
+    /// Time for which a host far back in the queue does not ask.
+    fn rest(&self) -> Duration {
+        self.time * 12
+    }
+
     /// Time after which a voter that has not answered is asked again.
     fn resend(&self) -> Duration {
         (self.time / 8).min(Duration::from_millis(250))
@@ -261,6 +266,10 @@ impl Leases {
         match input {
             Input::Tick => {}
             Input::Joined(node) => {
+                if self.terms.place(node).is_some() {
+                    // The voter may have forgotten who waits.
+                    self.asker.end_rests(&cx);
+                }
                 if self.voter.is_some() || self.terms.place(node).is_some() {
                     let roll = self.lists.own(self.now, &self.terms, self.longest(), true);
                     out.push(Action::Send { to: node.into(), bytes: Message::Tells(roll).encode() });

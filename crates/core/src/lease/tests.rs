@@ -1,5 +1,6 @@
 //! A few agents on a network that delivers everything after a millisecond.
 
+mod resting;
 mod search;
 
 use super::*;
@@ -34,7 +35,7 @@ struct Cluster {
     under_way: VecDeque<(Instant, Text, Text, Vec<u8>)>,
     /// Agents that get nothing.
     deaf: Vec<Text>,
-    /// Agents that do not know what stands behind a message.
+    /// Agents that neither read nor write what stands behind a message.
     old: Vec<Text>,
     events: Vec<(Text, WantId, Event)>,
     /// Leases that were told to be held.
@@ -142,7 +143,7 @@ impl Cluster {
                 && !self.deaf.contains(&to)
                 && !self.deaf.contains(&from)
             {
-                if self.old.contains(&to) {
+                if self.old.contains(&to) || self.old.contains(&from) {
                     let (_, behind) = postcard::take_from_bytes::<Message>(&bytes).expect("it is sound");
                     bytes.truncate(bytes.len() - behind.len());
                 }

@@ -2,7 +2,8 @@
 //!
 //! The invariant on which everything rests: while a grant runs, nobody else gets its place, whatever the ballot. The
 //! rest is about who gets a free place: ballots and promises keep hosts from getting a few votes each, and waiting hosts
-//! get their turn one after the other.
+//! get their turn one after the other. Those far back in the queue rest until something changes, so that a voter's work follows
+//! the leases and not the number of hosts.
 //!
 //! A voter keeps two numbers on disk: a bound above all ballots that it accepted, and the longest time of a grant. After a
 //! start it abstains until everything that it may have granted before has run out, unless it remembers that.
@@ -19,6 +20,9 @@ use std::collections::BTreeMap;
 
 /// Time in which a waiting host can take a free place before the next one may try too.
 const TURN: Duration = Duration::from_millis(500);
+
+/// Waiting hosts that do not rest, beside one for each place. They can die without delaying the next holder.
+const AWAKE: usize = 2;
 
 /// A host in one life of its agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -49,8 +53,9 @@ struct Waiter {
     priority: i32,
     takes_back: bool,
     since: Instant,
-    /// Time at which this voter heard of it first, and last.
+    /// Time at which this voter heard of it first.
     came: Instant,
+    /// Time from which its silence counts: that of its last ask, or the end of its rest.
     heard: Instant,
     /// Whether it knows that it may take a free place.
     is_told: bool,
@@ -102,6 +107,8 @@ pub(super) struct Voter {
     grant: Duration,
     /// Silence after which a host does not wait any more.
     silence: Duration,
+    /// Longest rest of a host on this node's clock.
+    rest: Duration,
     /// Bound of ballots; those from there on are not accepted.
     pub(super) bound: Kept<u64>,
     /// Proposals that wait until a higher bound is on the disk.
@@ -114,6 +121,12 @@ pub(super) struct Voter {
     pub(super) is_barred: bool,
     /// Time at which something runs out, or an earlier one.
     due: Instant,
+}
+
+impl Waiter {
+    fn rank(&self) -> impl Ord + use<'_> {
+        (std::cmp::Reverse(self.priority), self.since, &self.who)
+    }
 }
 
 impl Lease {
@@ -158,13 +171,37 @@ impl Lease {
             self.turn = self.turn.max(waiter.heard);
         }
         if self.waiting.len() < limits::LEASE_WAITERS {
-            self.waiting.push(Waiter { since, came, is_told, ..waiter });
-            self.waiting.sort_by(|one, other| {
-                let rank = |waiter: &Waiter| (std::cmp::Reverse(waiter.priority), waiter.since);
-                rank(one).cmp(&rank(other)).then_with(|| one.who.cmp(&other.who))
-            });
+            let waiter = Waiter { since, came, is_told, ..waiter };
+            let place = self.waiting.partition_point(|other| other.rank() < waiter.rank());
+            self.waiting.insert(place, waiter);
+            return place;
         }
-        self.waiting.iter().position(|other| other.who.node == who).unwrap_or(self.waiting.len())
+        self.waiting.len()
+    }
+
+    /// Number of waiting hosts that may not rest. While a place is free that is all, as soon as a turn has passed in vain.
+    fn awake(&self, now: Instant) -> usize {
+        let places = self.grants.first().map_or(self.free(), |grant| grant.of as usize);
+        if self.admitted(now) > self.free() { usize::MAX } else { places + AWAKE }
+    }
+
+    /// Whether this host has not just come, asked or been woken. Hosts that have waited equally long change places when they
+    /// ask, and would otherwise wake each other without a pause.
+    fn is_settled(&self, who: &Party, now: Instant) -> bool {
+        match self.waiting.iter().find(|waiter| waiter.who == *who) {
+            Some(waiter) => waiter.heard > now || waiter.heard + TURN <= now,
+            None => self.waiting.len() >= limits::LEASE_WAITERS,
+        }
+    }
+
+    /// Lets this host rest until then if it is far enough back in the queue, or has found no room in it.
+    fn let_rest(&mut self, who: &Party, now: Instant, until: Instant) -> bool {
+        let Some(place) = self.waiting.iter().position(|waiter| waiter.who == *who) else { return true };
+        let rests = place >= self.awake(now);
+        if rests {
+            self.waiting[place].heard = until;
+        }
+        rests
     }
 
     /// Time that this holder has been granted to end its work.
@@ -229,6 +266,7 @@ impl Voter {
         let mut voter = Voter {
             grant,
             silence: terms.time * 3,
+            rest: terms.rest() * 5 / 4,
             bound: Kept::new(past.bound),
             longest: Kept::new(past.longest),
             deferred: Vec::new(),
@@ -286,7 +324,7 @@ impl Voter {
     /// Brings what is known of one name up to date.
     fn advance(&mut self, now: Instant, name: &Text, out: &mut Vec<(Party, Answer)>) {
         let Some(lease) = self.votes.leases.get_mut(name) else { return };
-        let held = lease.grants.len();
+        let (held, waited) = (lease.grants.len(), lease.waiting.len());
         lease.grants.retain(|grant| grant.until > now);
         lease.waiting.retain(|waiter| waiter.heard + self.silence > now);
         if lease.grants.len() < held {
@@ -295,6 +333,12 @@ impl Voter {
         if now < self.votes.silent_until {
             lease.begin_turn(self.votes.silent_until);
             self.due = self.due.min(self.votes.silent_until);
+        }
+        // Where one host has died, those that rest may have too. They must show that they live before their turn comes.
+        let awake = if lease.waiting.len() < waited { usize::MAX } else { lease.awake(now) };
+        for waiter in lease.waiting.iter_mut().take(awake).filter(|waiter| waiter.heard > now) {
+            waiter.heard = now;
+            out.push((waiter.who.clone(), Answer::new(name, 0, lease.next, Reply::Free)));
         }
         let ends = lease.grants.iter().map(|grant| grant.until);
         let silences = lease.waiting.iter().map(|waiter| waiter.heard + self.silence);
@@ -314,9 +358,7 @@ impl Voter {
                 return;
             }
             waiter.is_told = true;
-            let (name, what) = (name.clone(), Reply::Free);
-            let free = Answer { name, ballot: 0, next, what, ends_in: Duration::ZERO };
-            out.push((waiter.who.clone(), free));
+            out.push((waiter.who.clone(), Answer::new(name, 0, next, Reply::Free)));
         }
     }
 
@@ -345,9 +387,7 @@ impl Voter {
     fn answer(&mut self, now: Instant, from: &Party, ask: Ask, out: &mut Vec<(Party, Answer)>) {
         let Ask { name, ballot, what, ends_in, tries } = ask;
         if !self.votes.leases.contains_key(&name) && self.votes.leases.len() >= limits::LEASES {
-            let (next, what) = (self.votes.floor, Reply::Full);
-            let answer = Answer { name, ballot, next, what, ends_in: Duration::ZERO };
-            return out.push((from.clone(), answer));
+            return out.push((from.clone(), Answer::new(&name, ballot, self.votes.floor, Reply::Full)));
         }
         // Every ballot counts, also of asks that are refused: so the disk knows it before it matters.
         let is_saved = self.is_saved(now, ballot);
@@ -360,6 +400,7 @@ impl Voter {
         }
         let reach = if ends_in.is_zero() { Reach::Covered } else { self.longest.raise(now, time) };
         let mut lease = self.votes.leases.remove(&name).unwrap_or_else(|| Lease::new(self.votes.floor, now));
+        let may_rest = !tries && lease.is_settled(from, now);
         let reply = match what {
             Request::Prepare { of, priority, takes_back, waited } => {
                 let since =
@@ -396,15 +437,18 @@ impl Voter {
                 None
             }
         };
-        let next = lease.next;
-        let ends_in = match &reply {
-            Some(Reply::Grant { .. }) => lease.ends_in(from),
-            _ => Duration::ZERO,
-        };
+        if let Some(reply) = reply {
+            let mut answer = Answer::new(&name, ballot, lease.next, reply);
+            match (what, &answer.what) {
+                (_, Reply::Grant { .. }) => answer.ends_in = lease.ends_in(from),
+                (Request::Prepare { .. }, Reply::Held { .. }) if may_rest && lease.free() == 0 => {
+                    answer.may_rest = lease.let_rest(from, now, now + self.rest);
+                }
+                _ => {}
+            }
+            out.push((from.clone(), answer));
+        }
         self.votes.leases.insert(name.clone(), lease);
-        out.extend(
-            reply.map(|what| (from.clone(), Answer { name: name.clone(), ballot, next, what, ends_in })),
-        );
         self.advance(now, &name, out);
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Round {
     /// Those that refused because somebody holds the lease, and because others come first.
     pub(super) held: u8,
     pub(super) turn: u8,
+    /// Those that let the host rest.
+    pub(super) rest: u8,
     /// Voters that said meanwhile that a place is free.
     pub(super) freed: u8,
     pub(super) sends: u32,
@@ -36,6 +38,8 @@ pub(super) enum State {
     Queued,
     /// Asks again at this time, or some time before if other asks go out.
     Waiting { until: Instant, is_patient: bool },
+    /// Is far back in the queue, as the answers to this ballot say, and asks again at this time unless a voter wakes it.
+    Resting { until: Instant, ballot: u64 },
     /// Collects promises, and which places are taken for each voter.
     Preparing { round: Round, taken: [u64; limits::LEASE_VOTERS] },
     /// Collects grants.
@@ -122,7 +126,7 @@ impl Round {
 
     /// Takes back what a voter has said, because it may agree now.
     pub(super) fn reopen(&mut self, voter: u8) {
-        for bits in [&mut self.no, &mut self.held, &mut self.turn] {
+        for bits in [&mut self.no, &mut self.held, &mut self.turn, &mut self.rest] {
             *bits &= !voter;
         }
     }
@@ -165,13 +169,13 @@ impl Wish {
         match &mut self.state {
             State::Preparing { round, .. } | State::Proposing { round, .. } => Some(round),
             State::Holding(hold) => Some(&mut hold.round),
-            State::Queued | State::Waiting { .. } | State::Lost { .. } => None,
+            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => None,
         }
     }
 
     /// Whether the host waits for the lease at the voters.
     pub(super) fn is_asking(&self) -> bool {
-        matches!(self.state, State::Waiting { .. } | State::Preparing { .. } | State::Proposing { .. })
+        !self.is_held() && !matches!(self.state, State::Queued)
     }
 
     /// Whether it holds a lease, or one that has ended and was not given back.
@@ -183,7 +187,7 @@ impl Wish {
     pub(super) fn due(&self, terms: &Terms) -> Instant {
         match &self.state {
             State::Queued | State::Lost { .. } => Instant::NEVER,
-            State::Waiting { until, .. } => *until,
+            State::Waiting { until, .. } | State::Resting { until, .. } => *until,
             State::Preparing { round, .. } | State::Proposing { round, .. } => round.resend_at,
             State::Holding(hold) => {
                 let stop = if hold.is_stopping { hold.until } else { hold.stop };
@@ -210,7 +214,7 @@ impl Wish {
             State::Holding(Hold { round, place, number, .. }) => {
                 (round, Request::Propose { of, place: *place, number: *number })
             }
-            State::Queued | State::Waiting { .. } | State::Lost { .. } => return,
+            State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => return,
         };
         let ask = Ask { name, ballot: round.ballot, what, ends_in, tries: !waits };
         round.say(life, &ask, cx);
