@@ -178,6 +178,13 @@ pub const USER_EVENT: usize = 9216;
 /// dialect. With [`EVENT_BYTES`], sixteen such events can be under way.
 pub const LONG_EVENT: usize = 256 << 10;
 
+/// Bytes of an event from which one of its ways carries only a mention. A shorter event would save less than a fifth of its
+/// bytes, and rather takes the shortest ways.
+pub const MENTIONED: usize = 128;
+
+/// Events that were mentioned to a node and have not arrived. Further mentions are ignored, and gossip makes up for them.
+pub const MENTIONS: usize = 1024;
+
 /// Long events that a node has asked for and that have not arrived.
 pub const FETCHES: usize = 64;
 

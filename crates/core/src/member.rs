@@ -125,6 +125,11 @@ impl Versions {
         self.memberlist_max() >= Versions::HEED
     }
 
+    /// Whether the node understands the mention of an event.
+    pub(crate) const fn know_mentions(self) -> bool {
+        self.memberlist_max() >= Versions::HEED
+    }
+
     /// Whether the node announces its absences, and understands those of others.
     pub const fn know_absences(self) -> bool {
         self.memberlist_max() >= Versions::HEED

@@ -15,7 +15,8 @@ const RELEASED: &str = include_str!("released/native-64.txt");
 const ADDED: &str = "tell 4009046e657773
 stream-call 4000000017070861206e756d62657207616e6f74686572020372756e
 absent 40080906047765623201c0cf24
-noted 40080a060477656231";
+noted 40080a060477656231
+mention 40080bac02effdb6f50d";
 
 const VIEW: View = View { members: 0x1234_5678, event_ltime: 300, events: 7 };
 const ADDR: &[u8] = &[10, 0, 0, 11];
@@ -88,6 +89,7 @@ fn events() -> Vec<(&'static str, Message<'static>)> {
                 within_ms: 600_000,
             }),
         ),
+        ("mention", SerfMessage::Mention(Offer { ltime: 300, print: 0xdead_beef })),
         ("noted", SerfMessage::Noted(JoinIntent { ltime: 6, node: b"web1" })),
     ];
     messages.into_iter().map(|(name, message)| (name, Message::Serf(message))).collect()

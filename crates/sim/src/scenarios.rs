@@ -5,7 +5,9 @@ mod beliefs;
 mod bootstrap;
 mod convergence;
 mod coordinates;
+mod cost;
 mod detection;
+mod growth;
 mod lifeguard;
 mod rapid;
 mod restart;
@@ -74,6 +76,7 @@ scenarios! {
     "mass-restart" => restart::run, "how long it takes when nearly everybody restarts at once";
     "split" => split::run, "whether two halves find together that have forgotten each other";
     "coordinates" => coordinates::run, "how well network coordinates estimate round trips";
+    "growth" => growth::run, "what an event, a new member and a failure cost each member, as clusters grow";
     "services" => services::run, "what the change of a service costs, beside that of a tag";
     "starvation" => starvation::run, "whether events get through while hundreds join";
 }

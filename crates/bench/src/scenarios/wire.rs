@@ -14,6 +14,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Time after the last one until no agent gossips it any more.
 const ECHO: Duration = Duration::from_secs(4);
 
+/// Bytes of the payload of a large event.
+const LARGE: u32 = 450;
+
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let size = run.pick(50, 10);
     let mut cluster = Cluster::formed(run.program, size, &[])?;
@@ -30,7 +33,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     figures.put("idle: of these in streams", Unit::Bytes, idle_of(|traffic| traffic.stream_bytes));
 
     let events = run.pick(30, 5);
-    let busy = spent(&mut cluster, |cluster| fire(cluster, events))?;
+    let busy = spent(&mut cluster, |cluster| fire(cluster, events, b"1.2.3"))?;
     let beyond =
         |busy: &(Traffic, f64), what: fn(&Traffic) -> f64| what(&busy.0) - what(&idle.0) / idle.1 * busy.1;
     let delivered = events as f64 * agents;
@@ -43,6 +46,13 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     // Push/pulls are rare and large, so it is chance how many fall into the measured time.
     let streams = beyond(&busy, |traffic| traffic.stream_bytes) / delivered;
     figures.put("event: beside these in streams", Unit::Bytes, streams);
+
+    // Serf's agents compress their packets, so the payload is one that compresses no better than usual.
+    let large: Vec<u8> = (0..LARGE).map(|place| b'!' + (place.pow(3) % 8191 % 90) as u8).collect();
+    let busy = spent(&mut cluster, |cluster| fire(cluster, events, &large))?;
+    let bytes = beyond(&busy, |traffic| traffic.datagram_bytes) / delivered;
+    figures.put(format!("event of {LARGE} bytes: bytes for each agent that gets it"), Unit::Bytes, bytes);
+    figures.target(Target::AtMost(1.0 / 3.0));
 
     let joins = run.pick(5, 2);
     let busy = spent(&mut cluster, |cluster| join(cluster, joins))?;
@@ -62,10 +72,10 @@ fn spent(
     Ok((cluster.network.traffic()? - before, begin.elapsed().as_secs_f64()))
 }
 
-fn fire(cluster: &mut Cluster, events: usize) -> Result<(), String> {
+fn fire(cluster: &mut Cluster, events: usize, payload: &[u8]) -> Result<(), String> {
     for number in 0..events {
         let name = format!("deploy-{number}").into();
-        let event = UserEvent { name, payload: Some(b"1.2.3".to_vec()), coalesce: false };
+        let event = UserEvent { name, payload: Some(payload.to_vec()), coalesce: false };
         cluster.lines.call(number % cluster.agents.len(), &Request::Event(event))?;
         cluster.lines.rest(PAUSE)?;
     }

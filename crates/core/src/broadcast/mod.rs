@@ -4,16 +4,23 @@
 //! is sent in a limited number of packets: first those sent least often, of these the longest, then the newest
 //! (gossip.md 10.1). New messages, never sent yet, can be taken separately. Invariant: a queue stays within its bound.
 
+mod echo;
+mod spoken;
+#[cfg(test)]
+mod tests;
+
+use self::echo::Echo;
+pub(crate) use self::spoken::Spoken;
 use crate::identity::Identity;
 use crate::limits;
 use crate::scale::retransmit_limit;
-use crate::wire::message::Message;
+use crate::wire::Dialect;
 use crate::wire::serf::Batch;
-use crate::wire::{Dialect, native, serf};
 use hashbrown::HashTable;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::ops::Range;
 use xxhash_rust::xxh64::xxh64;
 
 /// Bytes that a message needs in a compound in addition to its own (gossip.md 4.7).
@@ -23,41 +30,15 @@ pub(crate) const COMPOUND_ENTRY: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Token(pub(crate) u64);
 
-/// A message in both dialects, in one piece of memory.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Spoken {
-    bytes: Vec<u8>,
-    /// Offset of the native form.
-    native: usize,
-    /// Fingerprint of the native form.
-    fingerprint: u64,
-}
-
-impl Spoken {
-    /// Replaces the message.
-    pub(crate) fn say(&mut self, message: &Message<'_>) {
-        self.bytes.clear();
-        serf::encode(message, &mut self.bytes);
-        self.native = self.bytes.len();
-        native::encode(message, &mut self.bytes);
-        self.fingerprint = xxh64(&self.bytes[self.native..], 0);
-    }
-
-    /// Length of the longer form in bytes: nearly always that of Serf's dialect.
-    pub(crate) fn len(&self) -> usize {
-        self.native.max(self.bytes.len() - self.native)
-    }
-}
-
 /// Sort key in the order of sending: number of sendings, length as in [`Spoken::len`], serial number.
 type Rank = (u32, Reverse<usize>, Reverse<u64>);
 
 #[derive(Debug)]
 struct Item {
     rank: Rank,
-    /// Both forms, as in [`Spoken`].
+    /// All forms, as in [`Spoken`].
     bytes: Box<[u8]>,
-    native: usize,
+    native: Range<usize>,
     /// Fingerprint of the native form.
     fingerprint: u64,
     /// Number of times that other nodes have sent the message to this one.
@@ -69,48 +50,14 @@ struct Item {
 impl Item {
     fn in_dialect(&self, dialect: Dialect) -> &[u8] {
         match dialect {
-            Dialect::Serf => &self.bytes[..self.native],
-            Dialect::Native => &self.bytes[self.native..],
-        }
-    }
-}
-
-/// Tells whether messages come back from all neighbours. Such a message has spread, and need not be sent any more. But
-/// where packets are lost, a message that comes back says little about the others.
-#[derive(Clone, Copy, Debug, Default)]
-struct Echo {
-    /// Number of neighbours that send each message to this node; 0 if unknown.
-    tellers: u32,
-    /// Number of messages in a row that came back from all neighbours.
-    in_a_row: u32,
-}
-
-impl Echo {
-    /// Number of complete messages in a row after which the next complete one is believed to have spread.
-    const TRUSTED: u32 = 2;
-
-    fn is_complete(self, heard: u32) -> bool {
-        self.tellers > 0 && heard >= self.tellers
-    }
-
-    /// Whether a message that was heard so many times has spread.
-    fn ends(self, heard: u32) -> bool {
-        self.in_a_row >= Echo::TRUSTED && self.is_complete(heard)
-    }
-
-    /// Largest number of sendings. If a message does not come back from all neighbours, packets are lost, and it is
-    /// sent more often, most often if it may have reached no node. That takes no more bytes than Serf's agent needs.
-    fn limit(self, heard: u32, limit: u32) -> u32 {
-        match heard {
-            _ if self.tellers == 0 || self.is_complete(heard) => limit,
-            0 => limit.saturating_mul(4),
-            _ => limit.saturating_mul(2),
+            Dialect::Serf => &self.bytes[..self.native.start],
+            Dialect::Native => &self.bytes[self.native.clone()],
         }
     }
 
-    /// A message is not sent any more.
-    fn learn(&mut self, heard: u32) {
-        self.in_a_row = if self.is_complete(heard) { (self.in_a_row + 1).min(Echo::TRUSTED) } else { 0 };
+    /// The mention that may stand for the message. The node at which an event begins sends it whole on all ways.
+    fn mention(&self) -> Option<&[u8]> {
+        Some(&self.bytes[self.native.end..]).filter(|mention| !mention.is_empty() && self.heard > 0)
     }
 }
 
@@ -161,8 +108,16 @@ impl Queue {
         }
         self.pushed += 1;
         let rank = (0, Reverse(said.len()), Reverse(self.pushed));
-        let Spoken { ref bytes, native, fingerprint } = *said;
-        let item = Item { rank, bytes: Box::from(&bytes[..]), native, fingerprint, heard, subject, token };
+        let Spoken { ref bytes, ref native, fingerprint } = *said;
+        let item = Item {
+            rank,
+            bytes: Box::from(&bytes[..]),
+            native: native.clone(),
+            fingerprint,
+            heard,
+            subject,
+            token,
+        };
         let place = self.free.pop().unwrap_or_else(|| {
             self.items.push(None);
             self.items.len() as Place - 1
@@ -254,6 +209,21 @@ impl Queue {
         while let Some(place) = self.news.pop_front() {
             self.order.insert(get(&self.items, place).rank, place);
         }
+    }
+
+    /// Does the same with the messages about some subjects, as if all neighbours had sent them.
+    fn age(&mut self, is_meant: impl Fn(&Identity) -> bool) {
+        let Queue { items, news, order, flood, .. } = self;
+        flood.clear();
+        news.retain(|place| {
+            let item = items[*place as usize].as_mut().expect(HELD);
+            let is_old = item.subject.as_ref().is_some_and(&is_meant);
+            if is_old {
+                item.heard = u16::MAX.into();
+                order.insert(item.rank, *place);
+            }
+            !is_old
+        });
     }
 
     /// Takes out up to `most` messages that fit into `room` bytes, each with `overhead` (gossip.md 10.2), but none of
@@ -457,6 +427,12 @@ impl Broadcasts {
         self.queues[1 + SerfQueue::Events as usize].mix();
     }
 
+    /// Stops treating the waiting news of other members as new. They count as spread, so they are sent once where packets
+    /// are not lost.
+    pub(crate) fn age_members(&mut self, own: &[u8]) {
+        self.queues[0].age(|subject| subject.name() != own);
+    }
+
     /// Drops all events that wait.
     pub(crate) fn forget_events(&mut self) {
         self.age_events();
@@ -521,6 +497,12 @@ impl Broadcasts {
         is_known
     }
 
+    /// Counts that another node has mentioned this event, if it waits here.
+    pub(crate) fn hear_mention(&mut self, event: &Spoken) {
+        self.queues[1 + SerfQueue::Events as usize].hear(event.fingerprint, self.echo, &mut self.done);
+        self.count();
+    }
+
     /// Adds waiting messages to `batch`, as far as they fit into `room` bytes of a packet (gossip.md 10.3). Calls
     /// `told` with the length of each message of the Serf layer.
     pub(crate) fn fill(&mut self, room: usize, batch: &mut Batch, told: impl FnMut(usize)) {
@@ -535,7 +517,7 @@ impl Broadcasts {
             room -= queue.take((COMPOUND_ENTRY, room, most), batch.dialect());
             most -= queue.taken.len();
         }
-        self.say(batch);
+        self.say(batch, false);
         self.taken(batch.dialect()).for_each(told);
         self.put_back(1);
     }
@@ -555,11 +537,22 @@ impl Broadcasts {
         }
     }
 
-    /// Adds the taken messages to `batch`.
-    pub(crate) fn say(&self, batch: &mut Batch) {
+    /// Adds the taken messages to `batch`; if it is `brief`, only the mentions of those that have one.
+    pub(crate) fn say(&self, batch: &mut Batch, brief: bool) {
         for item in holding(&self.queues, &self.depths).flat_map(Queue::taken) {
-            batch.push(item.in_dialect(batch.dialect()));
+            let mention = if brief { item.mention() } else { None };
+            batch.push(mention.unwrap_or_else(|| item.in_dialect(batch.dialect())));
         }
+    }
+
+    /// Whether a taken message has a mention.
+    pub(crate) fn can_be_brief(&self) -> bool {
+        self.queues[1 + SerfQueue::Events as usize].taken().any(|item| item.mention().is_some())
+    }
+
+    /// Whether a message of the Serf layer waits that was never sent.
+    pub(crate) fn has_serf_news(&self) -> bool {
+        holding(&self.queues[1..], &self.depths[1..]).any(|queue| !queue.news.is_empty())
     }
 
     /// Lengths of the taken messages of the Serf layer.
@@ -596,238 +589,4 @@ impl Broadcasts {
 /// The queues that are not empty.
 fn holding<Q>(queues: impl IntoIterator<Item = Q>, depths: &[u32]) -> impl Iterator<Item = Q> {
     queues.into_iter().zip(depths).filter(|(_, depth)| **depth > 0).map(|(queue, _)| queue)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::member::{Versions, WireAddr};
-    use proptest::prelude::*;
-
-    fn subject(name: &[u8]) -> Identity {
-        Identity::new(name, WireAddr::from_ip([127, 0, 0, 1].into()), 7946, Versions::ours(5), &[])
-    }
-
-    /// A message of this length that is different from all others.
-    fn said(length: usize, number: u64) -> Spoken {
-        Spoken { bytes: vec![3; length], native: length, fingerprint: number }
-    }
-
-    fn extract(queue: &mut Queue, overhead: usize, room: usize, limit: u32) -> (Vec<usize>, Vec<Token>) {
-        queue.mix();
-        queue.take((overhead, room, 1000), Dialect::Serf);
-        let lengths = queue.taken().map(|item| item.native).collect();
-        let mut finished = Vec::new();
-        queue.put_back(1, limit, &mut Echo::default(), &mut finished);
-        (lengths, finished)
-    }
-
-    #[test]
-    fn the_recorded_trace_is_followed() {
-        let trace: serde_json::Value =
-            serde_json::from_str(include_str!("../tests/golden/queue-trace.json")).unwrap();
-        let mut queue = Queue::default();
-        let steps = trace["steps"].as_array().unwrap();
-        assert!(steps.len() > 10);
-        for step in steps {
-            let number = |key: &str| usize::try_from(step[key].as_u64().unwrap()).unwrap();
-            let token = |name: &str| Token(u64::from(name.as_bytes()[0]));
-            let names = step["finished"].as_array().cloned().unwrap_or_default();
-            let expected: Vec<Token> = names.iter().map(|name| token(name.as_str().unwrap())).collect();
-            let mut finished = Vec::new();
-            if step["op"] == "queue" {
-                let name = step["name"].as_str().unwrap();
-                let about = (Some(subject(name.as_bytes())), Some(token(name)));
-                queue.push(&said(number("len"), queue.pushed), 0, about, &mut finished);
-            } else {
-                let (lengths, done) = extract(&mut queue, number("overhead"), number("limit"), 4);
-                let wanted: Vec<usize> =
-                    step["lens"].as_array().unwrap().iter().map(|n| n.as_u64().unwrap() as usize).collect();
-                assert_eq!(lengths, wanted, "{step}");
-                assert_eq!(queue.len(), number("left"), "{step}");
-                finished = done;
-            }
-            assert_eq!(finished, expected, "{step}");
-        }
-    }
-
-    /// The algorithm of gossip.md 10.2 as it is written there, without an index.
-    fn naive(items: &mut Vec<(u32, usize, u64)>, overhead: usize, room: usize, limit: u32) -> Vec<usize> {
-        let mut used = 0;
-        let mut taken = Vec::new();
-        let mut tiers: Vec<u32> = items.iter().map(|item| item.0).collect();
-        tiers.sort_unstable();
-        tiers.dedup();
-        for tier in tiers {
-            loop {
-                let free = room as i64 - used as i64 - overhead as i64;
-                let best = items
-                    .iter()
-                    .copied()
-                    .filter(|item| item.0 == tier && item.1 as i64 <= free)
-                    .max_by_key(|item| (item.1, item.2));
-                let Some(best) = best.filter(|_| free > 0) else { break };
-                items.retain(|item| *item != best);
-                used += overhead + best.1;
-                taken.push(best);
-            }
-        }
-        items.extend(taken.iter().filter(|item| item.0 + 1 < limit).map(|item| (item.0 + 1, item.1, item.2)));
-        taken.iter().map(|item| item.1).collect()
-    }
-
-    proptest! {
-        #[test]
-        fn it_agrees_with_the_naive_queue(steps in prop::collection::vec((any::<bool>(), 1usize..60, 0usize..150), 1..60)) {
-            let (mut queue, mut model, mut id) = (Queue::default(), Vec::new(), 0);
-            for (push, length, room) in steps {
-                if push {
-                    id += 1;
-                    queue.push(&said(length, id), 0, (None, None), &mut Vec::new());
-                    model.push((0, length, id));
-                } else {
-                    prop_assert_eq!(extract(&mut queue, 2, room, 4).0, naive(&mut model, 2, room, 4));
-                }
-                prop_assert_eq!(queue.len(), model.len());
-            }
-        }
-    }
-
-    /// Old members misread a longer table of lengths (gossip.md 20.1).
-    #[test]
-    fn a_packet_has_no_more_messages_than_old_members_can_count() {
-        let mut broadcasts = Broadcasts::new(1);
-        for number in 0..100u8 {
-            broadcasts.push_member(&subject(&[number]), &said(2, 1), None);
-            broadcasts.push_serf(SerfQueue::Intents, &said(2, 2), None);
-            broadcasts.push_serf(SerfQueue::Events, &said(2, 3), None);
-        }
-        let mut packets = Vec::new();
-        while !broadcasts.is_empty() {
-            let mut batch = Batch::default();
-            broadcasts.fill(1 << 16, &mut batch, |_| {});
-            packets.push(batch.len());
-        }
-        assert_eq!(packets, [127, 127, 46]);
-    }
-
-    #[test]
-    fn what_was_sent_most_is_dropped_first() {
-        let mut broadcasts = Broadcasts::new(4);
-        broadcasts.serf_members = 5;
-        // The first message is sent in two packets, those after it in one, the others in none.
-        let sent = limits::COMPOUND_PARTS;
-        let tokens: Vec<Token> = (0..limits::SERF_QUEUE).map(|_| broadcasts.token()).collect();
-        for (number, token) in tokens.iter().enumerate() {
-            broadcasts.push_serf(SerfQueue::Events, &said(2 + number, 1), Some(*token));
-            if number + 1 == sent || number == 0 {
-                broadcasts.fill(1 << 20, &mut Batch::default(), |_| {});
-            }
-        }
-        assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
-        // The message that was sent twice is dropped first, then the shortest of those that were sent once. Messages
-        // that were never sent stay, though they are shorter.
-        for dropped in &tokens[..sent] {
-            broadcasts.push_serf(SerfQueue::Events, &said(2, 1), None);
-            assert_eq!(broadcasts.pop_finished(), Some(*dropped));
-        }
-        assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
-    }
-
-    #[test]
-    fn a_full_queue_drops_its_last_and_counts_it() {
-        let mut broadcasts = Broadcasts::new(4);
-        let token = broadcasts.token();
-        broadcasts.push_serf(SerfQueue::Events, &said(2, 1), Some(token));
-        for _ in 1..limits::SERF_QUEUE {
-            broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
-        }
-        assert_eq!(broadcasts.take_dropped(SerfQueue::Events), 0);
-        broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
-        broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
-        assert_eq!(SerfQueue::ALL.map(|queue| broadcasts.take_dropped(queue)), [0, 0, 2]);
-        assert_eq!(broadcasts.take_dropped(SerfQueue::Events), 0);
-        assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
-        assert_eq!((broadcasts.pop_finished(), broadcasts.pop_finished()), (Some(token), None));
-    }
-
-    #[test]
-    fn news_is_had_apart_and_once() {
-        let mut broadcasts = Broadcasts::new(4);
-        (broadcasts.nodes, broadcasts.serf_members, broadcasts.holds_news) = (5, 5, true);
-        broadcasts.push_serf(SerfQueue::Events, &said(9, 1), None);
-        let ride = |broadcasts: &mut Broadcasts| {
-            let mut batch = Batch::default();
-            broadcasts.fill(1000, &mut batch, |_| {});
-            batch.len()
-        };
-        assert_eq!((broadcasts.has_news(), ride(&mut broadcasts)), (true, 0));
-        let mut batch = Batch::default();
-        broadcasts.take_news(1000, Dialect::Serf);
-        broadcasts.say(&mut batch);
-        broadcasts.put_back(3);
-        assert_eq!((batch.len(), broadcasts.has_news()), (1, false));
-        // One of four transmissions is left.
-        assert_eq!((ride(&mut broadcasts), ride(&mut broadcasts), broadcasts.is_empty()), (1, 0, true));
-    }
-
-    #[test]
-    fn what_went_round_is_not_sent_again() {
-        let mut spoken = Spoken::default();
-        spoken.say(&Message::User(b"x"));
-        let native = spoken.bytes[spoken.native..].to_vec();
-        let told = |broadcasts: &mut Broadcasts| {
-            broadcasts.take_news(1000, Dialect::Native);
-            broadcasts.put_back(1);
-        };
-        for is_own in [true, false] {
-            let mut broadcasts = Broadcasts::new(4);
-            broadcasts.serf_members = 50;
-            broadcasts.expect(2);
-            if !is_own {
-                assert!(!broadcasts.hear(&native), "nothing is queued yet");
-            }
-            let token = broadcasts.token();
-            broadcasts.push_serf(SerfQueue::Events, &spoken, Some(token));
-            assert!(!broadcasts.hear(b"other"));
-            told(&mut broadcasts);
-            assert!(broadcasts.hear(&native));
-            if is_own {
-                assert!(!broadcasts.is_empty());
-                assert!(broadcasts.hear(&native));
-            }
-            assert!(broadcasts.is_empty());
-            assert_eq!(broadcasts.pop_finished(), Some(token));
-        }
-    }
-
-    #[test]
-    fn what_went_round_before_it_was_told_is_told_once() {
-        let mut broadcasts = Broadcasts::new(4);
-        broadcasts.serf_members = 50;
-        broadcasts.expect(1);
-        let mut spoken = Spoken::default();
-        spoken.say(&Message::User(b"x"));
-        broadcasts.push_serf(SerfQueue::Events, &spoken, None);
-        let native = spoken.bytes[spoken.native..].to_vec();
-        assert!(broadcasts.hear(&native) && broadcasts.has_news());
-        broadcasts.take_news(1000, Dialect::Native);
-        broadcasts.put_back(3);
-        assert!(broadcasts.is_empty());
-    }
-
-    #[test]
-    fn an_echo_is_trusted_where_all_come_back() {
-        let mut echo = Echo { tellers: 3, in_a_row: Echo::TRUSTED };
-        assert!(echo.ends(3) && !echo.ends(2));
-        echo.learn(2);
-        for _ in 0..Echo::TRUSTED {
-            assert!(!echo.ends(3), "one was lost lately");
-            echo.learn(3);
-        }
-        assert!(echo.ends(3));
-        assert_eq!([0, 1, 3].map(|heard| echo.limit(heard, 4)), [16, 8, 4]);
-        // The number of neighbours is unknown.
-        assert!(!Echo { tellers: 0, ..echo }.ends(9));
-    }
 }

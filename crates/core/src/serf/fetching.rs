@@ -78,6 +78,7 @@ impl Serf {
             self.spoken.say(&Message::Serf(SerfMessage::Offer(Offer::of(event))));
         }
         self.spread_spoken(SerfQueue::Events, None, cx);
+        self.count_early_mention(event, cx);
     }
 
     /// Handles an announcement: another node has this event.
@@ -89,6 +90,11 @@ impl Serf {
             self.spoken.say(&Message::Serf(SerfMessage::Offer(offer)));
             return self.spread_spoken(SerfQueue::Events, None, cx);
         }
+        self.fetch(offer, from, cx);
+    }
+
+    /// Asks this node for an event, unless it is here or asked for.
+    pub(super) fn fetch(&mut self, offer: Offer, from: SocketAddr, cx: &mut Cx<'_>) {
         if !self.events.lacks(offer) || !self.fetching.begin(offer, cx.now) {
             return;
         }

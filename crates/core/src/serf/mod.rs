@@ -29,6 +29,7 @@ mod keys;
 mod knocking;
 mod leaving;
 mod members;
+mod mentions;
 mod news;
 mod presence;
 mod reaping;
@@ -74,6 +75,7 @@ use keys::UnsavedKeyrings;
 use leaving::Leaving;
 pub(crate) use members::Members;
 use members::{MemberSnapshot, Timeouts};
+use mentions::Mentions;
 use presence::Source;
 use reaping::Pruning;
 use rejoining::Rejoining;
@@ -114,6 +116,8 @@ enum Due {
     Prune,
     /// A check of the members that announced a leave, and could otherwise stay in that state forever.
     Leaving,
+    /// A mentioned event should have arrived.
+    Mention,
     /// An attempt to reach a failed member.
     Reconnect,
     /// An attempt to reach the nodes of the snapshot.
@@ -212,6 +216,7 @@ pub(crate) struct Serf {
     /// Events of this node that wait for room in the gossip queue.
     unfired: VecDeque<Waiting>,
     fetching: Fetching,
+    mentions: Mentions,
     answering: Answering,
     asking: Asking,
     rotation: Rotation,
@@ -263,6 +268,7 @@ impl Serf {
             events: Events::new(),
             unfired: VecDeque::new(),
             fetching: Fetching::default(),
+            mentions: Mentions::default(),
             answering: Answering::new(),
             asking: Asking::new(),
             rotation: Rotation::default(),
@@ -338,6 +344,11 @@ impl Serf {
                     self.on_offer(*offer, from, cx);
                 }
             }
+            SerfMessage::Mention(offer) => {
+                if let Some(from) = from.filter(|_| !self.ignores_gossiped_events()) {
+                    self.on_mention(*offer, from, cx);
+                }
+            }
             SerfMessage::Fetch(fetch) => self.on_fetch(fetch, cx),
             SerfMessage::Absent(absent) => {
                 if let Some(from) = from {
@@ -407,6 +418,7 @@ impl Serf {
                 Due::Left => self.on_left(cx),
                 Due::Prune => self.on_prune_due(cx),
                 Due::Leaving => self.remind_leavers(cx),
+                Due::Mention => self.on_mention_due(cx),
                 Due::Reconnect => self.reconnect(swim, notices, cx),
                 Due::Rejoin => self.rejoin(swim, notices, cx),
                 Due::QueueCheck => self.check_queues(cx),

@@ -487,7 +487,9 @@ impl Swim {
         cx: &mut Cx<'_>,
     ) -> Result<(), ExchangeError> {
         verify(&theirs.nodes, &self.table)?;
+        let was_alone = !self.has_company();
         self.merge(&theirs.nodes, origin, notices, cx);
+        self.on_state_merged(theirs, (origin, was_alone), cx);
         if !theirs.user_state.is_empty() {
             notices.push(Notice::RemoteState { state: theirs.user_state.to_vec(), join: theirs.join });
         }

@@ -8,14 +8,20 @@
 //! message has come back from all sides. They also go out at this pace while clients wait until there is room for their
 //! events.
 
+use super::merge::Origin;
 use super::{Swim, flush, packet_room};
+use crate::broadcast::Broadcasts;
 use crate::cx::Cx;
 use crate::metric::Metric;
 use crate::time::{Duration, Instant};
+use crate::wire::message::PushPull;
 use crate::wire::{Dialect, Peer};
 
 /// Number of rounds in a gossip interval. As many may come at once after a pause.
 const ROUNDS: u32 = 8;
+
+/// Members whose news fit into one packet beside a join intent. So few may have started together, and not know each other.
+const FEW: usize = 8;
 
 /// Times at which rounds are allowed.
 #[derive(Clone, Copy, Debug)]
@@ -24,16 +30,25 @@ pub(super) struct Pace {
     interval: Duration,
     /// End of the booked time. Each round books a further piece.
     booked: Instant,
+    /// Time until which news of members wait for a newcomer's join intent.
+    held: Instant,
 }
 
 impl Pace {
     pub(super) fn new(interval: Duration) -> Pace {
-        Pace { interval, booked: Instant::ORIGIN }
+        Pace { interval, booked: Instant::ORIGIN, held: Instant::ORIGIN }
     }
 
     /// Earliest time of the next round: now, or later.
     fn next(&self, now: Instant) -> Instant {
-        now + self.booked.since(now).saturating_sub(self.interval)
+        self.held.max(now + self.booked.since(now).saturating_sub(self.interval))
+    }
+
+    /// Lets the news of a node that joins here wait for its intent, one round at most. Further ones do not prolong that.
+    fn await_intent(&mut self, now: Instant) {
+        if self.held + self.interval / ROUNDS <= now {
+            self.held = now + self.interval / ROUNDS;
+        }
     }
 
     fn book(&mut self, now: Instant) {
@@ -47,6 +62,8 @@ struct Listener {
     peer: Peer,
     /// Whether the node understands a CRC.
     crc: bool,
+    /// Whether the node gets large events from others, and only their mentions from this one.
+    is_spare: bool,
 }
 
 /// The nodes that this node tells first. They stay the same while no node comes, goes or moves.
@@ -73,6 +90,9 @@ impl Swim {
             // earlier.
             cx.broadcasts.age_events();
         }
+        if cx.broadcasts.has_serf_news() {
+            self.pace.held = self.pace.held.min(cx.now);
+        }
         while cx.broadcasts.holds_news && cx.broadcasts.is_urgent() && self.pace.next(cx.now) <= cx.now {
             if cx.broadcasts.has_news() {
                 self.tell_news(cx);
@@ -83,9 +103,30 @@ impl Swim {
         }
     }
 
+    /// Sees to it that the news of a node that joins goes round once: from that node, in one packet with its join intent.
+    pub(super) fn on_state_merged(
+        &mut self,
+        theirs: &PushPull<'_>,
+        (origin, was_alone): (Origin, bool),
+        cx: &mut Cx<'_>,
+    ) {
+        if !self.is_prompt() || !self.table.is_prompt() {
+            return;
+        }
+        match origin {
+            Origin::Peer if theirs.join && theirs.nodes.len() == 1 => self.pace.await_intent(cx.now),
+            // The members of a cluster know each other, and news of them would push the intent into a later packet.
+            Origin::Asked(_) if was_alone && theirs.nodes.len() > FEW => {
+                cx.broadcasts.age_members(&self.name);
+            }
+            _ => {}
+        }
+    }
+
     /// Time at which [`on_news`](Swim::on_news) must be called if there is something urgent.
-    pub(super) fn news_due(&self, now: Instant) -> Option<Instant> {
-        self.is_prompt().then(|| self.pace.next(now))
+    pub(super) fn news_due(&self, now: Instant, broadcasts: &Broadcasts) -> Option<Instant> {
+        let pace = if broadcasts.has_serf_news() { Pace { held: now, ..self.pace } } else { self.pace };
+        self.is_prompt().then(|| pace.next(now))
     }
 
     /// Whether this node sends new messages at once. Another node must be there to get them, and this node must not be
@@ -104,8 +145,10 @@ impl Swim {
         cx.broadcasts.take_news(packet_room(self.udp_buffer_size, cx.codec), *dialect);
         // Nodes that understand the same get the same packet, which is sealed and encrypted once.
         let mut sealed = None;
-        for Listener { peer, crc } in all {
-            let kind = (peer.dialect, *crc);
+        let can_be_brief = cx.broadcasts.can_be_brief();
+        for Listener { peer, crc, is_spare } in all {
+            let brief = can_be_brief && *is_spare;
+            let kind = (peer.dialect, *crc, brief);
             cx.count_news(peer.dialect);
             if sealed == Some(kind) {
                 let length = cx.out.send_again(peer.addr);
@@ -113,7 +156,7 @@ impl Swim {
                 continue;
             }
             cx.out.batch.speak(peer.dialect);
-            cx.broadcasts.say(&mut cx.out.batch);
+            cx.broadcasts.say(&mut cx.out.batch, brief);
             sealed = (flush(peer.addr, *crc, cx) > 0).then_some(kind);
         }
         cx.broadcasts.put_back(all.len() as u32);
@@ -123,11 +166,14 @@ impl Swim {
     fn choose_listeners(&mut self, cx: &mut Cx<'_>) -> FirstTargets {
         let degree = self.profile.gossip_nodes.max(2);
         let tellers = self.table.first_told(&self.name, degree, cx.rng, &mut self.chosen) as u32;
+        let spare = self.table.spare(&self.name, degree).filter(|_| self.table.is_prompt());
         let mut all = std::mem::take(&mut self.listeners.all);
         all.clear();
         all.extend(self.chosen.iter().map(|idx| {
             let identity = &self.table.get(*idx).identity;
-            Listener { peer: self.peer(identity), crc: identity.versions().memberlist_max() >= 5 }
+            let is_spare =
+                spare == Some(*idx) && identity.versions().know_mentions() && self.versions.know_mentions();
+            Listener { peer: self.peer(identity), crc: identity.versions().memberlist_max() >= 5, is_spare }
         }));
         if self.table.is_prompt() {
             return FirstTargets {

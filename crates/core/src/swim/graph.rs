@@ -7,6 +7,9 @@
 //! that know the same members have the same graph. If their knowledge differs, a message misses some nodes, and
 //! ordinary gossip finds them.
 //!
+//! One of the ways to each node, and about one of those from it, is a *spare* way. The rest still connects all nodes, in
+//! less than twice the steps, so spare ways need not carry large events.
+//!
 //! The other nodes, which are Serf's agents, are shared out among the nodes of the graph.
 //!
 //! The invariant: a node is in one of the two lists exactly while it is live.
@@ -91,6 +94,14 @@ impl Graph {
         let first = if mine > others { rng.below(mine) } else { 0 };
         told.extend((0..others.min(mine)).map(|turn| self.others[at + (first + turn) % mine * share]));
         tellers
+    }
+
+    /// The node that the one called `me` tells on a spare way, if there is one. With fewer than three ways none is spare.
+    pub(super) fn spare(&self, slots: &[Option<Entry>], me: &[u8], degree: usize) -> Option<MemberIdx> {
+        let (at, n) = (place(slots, &self.prompt, me).ok()?, self.prompt.len());
+        let mut ways = (3..n).contains(&degree).then(|| at * degree..(at + 1) * degree)?;
+        // The ways to a node differ in `way / n`, and those from a node in `way % n`.
+        ways.find(|way| (way / n + way % n).is_multiple_of(degree)).map(|way| self.prompt[way % n])
     }
 
     /// The node that the one called `me` probes in this round: another one for each node of the graph.
@@ -201,6 +212,23 @@ mod tests {
                 }
                 prop_assert_eq!(known.len(), n, "from {}", first);
             }
+        }
+
+        #[test]
+        fn everybody_is_told_without_the_spare_ways(n in 1usize..200, degree in 2usize..6, first in 0usize..200) {
+            let mut table = table(n, 0);
+            let edges = edges(&mut table, degree);
+            let (first, told, _) = &edges[first % n];
+            let mut known: BTreeSet<&String> = told.iter().chain([first]).collect();
+            for _ in 0..2 * (n.ilog(degree) + 1) {
+                let mut heard = Vec::new();
+                for (name, told, _) in edges.iter().filter(|(name, ..)| known.contains(name)) {
+                    let spare = table.spare(name.as_bytes(), degree);
+                    heard.extend(told.iter().filter(|to| table.find(to.as_bytes()) != spare));
+                }
+                known.extend(heard);
+            }
+            prop_assert_eq!(known.len(), n);
         }
 
         #[test]

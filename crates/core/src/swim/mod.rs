@@ -385,7 +385,7 @@ impl Swim {
             return timer;
         }
         let gossip = self.metronome.due().unwrap_or(now);
-        let news = if broadcasts.is_urgent() { self.news_due(now) } else { None };
+        let news = if broadcasts.is_urgent() { self.news_due(now, broadcasts) } else { None };
         earlier(timer, earlier(Some(gossip), news))
     }
 

@@ -241,6 +241,12 @@ impl Table {
         graph.first_told(slots, me, degree, rng, told)
     }
 
+    /// The node that the one called `me` tells on a spare way of the graph.
+    pub(super) fn spare(&mut self, me: &[u8], degree: usize) -> Option<MemberIdx> {
+        let (graph, slots) = self.graph();
+        graph.spare(slots, me, degree)
+    }
+
     /// Whether the node called `me` is one of the `count` nodes that test this suspect.
     pub(super) fn is_witness(&mut self, me: &[u8], suspect: MemberIdx, count: usize) -> bool {
         let (graph, slots) = self.graph();

@@ -369,6 +369,8 @@ pub enum SerfMessage<'a> {
     Absent(#[serde(borrow)] Absent<'a>),
     /// Confirms such a message: its Lamport time, and the name of the member that has heard it.
     Noted(#[serde(borrow)] JoinIntent<'a>),
+    /// Stands for an event that the receiver gets from others. Nobody passes this on, and Serf's dialect has no such message.
+    Mention(Offer),
 }
 
 /// Intent to leave (gossip.md 13.2, type 0).

@@ -156,7 +156,10 @@ fn names<'a>(message: &Message<'a>) -> [&'a [u8]; 2] {
             SerfMessage::Response(response) => one(response.from),
             SerfMessage::Relay(relay) => one(relay.name),
             SerfMessage::Fetch(fetch) => one(fetch.node),
-            SerfMessage::PushPull(_) | SerfMessage::UserEvent(_) | SerfMessage::Offer(_) => one(&[]),
+            SerfMessage::PushPull(_)
+            | SerfMessage::UserEvent(_)
+            | SerfMessage::Offer(_)
+            | SerfMessage::Mention(_) => one(&[]),
         },
         Message::Ack(_) | Message::Nack(_) | Message::User(_) | Message::Tell(_) => one(&[]),
     }

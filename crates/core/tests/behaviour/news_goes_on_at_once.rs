@@ -6,13 +6,7 @@ use villein_core::time::Duration;
 /// The lab delivers each packet after a millisecond.
 #[test]
 fn an_event_is_everywhere_after_a_few_steps() {
-    let mut lab = Lab::cluster(40);
-    // While nodes were joining, some events did not come back from all sides. These events come after that time.
-    for number in 0..3 {
-        lab.event(number, &format!("before{number}"), b"");
-        lab.run_for(Duration::from_secs(5));
-    }
-    lab.clear_records();
+    let mut lab = calm(40);
     let before: usize = (0..40).map(|index| lab.sent(index)).sum();
     lab.event(7, "deploy", b"1");
     // Four steps are enough, because the fourth power of three is more than forty.
@@ -75,4 +69,45 @@ fn a_cluster_at_peace_has_nothing_to_compare() {
     let exchanges: usize = (0..30).map(|index| lab.notes(index).filter(is_exchange).count()).sum();
     // An exchange is due every half minute, and three of four are left out.
     assert!((1..=30 * 20 / 2).contains(&exchanges), "{exchanges} exchanges");
+}
+
+/// A cluster in which events come back from all sides, which they do not while nodes join.
+fn calm(nodes: usize) -> Lab {
+    let mut lab = Lab::cluster(nodes);
+    for number in 0..3 {
+        lab.event(number, &format!("before{number}"), b"");
+        lab.run_for(Duration::from_secs(5));
+    }
+    lab.clear_records();
+    lab
+}
+
+#[test]
+fn a_large_event_whose_ways_are_cut_is_fetched_from_the_node_that_mentions_it() {
+    // Of 27 nodes, those at places 4, 13 and 22 tell the one at place 14, and the second one on a spare way.
+    let mut names: Vec<(String, usize)> = (0..27).map(|index| (format!("node{index}"), index)).collect();
+    names.sort();
+    let at = |place: usize| names[place].1;
+    let mut lab = calm(27);
+    (0..27).filter(|place| ![13, 14].contains(place)).for_each(|place| lab.cut(at(place), at(14)));
+    lab.event(at(2), "deploy", &[b'x'; 400]);
+    lab.run_for(Duration::from_millis(20));
+    assert_eq!(user_events(&lab.take_events(at(13))).len(), 1);
+    assert_eq!(user_events(&lab.take_events(at(14))), []);
+    lab.run_for(Duration::from_millis(400));
+    assert_eq!(user_events(&lab.take_events(at(14))).len(), 1);
+}
+
+#[test]
+fn a_flood_of_large_and_small_events_arrives_in_order() {
+    let mut lab = calm(40);
+    let fired: Vec<_> = (0..300).map(|number| (format!("e{number}"), vec![b'x'; number % 2 * 400])).collect();
+    for (name, payload) in &fired {
+        lab.event(7, name, payload);
+        lab.run_for(Duration::from_millis(5));
+    }
+    lab.run_for(Duration::from_secs(5));
+    for index in 0..40 {
+        assert!(user_events(&lab.take_events(index)) == fired, "node{index}");
+    }
 }

@@ -1,17 +1,13 @@
 //! The cost of the change of a service, compared with that of a tag: in the same cluster, and in one without services.
 
+use super::cost::Cost;
 use super::{Request, Size};
 use crate::cluster::Cluster;
-use crate::progress;
 use crate::report::numbers::{count, number, seconds};
 use crate::report::{Report, Table};
-use crate::statistics::median;
-use crate::world::{Sight, Watcher, World};
 use villein_agent::services::{SERVICES, Service, State, write};
 use villein_core::command::Command;
-use villein_core::io::{Action, StreamOp};
 use villein_core::member::Tags;
-use villein_core::time::Duration;
 
 const OFFERED: [(&str, u16); 5] =
     [("web", 8080), ("api", 8081), ("postgres", 5432), ("redis", 6379), ("node-exporter", 9100)];
@@ -19,38 +15,8 @@ const OFFERED: [(&str, u16); 5] =
 /// Number of changes, of which the median is shown.
 const CHANGES: usize = 7;
 
-/// Time for one change. That of an idle cluster is taken off.
-const ROUND: Duration = Duration::from_secs(4);
-
-/// Bytes of the headers of IP and UDP.
-const HEADERS: usize = 28;
-
 /// Difference between equal times that is still chance.
 const CHANCE: f64 = 1.25;
-
-/// Bytes that are sent, and the time at which the member table of a node last changed.
-struct Cost {
-    bytes: usize,
-    changes: Vec<u64>,
-    last: f64,
-    began: villein_core::time::Instant,
-}
-
-impl Watcher for Cost {
-    fn see(&mut self, world: &World, sight: &Sight<'_>) {
-        match sight {
-            Sight::Action(_, Action::Send { bytes, .. }) => self.bytes += bytes.len() + HEADERS,
-            Sight::Action(_, Action::Stream { op: StreamOp::Write(bytes), .. }) => self.bytes += bytes.len(),
-            Sight::Handled(host) => {
-                let now = world.node(*host).map_or(0, villein_core::Node::changes);
-                if std::mem::replace(&mut self.changes[host.index()], now) != now {
-                    self.last = world.now().since(self.began).as_secs_f64();
-                }
-            }
-            _ => {}
-        }
-    }
-}
 
 /// The tags of a node: which of them change, and whether it has services.
 #[derive(Clone, Copy, PartialEq)]
@@ -76,18 +42,10 @@ fn tags(case: Case, is_changed: bool) -> Tags {
 fn measure(request: &Request, nodes: usize, case: Case) -> [f64; 2] {
     let Cluster { mut world, hosts } =
         Cluster::settled(&request.seed, nodes, |config| config.tags = tags(case, false));
-    let mut round = |changed: Option<usize>| {
-        let changes =
-            hosts.iter().map(|host| world.node(*host).map_or(0, villein_core::Node::changes)).collect();
-        let mut cost = Cost { bytes: 0, changes, last: 0.0, began: world.now() };
-        changed
-            .map(|at| world.tell(world.now(), hosts[at * 7919 % nodes], Command::SetTags(tags(case, true))));
-        progress::run("a change", &mut world, ROUND, &mut cost);
-        (cost.bytes as f64, cost.last)
-    };
-    let idle = [round(None), round(None)][1].0;
-    let (bytes, times): (Vec<f64>, Vec<f64>) = (0..CHANGES).map(|at| round(Some(at))).unzip();
-    [(median(&bytes) - idle) / nodes as f64, median(&times)]
+    let cost = Cost::of(&mut world, CHANGES, |world, at| {
+        world.tell(world.now(), hosts[at * 7919 % nodes], Command::SetTags(tags(case, true)));
+    });
+    [cost.bytes, cost.time]
 }
 
 pub(super) fn run(request: &Request) -> Report {

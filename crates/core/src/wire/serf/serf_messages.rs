@@ -138,7 +138,7 @@ pub fn encode_serf(message: &SerfMessage<'_>, out: &mut Vec<u8>) {
         }
         // An empty message is legal and means nothing (gossip.md 13.1). A node that understands only this dialect
         // cannot use these.
-        SerfMessage::Offer(_) | SerfMessage::Absent(_) | SerfMessage::Noted(_) => {}
+        SerfMessage::Offer(_) | SerfMessage::Absent(_) | SerfMessage::Noted(_) | SerfMessage::Mention(_) => {}
         SerfMessage::Fetch(fetch) => put(kind::FETCH, fetch, out),
     }
 }
