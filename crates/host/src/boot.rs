@@ -141,6 +141,17 @@ impl Boot {
         kept: Kept,
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
+        let restored = Restored::parse(&kept.known, config.node.rejoin_after_leave);
+        Boot::restored(config, sockets, (kept, restored), out)
+    }
+
+    /// The same with a snapshot that is parsed already.
+    pub(crate) fn restored(
+        config: Config,
+        sockets: Sockets,
+        (kept, restored): (Kept, Restored),
+        out: impl Write + Send + 'static,
+    ) -> io::Result<Boot> {
         machine::allow_open_files();
         machine::keep_descriptors();
         let mut clock = Clock::new();
@@ -155,7 +166,6 @@ impl Boot {
             let header = Header { build, recipe, seed, snapshot, clock: start };
             outlets.start_recording(recording, &header)?;
         }
-        let restored = Restored::parse(&kept.known, config.node.rejoin_after_leave);
         let agent = Agent::new(config, seed, restored, start.now);
         let mut driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
         driver.withhold(sockets.descriptors());

@@ -43,6 +43,7 @@ use villein_agent::handler::Handler;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::Keyring;
 use villein_core::note::Level;
+use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 
 /// Beginning of error messages about the cluster part.
@@ -170,7 +171,7 @@ fn start_with<L>(
     let Prepared { host_name, node, keyring, keyring_is_new, lines } = prepare(file, &checked)?;
     let mut place = checked.place;
     let creating = |why: String| format!("{FAILED}: Error creating Serf: {why}");
-    let (snapshot, known) = snapshot(file).map_err(creating)?;
+    let (snapshot, known, restored) = snapshot(file).map_err(creating)?;
     let (events, not_kept) = events(file, &checked.handlers)?;
     if let Some(keyring) = keyring.as_ref().filter(|_| keyring_is_new) {
         save_keys(file, keyring)?;
@@ -221,7 +222,7 @@ fn start_with<L>(
     let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
     let sockets = opened.sockets();
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
-    let mut boot = Boot::new(config, sockets, kept, io::stdout()).map_err(failed)?;
+    let mut boot = Boot::restored(config, sockets, (kept, restored), io::stdout()).map_err(failed)?;
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
     taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
@@ -267,14 +268,16 @@ fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
     saved.map_err(|why| format!("{SETUP_FAILED}: Failed to write keyring file: {why}"))
 }
 
-/// Opens and reads the snapshot, before anything about the node leaves this process.
-fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>), String> {
-    let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new())) };
+/// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
+/// them but give up one that is silent.
+fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, Restored), String> {
+    let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), Restored::default())) };
     let opened = Snapshot::open(path)
         .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));
     let (snapshot, known) =
         opened.map_err(|why| format!("Failed to setup snapshot: failed to open snapshot: {why}"))?;
-    Ok((Some(snapshot), known))
+    let restored = Restored::parse(&known, file.rejoin_after_leave == Some(true));
+    Ok((Some(snapshot), known, restored))
 }
 
 /// Opens and reads the events file. If it cannot be written, the agent starts with a warning; only a file that was asked
