@@ -362,7 +362,7 @@ impl Agent {
             }
             Socket::Mdns(via) => self.tell_discovery(mdns::Input::Packet { via, from, bytes }, out),
             Socket::Dns => {
-                let is_sure = self.certainty.doubt().is_none();
+                let is_sure = self.certainty.misses_nobody();
                 with_cx!(self, out, |cx| self.names.on_datagram((from, bytes), is_sure, cx));
             }
         }
@@ -385,7 +385,7 @@ impl Agent {
                 with_cx!(self, out, |cx| self.http.on_conn(conn, event, standing, cx));
             }
             Conn::Dns(conn) => {
-                let is_sure = self.certainty.doubt().is_none();
+                let is_sure = self.certainty.misses_nobody();
                 with_cx!(self, out, |cx| self.names.on_conn(conn, event, is_sure, cx));
             }
         }

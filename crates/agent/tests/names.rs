@@ -21,6 +21,7 @@ fn server(name: &str, number: u8) -> Config {
     let mut config = config_of(name, number);
     config.node.tags.insert("role".into(), "web".into());
     config.dns_domain = Some("cluster.internal".to_owned());
+    config.node.snapshot = true;
     config
 }
 
@@ -100,6 +101,19 @@ fn who_cannot_know_the_members_sends_resolvers_elsewhere() {
     assert_eq!(outcomes.last(), Some(&unsure), "it is cut off");
     outcomes.dedup();
     assert_eq!(outcomes, [found(&[1, 2, 3, 4]), unsure], "it never takes the others for gone");
+}
+
+#[test]
+fn a_member_that_died_during_a_restart_takes_no_names_away() {
+    let mut cluster = three();
+    cluster.pass(SECOND * 2);
+    let snapshot = cluster.nodes[0].snapshot.clone();
+    (cluster.nodes[0].exit, cluster.nodes[2].exit) = (Some(1), Some(1));
+    cluster.pass(SECOND * 10);
+    let at = cluster.start(server("alpha", 1), Restored::parse(&snapshot, false));
+    cluster.pass(SECOND * 2);
+    assert_eq!(cluster.nodes[at].agent.node().awaited(), 1);
+    assert_eq!(ask(&mut cluster, at, "beta"), found(&[2]));
 }
 
 /// Lets a resolver send these bytes on a connection.

@@ -65,6 +65,8 @@ pub(crate) struct Certainty {
     remembered: usize,
     /// Whether some of them have neither answered nor failed yet.
     awaits: bool,
+    /// Whether their tags are known meanwhile. The snapshots of earlier releases have none.
+    recalls_tags: bool,
     /// Time for which silence means that this agent is cut off.
     patience: Duration,
     began: Option<Instant>,
@@ -87,6 +89,7 @@ impl Certainty {
         let joins = !config.start_join.is_empty() || !config.retry_join.is_empty() || remembered > 0;
         Certainty {
             seeks: joins || config.discover.is_some(),
+            recalls_tags: !restored.details.is_empty() || config.node.tags.is_empty(),
             first_after: (!joins).then_some(LONELY_DISCOVERY),
             remembered,
             awaits: remembered > 0,
@@ -184,6 +187,13 @@ impl Certainty {
         } else {
             None
         }
+    }
+
+    /// Whether no member is missing. Those of before the restart count until they fail, so one that has died meanwhile does
+    /// not take the names of all others away.
+    pub(crate) fn misses_nobody(&self) -> bool {
+        let is_in_contact = !(self.seeks || self.is_cut_off || self.hears_few || self.is_mute);
+        is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
     }
 
     /// Records that the start is complete.

@@ -186,7 +186,16 @@ fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
         return bad(what, "compare 'encrypt_key' and 'label' of both".to_owned());
     }
     let what = format!("counts as alive, but gives no answer at {addr} ({why}), nor over other members");
-    bad(what, "look at the load and the log of its agent, and at its firewall".to_owned())
+    let remedy = "look at the load and the log of its agent, and at its firewall";
+    match cx.counters.joined_astray {
+        Some(joined) => bad(
+            what,
+            format!(
+                "if it is the host that was joined at {joined}, set -advertise={joined} there; otherwise {remedy}"
+            ),
+        ),
+        None => bad(what, remedy.to_owned()),
+    }
 }
 
 /// Makes one finding about this host of those that it has with most of the `tested` others, because it is their cause.

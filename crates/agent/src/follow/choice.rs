@@ -4,6 +4,7 @@ use super::contents::Form;
 use super::host::Host;
 use crate::rpc::filter::Filter;
 use crate::services;
+use std::collections::BTreeSet;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
@@ -58,8 +59,11 @@ impl Choice {
         let wants_services = matches!(form, Form::Template(template) if template.text.contains("services"));
         // A template can show a distance without naming it, as with `to_json`.
         let wants_rtt = matches!(form, Form::Template(_));
-        let mut chosen = Chosen::default();
+        let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
         for member in members {
+            if matches!(form, Form::Prometheus { .. }) && *member.status == *b"alive" {
+                taken.insert(member.ip());
+            }
             let mut known = None;
             let mut host = |member: Member| Host {
                 rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
@@ -71,6 +75,30 @@ impl Choice {
                 chosen.services.extend(member.map(|member| (service.name, host(member))));
             }
         }
+        // The figures of a live member would count for a failed one whose address it has, also if it is not chosen.
+        chosen.members.retain(|host| *host.member.status != *b"failed" || !taken.contains(&host.member.ip()));
         chosen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_member_is_not_measured_at_the_address_of_a_live_one() {
+        let member = |name: &str, last: u8, status: &str| Member {
+            name: name.into(),
+            addr: vec![10, 0, 0, last],
+            status: status.into(),
+            ..Member::default()
+        };
+        let members = [member("db1", 1, "failed"), member("db2", 2, "failed"), member("web", 1, "alive")];
+        let choice =
+            Choice::new(&MemberFilter { name: "db.".into(), ..MemberFilter::default() }, None).unwrap();
+        let chosen =
+            |form| choice.of(&form, &members, |_| None).members.iter().map(Host::name).collect::<Vec<_>>();
+        assert_eq!(chosen(Form::Prometheus { port: 9100 }), ["db2"]);
+        assert_eq!(chosen(Form::Json), ["db1", "db2"]);
     }
 }

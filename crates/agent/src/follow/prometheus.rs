@@ -11,13 +11,9 @@ use std::net::SocketAddr;
 /// no member can pretend to be another target, and no tag hides a label that an alarm chooses by.
 const RESERVED: [&str; 6] = ["name", "job", "instance", "status", "duty", "fault"];
 
-/// Writes the members with this port. A failed one whose address a live one has is left out, or the figures of the live one
-/// would count for it.
+/// Writes the members with this port.
 pub(super) fn render(members: &[Host], port: u16) -> Contents {
-    let is = |host: &Host, status: &str| *host.member.status == *status.as_bytes();
-    let taken: BTreeSet<_> = members.iter().filter(|host| is(host, "alive")).map(Host::ip).collect();
-    let measured = members.iter().filter(|host| !(is(host, "failed") && taken.contains(&host.ip())));
-    let groups: Vec<Value> = measured.filter_map(|host| group(host, port)).collect();
+    let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port)).collect();
     Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
 }
 

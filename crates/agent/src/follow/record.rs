@@ -24,6 +24,8 @@ pub(super) struct Record {
     /// Operation for which this part waits.
     awaited: Option<FileId>,
     is_read: bool,
+    /// Whether files were added since the list was last handed to the disk.
+    is_behind: bool,
     ours: BTreeSet<PathBuf>,
 }
 
@@ -71,6 +73,7 @@ impl Record {
             }
         }
         self.is_read = true;
+        self.write(cx);
     }
 
     pub(super) fn has(&self, path: &Path) -> bool {
@@ -79,10 +82,16 @@ impl Record {
 
     /// Puts a file on the list. A list that cannot be written costs a needless copy later.
     pub(super) fn add(&mut self, path: &Path, cx: &mut Cx<'_>) {
-        if !self.ours.insert(path.to_owned()) {
+        self.is_behind |= self.ours.insert(path.to_owned());
+        self.write(cx);
+    }
+
+    /// Writes the list, one version at a time: many new files share a few writes.
+    fn write(&mut self, cx: &mut Cx<'_>) {
+        let Some(list) = self.path.as_ref().filter(|_| self.is_behind && self.awaited.is_none()) else {
             return;
-        }
-        let Some(list) = &self.path else { return };
+        };
+        self.is_behind = false;
         let mut bytes = HEAD.to_vec();
         for path in &self.ours {
             bytes.extend_from_slice(path.as_os_str().as_bytes());

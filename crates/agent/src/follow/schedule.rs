@@ -8,6 +8,9 @@
 use crate::limits::{FILE_PAUSES, SETTLE_MAX};
 use villein_core::time::{Duration, Instant};
 
+/// Longest time between two rounds for which another host waits, whatever `settle` is: a shutdown waits for 15 s at most.
+const AWAITED_PAUSE: Duration = Duration::from_secs(1);
+
 /// Importance of a change of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Urgency {
@@ -75,7 +78,7 @@ impl Schedule {
             Urgency::Bad if is_calm => (due.at, due.is_fixed) = (now, true),
             Urgency::Awaited => {
                 // Many hosts may be drained at the same time.
-                let at = self.began.map_or(now, |began| now.max(began + self.settle));
+                let at = self.began.map_or(now, |began| now.max(began + self.settle.min(AWAITED_PAUSE)));
                 (due.at, due.is_fixed) = (due.at.min(at), true);
             }
             _ if due.is_fixed => {}
@@ -161,6 +164,15 @@ mod tests {
         }
         let always: Vec<(u64, Urgency)> = (50..500).map(|tenth| (tenth, Usual)).collect();
         assert_eq!(rounds(&always)[..3], [150, 251, 352]);
+    }
+
+    #[test]
+    fn a_drain_does_not_wait_for_a_long_settle() {
+        let mut schedule = Schedule::new(Instant::ORIGIN);
+        schedule.restart(SECOND * 20, Instant::ORIGIN);
+        schedule.begin(Instant::ORIGIN);
+        schedule.change(Urgency::Awaited, Instant::ORIGIN + SECOND * 2);
+        assert_eq!(schedule.due(), Some(Instant::ORIGIN + SECOND * 2));
     }
 
     #[test]
