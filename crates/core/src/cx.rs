@@ -6,6 +6,7 @@ use crate::io::Outbox;
 use crate::metric::{Metric, Metrics};
 use crate::note::Note;
 use crate::rng::Rng;
+use crate::swim::Notice;
 use crate::time::Instant;
 use crate::wire::Dialect;
 use crate::wire::message::View;
@@ -31,6 +32,8 @@ pub(crate) struct Cx<'a> {
     pub(crate) view: View,
     /// The node's metrics.
     pub(crate) metrics: &'a mut Metrics,
+    /// News of the membership layer, which the node carries to the Serf layer after the call.
+    pub(crate) notices: &'a mut Vec<Notice>,
 }
 
 impl Cx<'_> {

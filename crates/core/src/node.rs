@@ -117,8 +117,8 @@ impl Node {
             heard: None,
         };
         let mut nothing = Outbox::new();
-        let (swim, _, notices, mut cx) = node.lend(now, &mut nothing);
-        swim.start(notices, &mut cx);
+        let (swim, _, mut cx) = node.lend(now, &mut nothing);
+        swim.start(&mut cx);
         node
     }
 
@@ -132,7 +132,7 @@ impl Node {
     pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Outbox) {
         self.now = self.now.max(now.min(END_OF_TIME));
         if self.rest.is_none() {
-            let (_, serf, _, mut cx) = self.lend(self.now, out);
+            let (_, serf, mut cx) = self.lend(self.now, out);
             serf.recall(&mut cx);
         }
         self.carry_notices(out);
@@ -140,17 +140,17 @@ impl Node {
             Input::Tick => {}
             Input::Datagram { from, bytes } => self.on_datagram(from, bytes, out),
             Input::Stream { id, event } => {
-                let (swim, notices, mut cx) = self.lend_swim(out);
-                swim.on_stream(id, event, notices, &mut cx);
+                let (swim, mut cx) = self.lend_swim(out);
+                swim.on_stream(id, event, &mut cx);
                 self.carry_notices(out);
             }
             Input::Command { id, command } => self.on_command(id, command, out),
             Input::StoreFailed { why } => {
-                let (_, serf, _, mut cx) = self.lend(self.now, out);
+                let (_, serf, mut cx) = self.lend(self.now, out);
                 serf.on_store_failed(why, &mut cx);
             }
             Input::Refused { by } => {
-                let (swim, _, mut cx) = self.lend_swim(out);
+                let (swim, mut cx) = self.lend_swim(out);
                 swim.on_refused(by, &mut cx);
             }
         }
@@ -343,26 +343,18 @@ impl Node {
     }
 
     /// Lends the parts of the node for work that concerns the membership layer alone.
-    fn lend_swim<'a>(&'a mut self, out: &'a mut Outbox) -> (&'a mut Swim, &'a mut Vec<Notice>, Cx<'a>) {
-        let (swim, _, notices, cx) = self.split(self.now, out);
-        (swim, notices, cx)
+    fn lend_swim<'a>(&'a mut self, out: &'a mut Outbox) -> (&'a mut Swim, Cx<'a>) {
+        let (swim, _, cx) = self.split(self.now, out);
+        (swim, cx)
     }
 
     /// Lends all parts of the node, and ends the rest of the Serf layer.
-    fn lend<'a>(
-        &'a mut self,
-        now: Instant,
-        out: &'a mut Outbox,
-    ) -> (&'a mut Swim, &'a mut Serf, &'a mut Vec<Notice>, Cx<'a>) {
+    fn lend<'a>(&'a mut self, now: Instant, out: &'a mut Outbox) -> (&'a mut Swim, &'a mut Serf, Cx<'a>) {
         self.rest = None;
         self.split(now, out)
     }
 
-    fn split<'a>(
-        &'a mut self,
-        now: Instant,
-        out: &'a mut Outbox,
-    ) -> (&'a mut Swim, &'a mut Serf, &'a mut Vec<Notice>, Cx<'a>) {
+    fn split<'a>(&'a mut self, now: Instant, out: &'a mut Outbox) -> (&'a mut Swim, &'a mut Serf, Cx<'a>) {
         let members = (self.swim.table().sum() ^ self.serf.sum()) as u32;
         let cx = Cx {
             now,
@@ -374,8 +366,9 @@ impl Node {
             coordinates: &mut self.coordinates,
             view: View { members, ..self.serf.view() },
             metrics: &mut self.metrics,
+            notices: &mut self.notices,
         };
-        (&mut self.swim, &mut self.serf, &mut self.notices, cx)
+        (&mut self.swim, &mut self.serf, cx)
     }
 
     fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
@@ -387,7 +380,7 @@ impl Node {
             Err(refusal) => {
                 out.note(Note::PacketRefused { from, why: refusal.text() });
                 if refusal == Refusal::Undecryptable {
-                    let (swim, _, mut cx) = self.lend_swim(out);
+                    let (swim, mut cx) = self.lend_swim(out);
                     swim.on_undecryptable(from, &mut cx);
                 }
             }
@@ -416,25 +409,25 @@ impl Node {
         }
         match decode(message) {
             Ok(Message::User(body)) => {
-                let (_, serf, _, mut cx) = self.lend(self.now, out);
+                let (_, serf, mut cx) = self.lend(self.now, out);
                 serf.on_message(Some(from), body, &mut cx);
             }
             Ok(Message::Serf(message)) => {
-                let (_, serf, _, mut cx) = self.lend(self.now, out);
+                let (_, serf, mut cx) = self.lend(self.now, out);
                 serf.take(Some(from), &message, &mut cx);
             }
             Ok(decoded) => {
-                let (swim, notices, mut cx) = self.lend_swim(out);
+                let (swim, mut cx) = self.lend_swim(out);
                 let from = Peer { addr: from, dialect: native::dialect(message) };
-                swim.on_message(from, &decoded, notices, &mut cx);
+                swim.on_message(from, &decoded, &mut cx);
             }
             Err(error) => out.note(Note::MessageMalformed { from, why: error.to_string() }),
         }
     }
 
     fn on_command(&mut self, id: CommandId, command: Command, out: &mut Outbox) {
-        let (swim, serf, notices, mut cx) = self.lend(self.now, out);
-        serf.on_command(id, command, swim, notices, &mut cx);
+        let (swim, serf, mut cx) = self.lend(self.now, out);
+        serf.on_command(id, command, swim, &mut cx);
         self.carry_notices(out);
     }
 
@@ -446,11 +439,11 @@ impl Node {
         if is_idle && self.due.is_none_or(|due| self.now < due) {
             return;
         }
-        let (swim, notices, mut cx) = self.lend_swim(out);
-        swim.on_tick(notices, &mut cx);
+        let (swim, mut cx) = self.lend_swim(out);
+        swim.on_tick(&mut cx);
         self.carry_notices(out);
-        let (swim, serf, notices, mut cx) = self.lend(self.now, out);
-        serf.on_tick(swim, notices, &mut cx);
+        let (swim, serf, mut cx) = self.lend(self.now, out);
+        serf.on_tick(swim, &mut cx);
         self.rest = serf.rest();
         self.carry_notices(out);
         self.due = self.next();
@@ -478,17 +471,15 @@ impl Node {
         loop {
             let mut notices = std::mem::take(&mut self.notices);
             for notice in notices.drain(..) {
-                let mut more = Vec::new();
-                let (swim, serf, _, mut cx) = self.lend(self.now, out);
+                let (swim, serf, mut cx) = self.lend(self.now, out);
                 match notice {
                     Notice::StateWanted { stream, extent } => {
                         let mut user_state = Vec::new();
                         serf.encode_state(&extent, cx.now, &mut user_state);
-                        swim.send_state(stream, &user_state, &mut more, &mut cx);
+                        swim.send_state(stream, &user_state, &mut cx);
                     }
-                    notice => serf.on_notice(notice, swim, &mut more, &mut cx),
+                    notice => serf.on_notice(notice, swim, &mut cx),
                 }
-                self.notices.append(&mut more);
             }
             // The memory for one packet's notices is kept. The memory for the thousands of notices of a whole state is
             // freed.
@@ -496,8 +487,8 @@ impl Node {
                 self.notices = notices;
             }
             while let Some(token) = self.broadcasts.pop_finished() {
-                let (swim, serf, notices, mut cx) = self.lend(self.now, out);
-                serf.on_broadcast_finished(token, swim, notices, &mut cx);
+                let (swim, serf, mut cx) = self.lend(self.now, out);
+                serf.on_broadcast_finished(token, swim, &mut cx);
             }
             if self.notices.is_empty() {
                 return;

@@ -55,20 +55,13 @@ impl From<&[(Text, SocketAddr)]> for Answers {
 
 impl Serf {
     /// Exchanges states with the node at an address that this node remembers, unless it is a stranger.
-    pub(super) fn approach(
-        &self,
-        to: SocketAddr,
-        purpose: Purpose,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn approach(&self, to: SocketAddr, purpose: Purpose, swim: &mut Swim, cx: &mut Cx<'_>) {
         let is_alone = !swim.others_live() && self.members.awaited() == 0;
         let is_untried = matches!(purpose, Purpose::Join(_)) && self.answered.name_at(to).is_none();
         if is_alone || is_untried {
-            swim.exchange(to, purpose, notices, cx);
+            swim.exchange(to, purpose, cx);
         } else {
-            swim.peek(to, purpose, notices, cx);
+            swim.peek(to, purpose, cx);
         }
     }
 
@@ -78,7 +71,6 @@ impl Serf {
         (to, purpose): (SocketAddr, Purpose),
         nodes: &[(Text, SocketAddr)],
         swim: &mut Swim,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) {
         let is_ours = |(name, addr): &(Text, SocketAddr)| {
@@ -86,7 +78,7 @@ impl Serf {
                 || (*addr == to && self.answered.name_at(to) == Some(name))
         };
         if nodes.iter().any(is_ours) {
-            return swim.exchange(to, purpose, notices, cx);
+            return swim.exchange(to, purpose, cx);
         }
         let there = nodes.iter().find(|(_, addr)| *addr == to).or(nodes.first());
         let name = there.map(|(name, _)| name.clone()).unwrap_or_default();
@@ -94,7 +86,7 @@ impl Serf {
             cx.note(Note::Stranger { name: name.clone(), addr: to });
         }
         let result = Err(ExchangeError::Stranger(name.to_string()));
-        notices.push(Notice::ExchangeDone { purpose, to, result });
+        cx.notices.push(Notice::ExchangeDone { purpose, to, result });
     }
 
     /// Remembers who has answered a join at this address. An address that no member has may lead to any of them, as that

@@ -7,7 +7,7 @@ use super::asking::Client;
 use super::rotation::Party;
 use crate::command::{Command, CommandError, CommandId, Reply};
 use crate::cx::Cx;
-use crate::swim::{Notice, Swim, seal_for_native, send_to_native};
+use crate::swim::{Swim, seal_for_native, send_to_native};
 use crate::wire::message::Message;
 
 /// Reply of a command; `None` if its part gives it.
@@ -26,40 +26,26 @@ fn begun((): ()) -> Option<Reply> {
 
 impl Serf {
     /// Handles a command of the operator.
-    pub(crate) fn on_command(
-        &mut self,
-        id: CommandId,
-        command: Command,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        let outcome = self.carry_out(id, command, swim, notices, cx);
+    pub(crate) fn on_command(&mut self, id: CommandId, command: Command, swim: &mut Swim, cx: &mut Cx<'_>) {
+        let outcome = self.carry_out(id, command, swim, cx);
         if let Some(reply) = outcome.unwrap_or_else(|error| Some(Reply::Failed(error))) {
             cx.out.reply(id, reply);
         }
     }
 
     #[expect(clippy::unit_arg, reason = "one row for each command")]
-    fn carry_out(
-        &mut self,
-        id: CommandId,
-        command: Command,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) -> Outcome {
+    fn carry_out(&mut self, id: CommandId, command: Command, swim: &mut Swim, cx: &mut Cx<'_>) -> Outcome {
         Ok(match command {
             Command::Join { addrs, ignore_old } => {
-                begun(self.join(id, (addrs, false), ignore_old, swim, notices, cx)?)
+                begun(self.join(id, (addrs, false), ignore_old, swim, cx)?)
             }
             Command::JoinSeeds { addrs, ignore_old } => {
-                begun(self.join(id, (addrs, true), ignore_old, swim, notices, cx)?)
+                begun(self.join(id, (addrs, true), ignore_old, swim, cx)?)
             }
             Command::AnnounceAbsence(outage) => begun(self.announce_absence(id, outage, cx)),
-            Command::Leave => begun(self.leave(id, swim, notices, cx)?),
+            Command::Leave => begun(self.leave(id, swim, cx)?),
             Command::ForceLeave { name, prune } => begun(self.force_leave(id, &name, prune, swim, cx)?),
-            Command::SetTags(tags) => begun(self.set_tags(id, tags, swim, notices, cx)?),
+            Command::SetTags(tags) => begun(self.set_tags(id, tags, swim, cx)?),
             Command::Query(params) => begun(self.ask(Client::Application(id), &params, swim, cx)?),
             Command::EndQuery(key) => done(self.end_query(key, cx)),
             Command::UserEvent { name, payload, coalesce } => {

@@ -145,18 +145,14 @@ fn is_sound(state: &SerfState<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broadcast::{Broadcasts, SerfQueue};
+    use crate::broadcast::SerfQueue;
     use crate::config::Config;
-    use crate::coordinate::Coordinates;
     use crate::identity::Identity;
-    use crate::io::Outbox;
     use crate::member::{Status, Versions, WireAddr};
-    use crate::rng::Rng;
     use crate::serf::intents::{By, Said};
     use crate::serf::members::Verdict;
     use crate::time::Instant;
     use crate::wire::message::EventSums;
-    use crate::wire::serf::{Codec, Settings};
 
     /// Node `a`, with the members `a` and `b`. It has been in their cluster for long.
     fn serf() -> Serf {
@@ -179,26 +175,13 @@ mod tests {
     }
 
     fn merge_bytes(serf: &mut Serf, bytes: &[u8], join: bool) -> Vec<&'static str> {
-        let mut out = Outbox::new();
-        let mut broadcasts = Broadcasts::new(4);
-        let mut cx = Cx {
-            date: 0,
-            now: Instant::ORIGIN,
-            rng: &mut Rng::new([0; 32]),
-            out: &mut out,
-            codec: &mut Codec::new(Settings::default()),
-            broadcasts: &mut broadcasts,
-            coordinates: &mut Coordinates::new(),
-            view: crate::wire::message::View::default(),
-            metrics: &mut crate::metric::Metrics::new(),
-        };
-        serf.merge_state(bytes, join, &mut cx);
-        assert_eq!(broadcasts.depth(SerfQueue::Events), 0);
-        let note = |action| match action {
-            crate::io::Action::Note(note) => Some(note.name()),
-            _ => None,
-        };
-        out.actions().filter_map(note).collect()
+        crate::serf::tests::alone(|_, cx| {
+            serf.merge_state(bytes, join, cx);
+            assert_eq!(cx.broadcasts.depth(SerfQueue::Events), 0);
+            let note =
+                |action| if let crate::io::Action::Note(note) = action { Some(note.name()) } else { None };
+            cx.out.actions().filter_map(note).collect()
+        })
     }
 
     fn times(serf: &Serf) -> [u64; 3] {

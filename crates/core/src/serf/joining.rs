@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::limits;
 use crate::note::Note;
-use crate::swim::{Notice, Purpose, Swim};
+use crate::swim::{Purpose, Swim};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -93,7 +93,6 @@ impl Serf {
         (addrs, are_seeds): (Vec<SocketAddr>, bool),
         ignore_old: bool,
         swim: &mut Swim,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
         if !self.leaving.is_here() {
@@ -109,9 +108,9 @@ impl Serf {
         let number = self.joining.begin(id, &addrs, ignore_old);
         for to in addrs {
             if are_seeds {
-                self.approach(to, Purpose::Join(number), swim, notices, cx);
+                self.approach(to, Purpose::Join(number), swim, cx);
             } else {
-                swim.exchange(to, Purpose::Join(number), notices, cx);
+                swim.exchange(to, Purpose::Join(number), cx);
             }
         }
         Ok(())
@@ -147,7 +146,7 @@ impl Serf {
     }
 
     /// Tries to reach one failed member. The smaller the failed part of the cluster, the less likely an attempt is.
-    pub(super) fn reconnect(&mut self, swim: &mut Swim, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn reconnect(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
         let failed = self.members.failed().len();
         if failed == 0 || !self.leaving.is_here() {
             return;
@@ -161,7 +160,7 @@ impl Serf {
         let member = self.members.failed().nth(chosen).expect("the choice is below the length");
         let addr = member.socket_addr();
         cx.note(Note::Reconnecting { name: member.name().into(), addr });
-        self.approach(addr, Purpose::Reconnect, swim, notices, cx);
+        self.approach(addr, Purpose::Reconnect, swim, cx);
     }
 }
 

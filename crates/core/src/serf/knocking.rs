@@ -10,7 +10,7 @@ use super::entry::Phase;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::limits;
-use crate::swim::{Notice, Purpose, Swim};
+use crate::swim::{Purpose, Swim};
 use crate::time::{Duration, Instant};
 
 /// Knocks in a row that a host must miss. Together they take the silence that is forgiven.
@@ -39,7 +39,6 @@ impl Serf {
         name: &[u8],
         result: &Result<(), ExchangeError>,
         swim: &mut Swim,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) {
         let Some((identity, entry)) = self.members.entry(name) else { return };
@@ -54,7 +53,7 @@ impl Serf {
         }
         if word.answered >= ANSWERED && self.leaving.is_here() {
             word.answered = 0;
-            swim.exchange(identity.socket_addr(), Purpose::Reconnect, notices, cx);
+            swim.exchange(identity.socket_addr(), Purpose::Reconnect, cx);
         }
         let pause = match result {
             Err(ExchangeError::ConnectTimedOut) => Duration::ZERO,

@@ -13,7 +13,7 @@ use crate::cx::Cx;
 use crate::limits;
 use crate::member::{Status, Tags};
 use crate::note::Note;
-use crate::swim::{Notice, Swim};
+use crate::swim::Swim;
 use crate::text::Text;
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
@@ -68,7 +68,6 @@ impl Serf {
         &mut self,
         id: CommandId,
         swim: &mut Swim,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
         match self.leaving.stage {
@@ -95,7 +94,7 @@ impl Serf {
         let ltime = announced.unwrap_or_else(|| self.members.clock.tick());
         match self.send_leave_intent(LeaveIntent { ltime, node: &name, prune: false }, swim, cx) {
             Some(token) => self.await_broadcast(token, Wait::LeaveIntent, cx),
-            None => self.announce_death(swim, notices, cx),
+            None => self.announce_death(swim, cx),
         }
         Ok(())
     }
@@ -130,7 +129,6 @@ impl Serf {
         id: CommandId,
         tags: Tags,
         swim: &mut Swim,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
         let meta = self.encode_tags(&tags)?;
@@ -139,7 +137,7 @@ impl Serf {
         }
         self.home.tags = tags;
         let token = cx.broadcasts.token();
-        swim.update_meta(&meta, token, notices, cx);
+        swim.update_meta(&meta, token, cx);
         if swim.others_live() {
             self.await_broadcast(token, Wait::TagUpdate(id), cx);
         } else {
@@ -170,26 +168,14 @@ impl Serf {
     }
 
     /// Handles a broadcast that was gossiped often enough, or displaced.
-    pub(crate) fn on_broadcast_finished(
-        &mut self,
-        token: Token,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn on_broadcast_finished(&mut self, token: Token, swim: &mut Swim, cx: &mut Cx<'_>) {
         self.timers.cancel(Due::Broadcast(token));
-        self.end_wait(token, true, swim, notices, cx);
+        self.end_wait(token, true, swim, cx);
     }
 
     /// Handles a broadcast that took too long.
-    pub(super) fn on_broadcast_timeout(
-        &mut self,
-        token: Token,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        self.end_wait(token, false, swim, notices, cx);
+    pub(super) fn on_broadcast_timeout(&mut self, token: Token, swim: &mut Swim, cx: &mut Cx<'_>) {
+        self.end_wait(token, false, swim, cx);
     }
 
     /// Ends the waits for broadcasts if no other node is left to hear them. Must be called after a node went.
@@ -233,14 +219,7 @@ impl Serf {
         self.timers.set(Due::Broadcast(token), cx.now + self.settings.broadcast_timeout);
     }
 
-    fn end_wait(
-        &mut self,
-        token: Token,
-        in_time: bool,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn end_wait(&mut self, token: Token, in_time: bool, swim: &mut Swim, cx: &mut Cx<'_>) {
         let Some(wait) = self.leaving.waits.remove(&token) else { return };
         let reply = |error| if in_time { Reply::Done } else { Reply::Failed(error) };
         match wait {
@@ -251,16 +230,16 @@ impl Serf {
                     cx.note(Note::LeaveTimeout { after: self.settings.broadcast_timeout });
                 }
                 match wait {
-                    Wait::LeaveIntent => self.announce_death(swim, notices, cx),
+                    Wait::LeaveIntent => self.announce_death(swim, cx),
                     _ => self.let_it_propagate(cx),
                 }
             }
         }
     }
 
-    fn announce_death(&mut self, swim: &mut Swim, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn announce_death(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
         let token = cx.broadcasts.token();
-        swim.leave(token, notices, cx);
+        swim.leave(token, cx);
         if swim.others_live() {
             self.await_broadcast(token, Wait::OwnDeath, cx);
         } else {

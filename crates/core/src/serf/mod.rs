@@ -363,13 +363,7 @@ impl Serf {
     }
 
     /// Handles a notice of the membership layer.
-    pub(crate) fn on_notice(
-        &mut self,
-        notice: Notice,
-        swim: &mut Swim,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn on_notice(&mut self, notice: Notice, swim: &mut Swim, cx: &mut Cx<'_>) {
         match notice {
             Notice::Joined(node) => self.on_joined(&swim.table().get(node).identity, cx),
             Notice::Gone(node) => {
@@ -385,12 +379,12 @@ impl Serf {
                 let was_back = self.has_returned();
                 self.merge_state(&state, join, cx);
                 if self.has_returned() && !was_back {
-                    swim.renew(notices, cx);
+                    swim.renew(cx);
                 }
             }
-            Notice::Peeked { purpose, to, nodes } => self.on_peeked((to, purpose), &nodes, swim, notices, cx),
+            Notice::Peeked { purpose, to, nodes } => self.on_peeked((to, purpose), &nodes, swim, cx),
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
-            Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, notices, cx),
+            Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, cx),
             Notice::User(body) => self.on_message(None, &body, cx),
             Notice::ExchangeDone { purpose: Purpose::Join(number), to, result } => {
                 self.on_join_exchange(number, to, result, cx);
@@ -410,17 +404,17 @@ impl Serf {
     }
 
     /// Does everything that is due.
-    pub(crate) fn on_tick(&mut self, swim: &mut Swim, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
         while let Some(due) = self.timers.pop_due(cx.now) {
             match due {
                 Due::Query(ltime) => self.on_query_over(ltime, cx),
-                Due::Broadcast(token) => self.on_broadcast_timeout(token, swim, notices, cx),
+                Due::Broadcast(token) => self.on_broadcast_timeout(token, swim, cx),
                 Due::Left => self.on_left(cx),
                 Due::Prune => self.on_prune_due(cx),
                 Due::Leaving => self.remind_leavers(cx),
                 Due::Mention => self.on_mention_due(cx),
-                Due::Reconnect => self.reconnect(swim, notices, cx),
-                Due::Rejoin => self.rejoin(swim, notices, cx),
+                Due::Reconnect => self.reconnect(swim, cx),
+                Due::Rejoin => self.rejoin(swim, cx),
                 Due::QueueCheck => self.check_queues(cx),
                 Due::NameCheck => self.check_name(swim, cx),
                 Due::Rotation => self.rotate_on(swim, cx),

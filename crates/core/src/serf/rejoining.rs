@@ -19,7 +19,7 @@ use crate::member::Status;
 use crate::note::Note;
 use crate::rng::Rng;
 use crate::snapshot::Restored;
-use crate::swim::{Notice, Purpose, Swim};
+use crate::swim::{Purpose, Swim};
 use crate::text::Text;
 use crate::time::Duration;
 use std::collections::VecDeque;
@@ -114,7 +114,7 @@ impl Rejoining {
 
 impl Serf {
     /// Tries the next nodes of the snapshot, if this node is still alone or has found only some of them.
-    pub(super) fn rejoin(&mut self, swim: &mut Swim, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn rejoin(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
         if !self.leaving.is_here() {
             return self.rejoining.stop();
         }
@@ -143,7 +143,7 @@ impl Serf {
             if is_each_said {
                 cx.note(Note::Rejoining { name, addr });
             }
-            self.approach(addr, Purpose::Rejoin, swim, notices, cx);
+            self.approach(addr, Purpose::Rejoin, swim, cx);
         }
     }
 

@@ -11,7 +11,7 @@
 
 use super::exchange::{answer, write};
 use super::merge::Origin;
-use super::{Notice, Swim, Timer};
+use super::{Swim, Timer};
 use crate::crypto::Key;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
@@ -192,10 +192,9 @@ impl Swim {
         theirs: &Difference<'_>,
         groups: usize,
         origin: Origin,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) -> Result<Option<Extent>, ExchangeError> {
-        self.take_state(&theirs.state, origin, notices, cx)?;
+        self.take_state(&theirs.state, origin, cx)?;
         let differs = theirs.events.is_some() || !theirs.groups.is_empty();
         let part = || Extent::Part { groups, wanted: theirs.groups.clone(), events: theirs.events.clone() };
         Ok(differs.then(part))

@@ -40,7 +40,6 @@ impl Swim {
         idx: MemberIdx,
         claim: Entry,
         asked: Option<SocketAddr>,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) {
         if !self.table.get(idx).state.is_live() {
@@ -58,7 +57,7 @@ impl Swim {
         }
         let is_tested = self.checks_suspects() && self.contests.len() < limits::CHECKS;
         if !is_own && !is_tested {
-            return self.report_conflict(idx, &claim, asked, notices, cx);
+            return self.report_conflict(idx, &claim, asked, cx);
         }
         self.begin_contest(idx, claim, asked, cx);
     }
@@ -130,21 +129,16 @@ impl Swim {
     }
 
     /// Handles an ack that belongs to no probe. Returns whether it belongs to a contest.
-    pub(super) fn on_contest_ack(
-        &mut self,
-        sequence: u32,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) -> bool {
+    pub(super) fn on_contest_ack(&mut self, sequence: u32, cx: &mut Cx<'_>) -> bool {
         let found = self.contests.iter().find(|(_, contest)| contest.sequence == sequence);
         let Some(idx) = found.map(|(idx, _)| *idx) else { return false };
         let Contest { claim, asked, .. } = self.drop_contest(idx).expect("the contest was just found");
-        self.report_conflict(idx, &claim, asked, notices, cx);
+        self.report_conflict(idx, &claim, asked, cx);
         true
     }
 
     /// Handles the silence of a holder or claimant, or judges a claim again after the holder is gone.
-    pub(super) fn on_contest_due(&mut self, idx: MemberIdx, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn on_contest_due(&mut self, idx: MemberIdx, cx: &mut Cx<'_>) {
         let Some(Contest { claim, .. }) = self.contests.get(&idx) else { return };
         let identity = claim.identity.clone();
         // The list reset may have forgotten a holder that is gone.
@@ -154,7 +148,7 @@ impl Swim {
         }
         let Contest { claim, .. } = self.drop_contest(idx).expect("the contest was just found");
         if holder.is_some() {
-            return notices.push(Notice::ClaimantSilent { at: identity.socket_addr() });
+            return cx.notices.push(Notice::ClaimantSilent { at: identity.socket_addr() });
         }
         let alive = Alive {
             incarnation: claim.incarnation,
@@ -164,7 +158,7 @@ impl Swim {
             meta: identity.meta(),
             vsn: identity.version_bytes(),
         };
-        self.alive(&alive, Origin::Peer, notices, cx);
+        self.alive(&alive, Origin::Peer, cx);
     }
 
     /// Accuses the silent holder of a contested name, and tests it.
@@ -205,14 +199,7 @@ impl Swim {
         Some(contest)
     }
 
-    fn report_conflict(
-        &mut self,
-        idx: MemberIdx,
-        claim: &Entry,
-        asked: Option<SocketAddr>,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn report_conflict(&mut self, idx: MemberIdx, claim: &Entry, asked: Option<SocketAddr>, cx: &mut Cx<'_>) {
         let holder = self.table.get(idx);
         let node = holder.identity.name();
         let theirs = claim.identity.socket_addr();
@@ -223,6 +210,6 @@ impl Swim {
             state: holder.state as u8,
         });
         let (addr, port) = (claim.identity.addr(), theirs.port());
-        notices.push(Notice::Conflict { node: node.into(), addr, port, asked });
+        cx.notices.push(Notice::Conflict { node: node.into(), addr, port, asked });
     }
 }

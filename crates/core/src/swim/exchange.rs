@@ -114,54 +114,30 @@ impl Streams {
 impl Swim {
     /// Exchanges states with the node at this address, as a join (gossip.md 11.2). The exchange ends in
     /// [`Notice::ExchangeDone`]. It waits while many streams are open.
-    pub(crate) fn exchange(
-        &mut self,
-        to: SocketAddr,
-        purpose: Purpose,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        self.dial_in_turn(to, (purpose, Role::PushPull(Some(purpose))), notices, cx);
+    pub(crate) fn exchange(&mut self, to: SocketAddr, purpose: Purpose, cx: &mut Cx<'_>) {
+        self.dial_in_turn(to, (purpose, Role::PushPull(Some(purpose))), cx);
     }
 
     /// Asks the node at this address whom it knows, with an empty state. Neither side learns anything else. It ends in
     /// [`Notice::Peeked`], or in [`Notice::ExchangeDone`] with an error.
-    pub(crate) fn peek(
-        &mut self,
-        to: SocketAddr,
-        purpose: Purpose,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        self.dial_in_turn(to, (purpose, Role::Peek(purpose)), notices, cx);
+    pub(crate) fn peek(&mut self, to: SocketAddr, purpose: Purpose, cx: &mut Cx<'_>) {
+        self.dial_in_turn(to, (purpose, Role::Peek(purpose)), cx);
     }
 
-    fn dial_in_turn(
-        &mut self,
-        to: SocketAddr,
-        (purpose, role): (Purpose, Role),
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn dial_in_turn(&mut self, to: SocketAddr, (purpose, role): (Purpose, Role), cx: &mut Cx<'_>) {
         if self.streams.has_room() {
             self.dial_for_state(to, role, cx);
         } else if self.streams.waiting.len() < limits::WAITING_EXCHANGES {
             self.streams.waiting.push_back((to, role));
         } else {
-            notices.push(Notice::ExchangeDone { purpose, to, result: Err(ExchangeError::TooMany) });
+            cx.notices.push(Notice::ExchangeDone { purpose, to, result: Err(ExchangeError::TooMany) });
         }
     }
 
     /// Handles an event of a stream.
-    pub(crate) fn on_stream(
-        &mut self,
-        id: StreamId,
-        event: StreamEvent<'_>,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn on_stream(&mut self, id: StreamId, event: StreamEvent<'_>, cx: &mut Cx<'_>) {
         if let StreamEvent::Accepted { from } = event {
-            return self.on_accepted(id, from, notices, cx);
+            return self.on_accepted(id, from, cx);
         }
         if self.calls.has(id) {
             return self.on_call(id, event, cx);
@@ -171,31 +147,25 @@ impl Swim {
         let is_halfway = stream.reader.held() > 0;
         match event {
             StreamEvent::Accepted { .. } => {}
-            StreamEvent::Connected => self.on_connected(id, notices, cx),
-            StreamEvent::Data(bytes) => self.on_data(id, bytes, notices, cx),
+            StreamEvent::Connected => self.on_connected(id, cx),
+            StreamEvent::Data(bytes) => self.on_data(id, bytes, cx),
             StreamEvent::End => {
                 cx.out.close(id);
                 let quiet = !id.is_dialed() && !begun;
                 let unanswered = id.is_dialed() && !is_halfway;
                 let error = if unanswered { ExchangeError::Closed } else { ExchangeError::CutOff };
-                self.finish(id, if quiet { Ok(()) } else { Err(error) }, notices, cx);
+                self.finish(id, if quiet { Ok(()) } else { Err(error) }, cx);
             }
             StreamEvent::Failed(why) => {
                 let error = if begun { ExchangeError::Broken } else { ExchangeError::Connect };
-                self.finish(id, Err(error(why.into())), notices, cx);
+                self.finish(id, Err(error(why.into())), cx);
             }
         }
     }
 
     /// Continues a push/pull, now that the state of the layer above is known. This node's state is sent before the
     /// state of an asking peer is verified and merged (gossip.md 11.3).
-    pub(crate) fn send_state(
-        &mut self,
-        id: StreamId,
-        user_state: &[u8],
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn send_state(&mut self, id: StreamId, user_state: &[u8], cx: &mut Cx<'_>) {
         let Some(mut stream) = self.streams.open.remove(&id) else { return };
         // Result of the exchange, if it is over.
         let mut over = None;
@@ -218,12 +188,12 @@ impl Swim {
                     self.write_state(id, key, theirs.join, user_state, cx);
                     let newcomers =
                         key.filter(|_| theirs.join).map(|key| self.of_old_key(key, stream.peer, &theirs));
-                    over = Some(self.take_state(&theirs, Origin::Peer, notices, cx));
-                    notices.extend(newcomers.flatten());
+                    over = Some(self.take_state(&theirs, Origin::Peer, cx));
+                    cx.notices.extend(newcomers.flatten());
                 }
                 Ok(StreamMessage::Summary(theirs)) => {
                     let key = stream.reader.other_key();
-                    notices.extend(key.and_then(|key| self.at_work_with_old_key(key, stream.peer)));
+                    cx.notices.extend(key.and_then(|key| self.at_work_with_old_key(key, stream.peer)));
                     match self.difference(&theirs, user_state, cx) {
                         (Extent::Part { wanted, .. }, None) if wanted.is_empty() => {
                             let nothing = StreamMessage::Difference(Difference::default());
@@ -232,7 +202,7 @@ impl Swim {
                             over = Some(Ok(()));
                         }
                         (extent, events) => {
-                            notices.push(Notice::StateWanted { stream: id, extent: extent.clone() });
+                            cx.notices.push(Notice::StateWanted { stream: id, extent: extent.clone() });
                             stream.role = Role::Answering(extent, events);
                         }
                     }
@@ -245,13 +215,13 @@ impl Swim {
         self.streams.open.insert(id, stream);
         if let Some(result) = over {
             cx.out.close(id);
-            return self.finish(id, result, notices, cx);
+            return self.finish(id, result, cx);
         }
         self.timers.set(Timer::Stream(id), cx.now + self.profile.tcp_timeout);
         if hears {
             // The peer may have sent its part before it got the answer. That is allowed, because the boundaries between
             // pieces of a stream mean nothing.
-            self.on_data(id, &[], notices, cx);
+            self.on_data(id, &[], cx);
         }
     }
 
@@ -287,7 +257,7 @@ impl Swim {
     }
 
     /// Ends a stream that took too long.
-    pub(super) fn on_stream_due(&mut self, id: StreamId, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn on_stream_due(&mut self, id: StreamId, cx: &mut Cx<'_>) {
         if self.calls.has(id) {
             return self.on_call_due(id, cx);
         }
@@ -295,7 +265,7 @@ impl Swim {
         let begun = self.streams.open.get(&id).is_some_and(|stream| stream.heard.is_some());
         let error =
             if id.is_dialed() && !begun { ExchangeError::ConnectTimedOut } else { ExchangeError::TimedOut };
-        self.finish(id, Err(error), notices, cx);
+        self.finish(id, Err(error), cx);
     }
 
     pub(super) fn dial_for_state(&mut self, to: SocketAddr, role: Role, cx: &mut Cx<'_>) {
@@ -317,9 +287,9 @@ impl Swim {
         StreamId::dialed(self.streams.dialed_ever)
     }
 
-    fn on_accepted(&mut self, id: StreamId, from: SocketAddr, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn on_accepted(&mut self, id: StreamId, from: SocketAddr, cx: &mut Cx<'_>) {
         if self.streams.accepted >= limits::ACCEPTED_STREAMS {
-            self.make_room(notices, cx);
+            self.make_room(cx);
         }
         cx.note(Note::StreamAccepted { from });
         cx.count(Metric::TcpAccept, 1.0);
@@ -333,20 +303,21 @@ impl Swim {
 
     /// Closes a stream to make room for another, so that a peer with many streams cannot keep others out. Even a
     /// stranger without the key could open that many.
-    fn make_room(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn make_room(&mut self, cx: &mut Cx<'_>) {
         let Some((id, from)) = self.streams.least_needed() else { return };
         cx.note(Note::StreamLimit { from });
         cx.out.abort(id);
-        self.finish(id, Ok(()), notices, cx);
+        self.finish(id, Ok(()), cx);
     }
 
-    fn on_connected(&mut self, id: StreamId, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn on_connected(&mut self, id: StreamId, cx: &mut Cx<'_>) {
         cx.count(Metric::TcpConnect, 1.0);
         match &self.streams.open[&id].role {
             Role::Accepted | Role::Answering(..) | Role::Hearing | Role::Telling(_) => {}
-            Role::PushPull(_) => notices.push(Notice::StateWanted { stream: id, extent: Extent::Whole }),
+            Role::PushPull(_) => cx.notices.push(Notice::StateWanted { stream: id, extent: Extent::Whole }),
             Role::Comparing { groups } => {
-                notices.push(Notice::StateWanted { stream: id, extent: Extent::Summary { groups: *groups } });
+                cx.notices
+                    .push(Notice::StateWanted { stream: id, extent: Extent::Summary { groups: *groups } });
             }
             Role::Peek(_) => {
                 write(id, cx, |plain| {
@@ -357,7 +328,7 @@ impl Swim {
                 let letter = StreamMessage::User(body);
                 write(id, cx, |plain| native::encode_stream(&letter, plain));
                 cx.out.close(id);
-                self.finish(id, Ok(()), notices, cx);
+                self.finish(id, Ok(()), cx);
             }
             Role::Ping { node, sequence, .. } => {
                 let ping =
@@ -367,22 +338,22 @@ impl Swim {
         }
     }
 
-    fn on_data(&mut self, id: StreamId, bytes: &[u8], notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn on_data(&mut self, id: StreamId, bytes: &[u8], cx: &mut Cx<'_>) {
         if !self.streams.can_hold(id, bytes.len()) {
             cx.out.abort(id);
-            return self.finish(id, Err(ExchangeError::NoRoom), notices, cx);
+            return self.finish(id, Err(ExchangeError::NoRoom), cx);
         }
         let Some(stream) = self.streams.open.get_mut(&id) else { return };
         match stream.reader.push(bytes).and_then(|()| stream.reader.poll(cx.codec)) {
-            Ok(true) => self.on_whole_message(id, notices, cx),
+            Ok(true) => self.on_whole_message(id, cx),
             Ok(false) => {}
-            Err(refusal) => self.refuse(id, refusal, notices, cx),
+            Err(refusal) => self.refuse(id, refusal, cx),
         }
     }
 
     /// Closes a stream that cannot be read. A peer that sent a request is told the reason, where the protocol requires
     /// it.
-    fn refuse(&mut self, id: StreamId, refusal: StreamRefusal, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn refuse(&mut self, id: StreamId, refusal: StreamRefusal, cx: &mut Cx<'_>) {
         let why = refusal.to_string();
         if refusal == StreamRefusal::Undecryptable
             && let Some(stream) = self.streams.open.get(&id)
@@ -393,15 +364,15 @@ impl Swim {
             write(id, cx, |plain| encode_stream_err(why.as_bytes(), plain));
         }
         cx.out.close(id);
-        self.finish(id, Err(ExchangeError::Malformed(why)), notices, cx);
+        self.finish(id, Err(ExchangeError::Malformed(why)), cx);
     }
 
-    fn on_whole_message(&mut self, id: StreamId, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn on_whole_message(&mut self, id: StreamId, cx: &mut Cx<'_>) {
         // The message borrows from the stream while the rest of the node learns from it.
         let mut stream = self.streams.open.remove(&id).expect("a message came on an open stream");
         if matches!(stream.role, Role::Accepted) && stream.reader.is_push_pull() {
             self.streams.open.insert(id, stream);
-            return notices.push(Notice::StateWanted { stream: id, extent: Extent::Whole });
+            return cx.notices.push(Notice::StateWanted { stream: id, extent: Extent::Whole });
         }
         let result = match (stream.reader.message(), &stream.role) {
             (Ok(StreamMessage::Summary(theirs)), Role::Accepted)
@@ -409,13 +380,13 @@ impl Swim {
             {
                 let extent = Extent::Summary { groups: theirs.groups.len() };
                 self.streams.open.insert(id, stream);
-                return notices.push(Notice::StateWanted { stream: id, extent });
+                return cx.notices.push(Notice::StateWanted { stream: id, extent });
             }
             (Ok(StreamMessage::Difference(theirs)), Role::Comparing { groups }) => {
                 let origin = Origin::Asked(stream.peer);
-                match self.take_difference(&theirs, *groups, origin, notices, cx) {
+                match self.take_difference(&theirs, *groups, origin, cx) {
                     Ok(Some(extent)) => {
-                        notices.push(Notice::StateWanted { stream: id, extent: extent.clone() });
+                        cx.notices.push(Notice::StateWanted { stream: id, extent: extent.clone() });
                         stream.role = Role::Telling(extent);
                         self.streams.open.insert(id, stream);
                         return;
@@ -424,13 +395,13 @@ impl Swim {
                 }
             }
             (Ok(StreamMessage::Difference(theirs)), Role::Hearing) => {
-                self.take_state(&theirs.state, Origin::Peer, notices, cx)
+                self.take_state(&theirs.state, Origin::Peer, cx)
             }
             (Ok(StreamMessage::PushPull(theirs)), Role::PushPull(_)) => {
-                self.take_state(&theirs, Origin::Asked(stream.peer), notices, cx)
+                self.take_state(&theirs, Origin::Asked(stream.peer), cx)
             }
             (Ok(StreamMessage::PushPull(theirs)), Role::Peek(purpose)) => {
-                notices.push(Notice::Peeked {
+                cx.notices.push(Notice::Peeked {
                     purpose: *purpose,
                     to: stream.peer,
                     nodes: self.places(&theirs),
@@ -443,7 +414,7 @@ impl Swim {
             }
             (Ok(StreamMessage::User(body)), Role::Accepted) => {
                 if !body.is_empty() {
-                    notices.push(Notice::User(body.to_vec()));
+                    cx.notices.push(Notice::User(body.to_vec()));
                 }
                 Ok(())
             }
@@ -461,7 +432,7 @@ impl Swim {
         };
         self.streams.open.insert(id, stream);
         cx.out.close(id);
-        self.finish(id, result, notices, cx);
+        self.finish(id, result, cx);
     }
 
     fn answer_stream_ping(&self, id: StreamId, stream: &Stream, ping: &Ping<'_>, cx: &mut Cx<'_>) {
@@ -483,27 +454,20 @@ impl Swim {
         &mut self,
         theirs: &PushPull<'_>,
         origin: Origin,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) -> Result<(), ExchangeError> {
         verify(&theirs.nodes, &self.table)?;
         let was_alone = !self.has_company();
-        self.merge(&theirs.nodes, origin, notices, cx);
+        self.merge(&theirs.nodes, origin, cx);
         self.on_state_merged(theirs, (origin, was_alone), cx);
         if !theirs.user_state.is_empty() {
-            notices.push(Notice::RemoteState { state: theirs.user_state.to_vec(), join: theirs.join });
+            cx.notices.push(Notice::RemoteState { state: theirs.user_state.to_vec(), join: theirs.join });
         }
         Ok(())
     }
 
     /// Removes a stream, reports its result, and begins the next waiting exchange.
-    fn finish(
-        &mut self,
-        id: StreamId,
-        result: Result<(), ExchangeError>,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn finish(&mut self, id: StreamId, result: Result<(), ExchangeError>, cx: &mut Cx<'_>) {
         self.timers.cancel(Timer::Stream(id));
         let Some(Stream { peer, role, opened, .. }) = self.streams.open.remove(&id) else { return };
         if matches!(role, Role::PushPull(_) | Role::Comparing { .. } | Role::Telling(_)) {
@@ -520,7 +484,7 @@ impl Swim {
                 if result.is_ok() && matches!(purpose, Purpose::Join(_) | Purpose::Rejoin) {
                     self.ask_another_soon(cx);
                 }
-                notices.push(Notice::ExchangeDone { purpose, to: peer, result });
+                cx.notices.push(Notice::ExchangeDone { purpose, to: peer, result });
             }
             // The peer's program may have been replaced by one that does not know summaries.
             (
@@ -536,9 +500,11 @@ impl Swim {
             }
             (Role::Letter(_), Err(why)) => cx.note(Note::LetterLost { to: peer, why }),
             (Role::Letter(_) | Role::Peek(_), Ok(())) => {}
-            (Role::Peek(purpose), result) => notices.push(Notice::ExchangeDone { purpose, to: peer, result }),
+            (Role::Peek(purpose), result) => {
+                cx.notices.push(Notice::ExchangeDone { purpose, to: peer, result });
+            }
             (Role::Ping { node, is_knock: true, .. }, result) => {
-                notices.push(Notice::Knocked { node, result });
+                cx.notices.push(Notice::Knocked { node, result });
             }
             (Role::Ping { node, sequence, .. }, result) => {
                 self.on_stream_ping_done(node, sequence, result, cx);

@@ -34,13 +34,7 @@ pub(super) enum Origin {
 
 impl Swim {
     /// Handles the claim that a node is alive (gossip.md 9.2).
-    pub(super) fn alive(
-        &mut self,
-        alive: &Alive<'_>,
-        origin: Origin,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn alive(&mut self, alive: &Alive<'_>, origin: Origin, cx: &mut Cx<'_>) {
         // A claim about this node at its own address is never accepted, only refuted if it is wrong. So it must be
         // handled even if its values are impossible, because other nodes may have accepted it.
         let is_at_home = WireAddr::from_bytes(alive.addr).is_some_and(|addr| addr.ip() == self.addr.ip());
@@ -74,7 +68,7 @@ impl Swim {
         match judge(known.map(|entry| self.known(entry, cx.now)), claim, self.subject(alive.node)) {
             Verdict::Accept(_) => {
                 let alive = Alive { port, ..alive.clone() };
-                self.accept_alive(idx, &alive, (addr, versions), origin, notices, cx);
+                self.accept_alive(idx, &alive, (addr, versions), origin, cx);
             }
             Verdict::Refute => {
                 self.refute(alive.incarnation, Note::RefutedAlive { node: alive.node.into() }, cx);
@@ -88,7 +82,7 @@ impl Swim {
                     state: State::Alive,
                 };
                 let asked = if let Origin::Asked(peer) = origin { Some(peer) } else { None };
-                self.contest(idx, claim, asked, notices, cx);
+                self.contest(idx, claim, asked, cx);
             }
             Verdict::Ignore => self.remind(idx, None, cx),
             Verdict::Confirm | Verdict::Raise => {}
@@ -131,13 +125,7 @@ impl Swim {
     }
 
     /// Handles the claim that a node is dead, or the node's own message that it leaves (gossip.md 9.4).
-    pub(super) fn dead(
-        &mut self,
-        claim: &Accusation<'_>,
-        token: Option<Token>,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn dead(&mut self, claim: &Accusation<'_>, token: Option<Token>, cx: &mut Cx<'_>) {
         let Some(idx) = self.table.find(claim.node) else { return };
         let judged = Claim::Dead { incarnation: claim.incarnation, left: claim.node == claim.from };
         match judge(Some(self.known(self.table.get(idx), cx.now)), judged, self.subject(claim.node)) {
@@ -149,7 +137,7 @@ impl Swim {
                 }
                 cx.count(Metric::MsgDead, 1.0);
                 self.gossip_about(idx, &Message::Dead(claim.clone()), token, cx);
-                notices.push(Notice::Gone(idx));
+                cx.notices.push(Notice::Gone(idx));
                 self.vacate(idx, cx);
             }
             Verdict::Refute => {
@@ -161,13 +149,7 @@ impl Swim {
     }
 
     /// Handles the table of another node (gossip.md 9.5).
-    pub(super) fn merge(
-        &mut self,
-        nodes: &[PushNode<'_>],
-        origin: Origin,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn merge(&mut self, nodes: &[PushNode<'_>], origin: Origin, cx: &mut Cx<'_>) {
         let me = self.name.clone();
         for node in nodes {
             if self.says_the_same(node) {
@@ -177,11 +159,11 @@ impl Swim {
             match node.state {
                 0 => {
                     let alive = Alive { incarnation, node: name, addr, port, meta, vsn };
-                    self.alive(&alive, origin, notices, cx);
+                    self.alive(&alive, origin, cx);
                 }
                 // A dead node counts as suspect here, so that it gets the chance to refute.
                 1 | 2 => self.suspect(&Accusation { incarnation, node: name, from: &me }, cx),
-                3 => self.dead(&Accusation { incarnation, node: name, from: name }, None, notices, cx),
+                3 => self.dead(&Accusation { incarnation, node: name, from: name }, None, cx),
                 _ => cx.note(Note::AliveRefused { node: name.into(), why: "its state is unknown" }),
             }
         }
@@ -213,7 +195,7 @@ impl Swim {
     }
 
     /// Declares a suspect dead that did not refute in time.
-    pub(super) fn on_suspicion_due(&mut self, idx: MemberIdx, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn on_suspicion_due(&mut self, idx: MemberIdx, cx: &mut Cx<'_>) {
         if self.must_ask_again(idx, cx) {
             return;
         }
@@ -222,7 +204,7 @@ impl Swim {
         let Entry { identity, incarnation, .. } = self.table.get(idx).clone();
         cx.note(Note::SuspicionTimeout { node: identity.name().into(), confirmations });
         let me = self.name.clone();
-        self.dead(&Accusation { incarnation, node: identity.name(), from: &me }, None, notices, cx);
+        self.dead(&Accusation { incarnation, node: identity.name(), from: &me }, None, cx);
     }
 
     fn known(&self, entry: &Entry, now: Instant) -> Known {
@@ -240,7 +222,6 @@ impl Swim {
         alive: &Alive<'_>,
         (addr, versions): (WireAddr, Versions),
         origin: Origin,
-        notices: &mut Vec<Notice>,
         cx: &mut Cx<'_>,
     ) {
         let token = if let Origin::Own(token) = origin { token } else { None };
@@ -265,7 +246,7 @@ impl Swim {
             cx.broadcasts.nodes = self.table.len();
             cx.count(Metric::MsgAlive, 1.0);
             self.gossip_about(idx, &Message::Alive(alive.clone()), token, cx);
-            return notices.push(Notice::Joined(idx));
+            return cx.notices.push(Notice::Joined(idx));
         };
         cx.count(Metric::MsgAlive, 1.0);
         self.drop_suspicion(idx);
@@ -292,9 +273,9 @@ impl Swim {
         self.table.set(idx, Entry { identity, changed, ..claimed });
         self.gossip_about(idx, &Message::Alive(alive.clone()), token, cx);
         if came_back {
-            notices.push(Notice::Joined(idx));
+            cx.notices.push(Notice::Joined(idx));
         } else if updated {
-            notices.push(Notice::Updated(idx));
+            cx.notices.push(Notice::Updated(idx));
         }
     }
 

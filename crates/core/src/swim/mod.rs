@@ -281,10 +281,10 @@ impl Swim {
     }
 
     /// Announces this node, and draws the phases of its periodic work (gossip.md 8.2, 11.1, 12).
-    pub(crate) fn start(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
         self.table = Table::new(cx.rng.hash_key());
         let meta = std::mem::take(&mut self.first_meta);
-        self.announce(&meta, None, notices, cx);
+        self.announce(&meta, None, cx);
         let Profile { probe_interval, gossip_interval, push_pull_interval, .. } = self.profile;
         self.rounds = Rounds::new(probe_interval, cx.now);
         let phase = cx.rng.duration_below(probe_interval);
@@ -299,21 +299,15 @@ impl Swim {
     }
 
     /// Handles a message of a datagram. Messages for the layer above do not come here.
-    pub(crate) fn on_message(
-        &mut self,
-        from: Peer,
-        message: &Message<'_>,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn on_message(&mut self, from: Peer, message: &Message<'_>, cx: &mut Cx<'_>) {
         match message {
             Message::Ping(ping) => self.on_ping(from, ping, cx),
             Message::IndirectPing(ping) => self.on_indirect_ping(from, ping, cx),
-            Message::Ack(ack) => self.on_ack(from, ack, notices, cx),
+            Message::Ack(ack) => self.on_ack(from, ack, cx),
             Message::Nack(nack) => self.on_nack(from.addr, *nack, cx),
-            Message::Alive(alive) => self.alive(alive, Origin::Peer, notices, cx),
+            Message::Alive(alive) => self.alive(alive, Origin::Peer, cx),
             Message::Suspect(suspect) => self.suspect(suspect, cx),
-            Message::Dead(dead) => self.dead(dead, None, notices, cx),
+            Message::Dead(dead) => self.dead(dead, None, cx),
             Message::Tell(body) => cx.out.event(Event::Told { from: from.addr, body: (*body).into() }),
             Message::User(_) | Message::Serf(_) => unreachable!("the node gives them to the layer above"),
         }
@@ -328,7 +322,7 @@ impl Swim {
     }
 
     /// Does everything that is due.
-    pub(crate) fn on_tick(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.look_at_the_clock(cx);
         while let Some(timer) = self.timers.pop_due(cx.now) {
             match timer {
@@ -337,12 +331,12 @@ impl Swim {
                 Timer::ProbeEnd => self.on_probe_end(cx),
                 Timer::PushPull => self.on_push_pull_due(cx),
                 Timer::Mismatch => self.on_doubt_due(cx),
-                Timer::Suspicion(idx) => self.on_suspicion_due(idx, notices, cx),
+                Timer::Suspicion(idx) => self.on_suspicion_due(idx, cx),
                 Timer::Relay(sequence) => self.on_relay_due(sequence, cx),
-                Timer::Stream(id) => self.on_stream_due(id, notices, cx),
+                Timer::Stream(id) => self.on_stream_due(id, cx),
                 Timer::Check(idx) => self.on_check_due(idx, cx),
-                Timer::Contest(idx) => self.on_contest_due(idx, notices, cx),
-                Timer::Return => self.on_return_due(notices, cx),
+                Timer::Contest(idx) => self.on_contest_due(idx, cx),
+                Timer::Return => self.on_return_due(cx),
                 Timer::RollCall => self.on_roll_call_due(cx),
             }
         }
@@ -418,31 +412,25 @@ impl Swim {
 
     /// Announces new metadata under a new incarnation; `token` finishes when the announcement has been gossiped. A node
     /// that is leaving announces nothing more, and then the token does not finish.
-    pub(crate) fn update_meta(
-        &mut self,
-        meta: &[u8],
-        token: Token,
-        notices: &mut Vec<Notice>,
-        cx: &mut Cx<'_>,
-    ) {
-        self.announce(meta, Some(token), notices, cx);
+    pub(crate) fn update_meta(&mut self, meta: &[u8], token: Token, cx: &mut Cx<'_>) {
+        self.announce(meta, Some(token), cx);
     }
 
     /// Takes a new incarnation, so that accusations against the earlier process of this node, which may still be on their
     /// way, do not count against this one.
-    pub(crate) fn renew(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(crate) fn renew(&mut self, cx: &mut Cx<'_>) {
         if !self.is_moving() {
             let identity = self.own_entry().identity.clone();
-            self.announce(identity.meta(), None, notices, cx);
+            self.announce(identity.meta(), None, cx);
         }
     }
 
     /// Announces, once, that this node leaves. The node goes on answering and gossiping (gossip.md 12).
-    pub(crate) fn leave(&mut self, token: Token, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(crate) fn leave(&mut self, token: Token, cx: &mut Cx<'_>) {
         self.leaving = true;
         let name = self.name.clone();
         let dead = Accusation { incarnation: self.incarnation, node: &name, from: &name };
-        self.dead(&dead, Some(token), notices, cx);
+        self.dead(&dead, Some(token), cx);
     }
 
     /// This node's name.
@@ -498,7 +486,7 @@ impl Swim {
     }
 
     /// Takes the next incarnation and announces this node with `meta`.
-    fn announce(&mut self, meta: &[u8], token: Option<Token>, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    fn announce(&mut self, meta: &[u8], token: Option<Token>, cx: &mut Cx<'_>) {
         self.incarnation = self.incarnation.saturating_add(1);
         let (name, addr, versions) = (self.name.clone(), self.addr, self.versions);
         let alive = Alive {
@@ -509,7 +497,7 @@ impl Swim {
             meta,
             vsn: &versions.0,
         };
-        self.alive(&alive, Origin::Own(token), notices, cx);
+        self.alive(&alive, Origin::Own(token), cx);
     }
 
     /// Whether the table holds another node, in any state.

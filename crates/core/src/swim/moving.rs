@@ -5,7 +5,7 @@
 //! agents. A moment later the node announces itself at its new address. The invariant: between the two it announces
 //! nothing, because that would displace the farewell in the queue.
 
-use super::{Notice, Swim, Timer};
+use super::{Swim, Timer};
 use crate::cx::Cx;
 use crate::wire::message::{Accusation, Message};
 use std::net::IpAddr;
@@ -37,10 +37,10 @@ impl Swim {
     }
 
     /// Announces this node at its new address.
-    pub(super) fn on_return_due(&mut self, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn on_return_due(&mut self, cx: &mut Cx<'_>) {
         if !self.leaving {
             let meta = self.own_entry().identity.meta().to_vec();
-            self.announce(&meta, None, notices, cx);
+            self.announce(&meta, None, cx);
         }
     }
 }

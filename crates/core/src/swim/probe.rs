@@ -8,7 +8,7 @@ use super::check::{accusation, is_refused};
 use super::gossip::next_on_grid;
 use super::rules::State;
 use super::table::{Entry, MemberIdx};
-use super::{Notice, Swim, Timer};
+use super::{Swim, Timer};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::limits;
@@ -188,11 +188,11 @@ impl Swim {
     }
 
     /// Handles the answer to a ping of this node: of its own probe, or of one that it relays.
-    pub(super) fn on_ack(&mut self, from: Peer, ack: &Ack<'_>, notices: &mut Vec<Notice>, cx: &mut Cx<'_>) {
+    pub(super) fn on_ack(&mut self, from: Peer, ack: &Ack<'_>, cx: &mut Cx<'_>) {
         let Some(probe) = self.probe.take_if(|probe| probe.sequence == ack.seq) else {
             if !self.on_check_ack(ack.seq)
                 && !self.roll_call.hear(ack.seq)
-                && !self.on_contest_ack(ack.seq, notices, cx)
+                && !self.on_contest_ack(ack.seq, cx)
             {
                 self.on_relayed_ack(from.addr, ack.seq, cx);
             }

@@ -90,7 +90,7 @@ impl Peer {
         }
     }
 
-    fn act<T>(&mut self, now: Instant, act: impl FnOnce(&mut Swim, &mut Vec<Notice>, &mut Cx<'_>) -> T) -> T {
+    fn act<T>(&mut self, now: Instant, act: impl FnOnce(&mut Swim, &mut Cx<'_>) -> T) -> T {
         let mut cx = Cx {
             date: 0,
             now,
@@ -101,20 +101,21 @@ impl Peer {
             coordinates: &mut self.coordinates,
             view: View::default(),
             metrics: &mut self.metrics,
+            notices: &mut self.notices,
         };
-        let result = act(&mut self.swim, &mut self.notices, &mut cx);
-        while !self.notices.is_empty() {
-            for notice in std::mem::take(&mut self.notices) {
+        let result = act(&mut self.swim, &mut cx);
+        while !cx.notices.is_empty() {
+            for notice in std::mem::take(cx.notices) {
                 match notice {
                     Notice::StateWanted { stream, .. } => {
-                        self.swim.send_state(stream, b"state", &mut self.notices, &mut cx);
+                        self.swim.send_state(stream, b"state", &mut cx);
                     }
                     told => self.told.push(describe_notice(&self.swim, &told)),
                 }
             }
         }
-        self.swim.on_tick(&mut self.notices, &mut cx);
-        for told in self.notices.drain(..) {
+        self.swim.on_tick(&mut cx);
+        for told in cx.notices.drain(..) {
             self.told.push(describe_notice(&self.swim, &told));
         }
         assert!(self.out.batch.is_empty(), "a packet is sent before the next begins");
@@ -178,7 +179,7 @@ impl Lab {
     fn joined(count: usize, profile: Profile) -> Lab {
         let mut lab = Lab::new(count, profile);
         for i in 1..count {
-            lab.act(i, |swim, notices, cx| swim.exchange(addr(0), Purpose::Join(1), notices, cx));
+            lab.act(i, |swim, cx| swim.exchange(addr(0), Purpose::Join(1), cx));
         }
         lab.run(secs(10));
         for peer in &mut lab.peers {
@@ -189,14 +190,14 @@ impl Lab {
         lab
     }
 
-    fn act<T>(&mut self, i: usize, act: impl FnOnce(&mut Swim, &mut Vec<Notice>, &mut Cx<'_>) -> T) -> T {
+    fn act<T>(&mut self, i: usize, act: impl FnOnce(&mut Swim, &mut Cx<'_>) -> T) -> T {
         let result = self.peers[i].act(self.now, act);
         self.carry_out(i);
         result
     }
 
     fn message(&mut self, i: usize, message: &Message<'_>) {
-        self.act(i, |swim, notices, cx| swim.on_message(at(addr(99)), message, notices, cx));
+        self.act(i, |swim, cx| swim.on_message(at(addr(99)), message, cx));
     }
 
     fn carry_out(&mut self, i: usize) {
@@ -252,7 +253,7 @@ impl Lab {
             match (tick, arrival) {
                 (Some((at, i)), arrival) if arrival.is_none_or(|arrival| at < arrival) => {
                     self.now = self.now.max(at);
-                    self.act(i, |_, _, _| ());
+                    self.act(i, |_, _| ());
                 }
                 (_, Some(at)) => {
                     self.now = self.now.max(at);
@@ -275,13 +276,13 @@ impl Lab {
                 codec().open(bytes, &mut parts).expect("what is sent can be opened");
                 for part in parts.iter() {
                     let message = decode(part).expect("what is sent can be decoded");
-                    self.act(to, |swim, notices, cx| swim.on_message(at(from), &message, notices, cx));
+                    self.act(to, |swim, cx| swim.on_message(at(from), &message, cx));
                 }
             }
             Input::Stream { id, event } => {
-                self.act(to, |swim, notices, cx| swim.on_stream(id, event, notices, cx));
+                self.act(to, |swim, cx| swim.on_stream(id, event, cx));
             }
-            Input::Refused { by } => self.act(to, |swim, _, cx| swim.on_refused(by, cx)),
+            Input::Refused { by } => self.act(to, |swim, cx| swim.on_refused(by, cx)),
             _ => unreachable!("the network carries nothing else"),
         }
     }
@@ -354,7 +355,7 @@ fn who_met_somebody_after_a_sleep_probes_at_the_next_time_of_its_grid() {
     let phase = lab.peers[1].swim.probe_due;
     lab.run(secs(100));
     assert_eq!(lab.sent.len(), 0, "they do not know each other");
-    lab.act(1, |swim, notices, cx| swim.exchange(addr(0), Purpose::Join(7), notices, cx));
+    lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Join(7), cx));
     lab.run(secs(2));
     let pinged = lab.sent.iter().find(|sent| sent.1 == 1 && sent.3.iter().any(|m| m.starts_with("ping")));
     let after = pinged.expect("it probes").0.since(phase);
@@ -366,7 +367,7 @@ fn who_met_somebody_after_a_sleep_probes_at_the_next_time_of_its_grid() {
 fn a_join_makes_both_sides_known_and_gossips_each_four_times() {
     let mut lab = Lab::new(2, Profile::LAN);
     lab.peers.iter_mut().for_each(|peer| peer.told.clear());
-    lab.act(1, |swim, notices, cx| swim.exchange(addr(0), Purpose::Join(7), notices, cx));
+    lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Join(7), cx));
     lab.run(ms(20));
     assert_eq!(lab.peers[0].take_told(), ["joined b", "state state true"]);
     assert_eq!(lab.peers[1].take_told(), ["joined a", "state state true", "Join(7) Ok(())"]);
@@ -398,7 +399,7 @@ fn a_join_makes_both_sides_known_and_gossips_each_four_times() {
 fn a_dead_node_is_probed_suspected_confirmed_declared_and_forgotten() {
     let mut lab = Lab::joined(4, Profile::LAN);
     let token = lab.peers[2].broadcasts.token();
-    lab.act(2, |swim, notices, cx| swim.leave(token, notices, cx));
+    lab.act(2, |swim, cx| swim.leave(token, cx));
     lab.run(secs(3));
     lab.peers[2].up = false;
     for i in [0, 1, 3] {
@@ -614,7 +615,7 @@ fn a_restarted_node_catches_up_with_its_past() {
     // The node comes back at once, with incarnation 1, and announces it.
     lab.peers[1] = Peer::new("b", 1, 77, |_| {});
     lab.act(1, Swim::start);
-    lab.act(1, |swim, notices, cx| swim.exchange(addr(0), Purpose::Join(1), notices, cx));
+    lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Join(1), cx));
     lab.run(secs(2));
     assert_eq!((lab.state(0, "b"), lab.state(1, "b")), (Some((State::Alive, 6)), Some((State::Alive, 6))));
     assert_eq!(lab.peers[0].take_told(), ["state state true"], "the others notice nothing");
@@ -625,7 +626,7 @@ fn a_restarted_node_catches_up_with_its_past() {
     lab.message(0, &Message::Dead(Accusation { incarnation: 6, node: b"b", from: b"x" }));
     lab.peers[1] = Peer::new("b", 1, 78, |_| {});
     lab.act(1, Swim::start);
-    lab.act(1, |swim, notices, cx| swim.exchange(addr(0), Purpose::Reconnect, notices, cx));
+    lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Reconnect, cx));
     lab.run(secs(2));
     assert_eq!(lab.state(0, "b"), Some((State::Alive, 7)));
     assert_eq!(lab.peers[0].take_told(), ["gone b", "state state true", "joined b"]);
@@ -724,7 +725,7 @@ fn who_is_held_for_gone_is_told_when_others_say_that_it_is_there() {
 fn who_has_joined_asks_another_one_soon() {
     let mut lab = Lab::new(4, Profile::LAN);
     for i in 1..4 {
-        lab.act(i, |swim, notices, cx| swim.exchange(addr(0), Purpose::Join(1), notices, cx));
+        lab.act(i, |swim, cx| swim.exchange(addr(0), Purpose::Join(1), cx));
     }
     // The gossip reaches no node, so b knows only a.
     lab.datagram_passes = Box::new(|_, _| false);
@@ -809,7 +810,7 @@ fn the_longest_claims_fit_into_a_packet_of_the_default_size() {
     let mut small = Peer::new("a", 0, 1, |config| config.udp_buffer_size = 1100);
     small.act(Instant::ORIGIN, Swim::start);
     small.broadcasts = Broadcasts::new(1);
-    small.act(Instant::ORIGIN, |swim, notices, cx| swim.on_message(at(addr(1)), &claims[0], notices, cx));
+    small.act(Instant::ORIGIN, |swim, cx| swim.on_message(at(addr(1)), &claims[0], cx));
     assert!(small.broadcasts.is_empty() && small.swim.table().find(&name).is_some());
     let said = |action: &Action<'_>| matches!(action, Action::Note(Note::TooLongToGossip { .. }));
     assert_eq!(small.out.actions().filter(|action| said(action)).count(), 1);
@@ -819,7 +820,7 @@ fn the_longest_claims_fit_into_a_packet_of_the_default_size() {
 fn leaving_is_told_gossiped_and_final() {
     let mut lab = Lab::joined(3, Profile::LAN);
     let token = lab.peers[1].broadcasts.token();
-    lab.act(1, |swim, notices, cx| swim.leave(token, notices, cx));
+    lab.act(1, |swim, cx| swim.leave(token, cx));
     assert_eq!(lab.peers[1].take_told(), ["gone b"]);
     assert_eq!(lab.peers[1].broadcasts.pop_finished(), None);
     lab.run(secs(2));
@@ -831,7 +832,7 @@ fn leaving_is_told_gossiped_and_final() {
     // No node gossips with it any more, because nodes that left need not refute.
     lab.sent.clear();
     let token = lab.peers[0].broadcasts.token();
-    lab.act(0, |swim, notices, cx| swim.update_meta(b"\xff\x80", token, notices, cx));
+    lab.act(0, |swim, cx| swim.update_meta(b"\xff\x80", token, cx));
     lab.run(secs(2));
     assert!(lab.sent.iter().any(|sent| sent.3 == ["alive a 2"]));
     assert!(lab.sent.iter().all(|sent| sent.2 != 1 || !sent.3[0].starts_with("alive")));
@@ -859,7 +860,7 @@ fn leaving_is_told_gossiped_and_final() {
 fn a_node_that_has_left_says_so_as_long_as_it_answers() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let token = lab.peers[0].broadcasts.token();
-    lab.act(0, |swim, notices, cx| swim.leave(token, notices, cx));
+    lab.act(0, |swim, cx| swim.leave(token, cx));
     lab.run(secs(120));
     assert_eq!(lab.state(1, "a"), None, "the others have forgotten it");
     let bytes = push_pull_bytes(3, &[1, 5, 2, 2, 5, 5]);
@@ -876,7 +877,7 @@ fn a_node_that_has_left_says_so_as_long_as_it_answers() {
 fn new_metadata_reaches_everybody_under_a_new_incarnation() {
     let mut lab = Lab::joined(3, Profile::LAN);
     let token = lab.peers[0].broadcasts.token();
-    lab.act(0, |swim, notices, cx| swim.update_meta(b"\xff\x81\xa1a\xa1b", token, notices, cx));
+    lab.act(0, |swim, cx| swim.update_meta(b"\xff\x81\xa1a\xa1b", token, cx));
     lab.run(secs(2));
     assert_eq!(lab.peers[0].broadcasts.pop_finished(), Some(token));
     for i in 0..3 {
@@ -1017,7 +1018,7 @@ fn what_fits_no_datagram_is_not_sent() {
     });
     let mut send = |length| {
         peer.out.clear();
-        peer.act(Instant::ORIGIN, |_, _, cx| send_user(addr(1), &vec![1; length], cx));
+        peer.act(Instant::ORIGIN, |_, cx| send_user(addr(1), &vec![1; length], cx));
         let mut actions = peer.out.actions();
         match (actions.next(), actions.next()) {
             (Some(Action::Send { bytes, .. }), None) => bytes.len(),
@@ -1042,14 +1043,14 @@ impl Caller {
     fn call_from(from: SocketAddr, lab: &mut Lab, number: u64) -> Caller {
         let id = StreamId::accepted(number);
         let event = StreamEvent::Accepted { from };
-        lab.peers[0].act(lab.now, |swim, notices, cx| swim.on_stream(id, event, notices, cx));
+        lab.peers[0].act(lab.now, |swim, cx| swim.on_stream(id, event, cx));
         Caller { id }
     }
 
     /// Gives the node a stream event. Returns the bytes that it wrote, and whether it closed the stream.
     fn say(&self, lab: &mut Lab, event: StreamEvent<'_>) -> (Vec<u8>, bool) {
         lab.peers[0].out.clear();
-        lab.peers[0].act(lab.now, |swim, notices, cx| swim.on_stream(self.id, event, notices, cx));
+        lab.peers[0].act(lab.now, |swim, cx| swim.on_stream(self.id, event, cx));
         let (mut written, mut closed) = (Vec::new(), false);
         for action in lab.peers[0].out.actions() {
             match action {
@@ -1209,15 +1210,15 @@ fn a_stream_that_ends_too_soon_is_called_what_it_is() {
     let answer = push_pull_bytes(0, &[1, 5, 2, 2, 5, 5]);
     for (number, said) in [(1, &answer[..0]), (2, &answer[..20])] {
         let id = StreamId::dialed(number);
-        lab.peers[0].act(lab.now, |swim, notices, cx| {
-            swim.exchange(addr(5), Purpose::Join(number), notices, cx);
-            swim.on_stream(id, StreamEvent::Connected, notices, cx);
+        lab.peers[0].act(lab.now, |swim, cx| {
+            swim.exchange(addr(5), Purpose::Join(number), cx);
+            swim.on_stream(id, StreamEvent::Connected, cx);
         });
-        lab.peers[0].act(lab.now, |swim, notices, cx| {
+        lab.peers[0].act(lab.now, |swim, cx| {
             if !said.is_empty() {
-                swim.on_stream(id, StreamEvent::Data(said), notices, cx);
+                swim.on_stream(id, StreamEvent::Data(said), cx);
             }
-            swim.on_stream(id, StreamEvent::End, notices, cx);
+            swim.on_stream(id, StreamEvent::End, cx);
         });
     }
     assert_eq!(lab.peers[0].take_told(), ["Join(1) Err(Closed)", "Join(2) Err(CutOff)"]);
@@ -1270,7 +1271,7 @@ fn callers_that_fill_the_memory_do_not_keep_a_node_from_joining() {
     let rest = limits::STREAMS_HELD - 3 * (bytes.len() - 1);
     Caller::call(&mut lab, 1003).say(&mut lab, StreamEvent::Data(&bytes[..rest]));
     lab.peers[0].told.clear();
-    lab.act(0, |swim, notices, cx| swim.exchange(addr(1), Purpose::Join(1), notices, cx));
+    lab.act(0, |swim, cx| swim.exchange(addr(1), Purpose::Join(1), cx));
     lab.run(secs(1));
     assert_eq!(lab.peers[0].take_told(), ["joined b", "state state true", "Join(1) Ok(())"]);
 }
@@ -1282,7 +1283,7 @@ fn each_exchange_that_is_asked_for_ends_in_one_report() {
     lab.peers[1].up = false;
     let asked = limits::DIALED_STREAMS as u64 + 20;
     for n in 0..asked {
-        lab.act(0, |swim, notices, cx| swim.exchange(addr(1), Purpose::Join(n), notices, cx));
+        lab.act(0, |swim, cx| swim.exchange(addr(1), Purpose::Join(n), cx));
     }
     assert!(lab.peers[0].told.is_empty());
     lab.run(secs(1));
@@ -1296,24 +1297,24 @@ fn each_exchange_that_is_asked_for_ends_in_one_report() {
 fn a_silent_peer_times_out_and_a_broken_version_fails_the_join() {
     let mut lab = Lab::new(1, Profile::LAN);
     lab.peers[0].told.clear();
-    lab.peers[0].act(lab.now, |swim, notices, cx| swim.exchange(addr(5), Purpose::Join(0), notices, cx));
+    lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(0), cx));
     lab.peers[0].out.clear();
     lab.run(secs(11));
     assert_eq!(lab.peers[0].take_told(), ["Join(0) Err(ConnectTimedOut)"]);
 
-    lab.peers[0].act(lab.now, |swim, notices, cx| swim.exchange(addr(5), Purpose::Join(1), notices, cx));
+    lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(1), cx));
     lab.peers[0].out.clear();
     let id = StreamId::dialed(2);
-    lab.act(0, |swim, notices, cx| swim.on_stream(id, StreamEvent::Connected, notices, cx));
+    lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Connected, cx));
     lab.run(secs(11));
     assert_eq!(lab.peers[0].take_told(), ["Join(1) Err(TimedOut)"]);
 
-    lab.peers[0].act(lab.now, |swim, notices, cx| swim.exchange(addr(5), Purpose::Join(2), notices, cx));
+    lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(2), cx));
     lab.peers[0].out.clear();
     let state = push_pull_bytes(0, &[]);
     let id = StreamId::dialed(3);
-    lab.act(0, |swim, notices, cx| swim.on_stream(id, StreamEvent::Connected, notices, cx));
-    lab.act(0, |swim, notices, cx| swim.on_stream(id, StreamEvent::Data(&state), notices, cx));
+    lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Connected, cx));
+    lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Data(&state), cx));
     let told = lab.peers[0].take_told();
     assert!(told.len() == 1 && told[0].contains("protocol version (0) is incompatible: [1, 5]"), "{told:?}");
     assert_eq!(lab.state(0, "z"), None, "nothing was merged");
@@ -1325,7 +1326,7 @@ fn periodic_exchanges_heal_what_gossip_missed() {
     lab.datagram_passes = Box::new(|_, _| false);
     let before = lab.peers[1].noted("StreamAccepted") + lab.peers[0].noted("StreamAccepted");
     let token = Token(1);
-    lab.act(0, |swim, notices, cx| swim.update_meta(b"\xff\x81\xa1a\xa1c", token, notices, cx));
+    lab.act(0, |swim, cx| swim.update_meta(b"\xff\x81\xa1a\xa1c", token, cx));
     lab.run(secs(62));
     assert!(lab.peers[1].take_told().contains(&"updated a".to_string()));
     assert!(lab.peers[0].take_told().contains(&"state state false".to_string()));

@@ -102,5 +102,5 @@ fn a_node_that_only_one_cannot_reach_stays_alive() {
     for index in 0..4 {
         assert!(lab.statuses(index).values().all(|status| *status == Status::Alive), "node{index}");
     }
-    assert_eq!(lab.notes(0).filter(|note| matches!(note, Note::SuspicionTimeout { .. })).count(), 0);
+    assert_eq!(lab.noted(0, "SuspicionTimeout"), 0);
 }

@@ -30,7 +30,7 @@ fn nodes_that_all_leave_at_once_do_not_wait_for_each_other() {
         let before = lab.now();
         let leaves: Vec<_> = (0..count).map(|index| (index, lab.start(index, Command::Leave))).collect();
         lab.run_until("all have left", Duration::from_secs(20), |lab| {
-            leaves.iter().all(|(index, id)| lab.reply(*index, *id) == Some(&Reply::Done))
+            leaves.iter().all(|(_index, id)| lab.reply(*id) == Some(&Reply::Done))
         });
         let took = lab.now().since(before);
         assert!(took < Duration::from_secs(3), "{count} nodes left in {took:?}");
@@ -42,9 +42,9 @@ fn a_second_leave_waits_for_the_first() {
     let mut lab = Lab::cluster(2);
     let first = lab.start(1, Command::Leave);
     let second = lab.start(1, Command::Leave);
-    assert_eq!((lab.reply(1, first), lab.reply(1, second)), (None, None));
+    assert_eq!((lab.reply(first), lab.reply(second)), (None, None));
     lab.run_for(Duration::from_secs(10));
-    assert_eq!((lab.reply(1, first), lab.reply(1, second)), (Some(&Reply::Done), Some(&Reply::Done)));
+    assert_eq!((lab.reply(first), lab.reply(second)), (Some(&Reply::Done), Some(&Reply::Done)));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_node_that_leaves_keeps_its_tags() {
     let refused = Reply::Failed(CommandError::TagsAfterLeave);
     assert_eq!(lab.command(1, tags()), refused, "while it leaves");
     lab.run_for(Duration::from_secs(10));
-    assert_eq!(lab.reply(1, leave), Some(&Reply::Done));
+    assert_eq!(lab.reply(leave), Some(&Reply::Done));
     let before = lab.now();
     assert_eq!(lab.command(1, tags()), refused, "after it left");
     assert_eq!(lab.now(), before);

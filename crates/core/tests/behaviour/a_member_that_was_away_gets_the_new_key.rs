@@ -120,7 +120,7 @@ fn but_not_when_the_old_one_is_removed() {
         for at in 0..2 {
             let id = lab.start(back, Command::Join { addrs: vec![crate::lab::addr(at)], ignore_old: false });
             lab.run_for(Duration::from_secs(5));
-            let reply = lab.reply(back, id);
+            let reply = lab.reply(id);
             assert!(matches!(reply, Some(Reply::Joined { contacted: 0, .. })), "{reply:?}");
         }
     }

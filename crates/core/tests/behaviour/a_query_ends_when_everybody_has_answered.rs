@@ -61,7 +61,7 @@ fn it_ends_with_the_last_answer() {
         let after = lab.take_events(0);
         assert!(!after.iter().any(|event| matches!(event, Event::QueryDone { .. })), "{after:?}");
         assert!(!lab.notes(0).any(|note| matches!(note, Note::ResponseUnexpected { .. })));
-        let late = lab.notes(0).filter(|note| matches!(note, Note::ResponseLate { .. })).count();
+        let late = lab.noted(0, "ResponseLate");
         assert_eq!(late > 0, relay_factor > 0, "{late}");
     }
 }

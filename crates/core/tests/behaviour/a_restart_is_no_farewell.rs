@@ -167,9 +167,7 @@ fn all_may_restart_at_once() {
     let mut lab = cluster(&[Ours, Ours, Ours, Ours, Serf, Serf, Serf]);
     for command in [Command::AnnounceAbsence(Outage::Restart), Command::Leave, Command::Stop] {
         let ids: Vec<_> = (0..4).map(|index| lab.start(index, command.clone())).collect();
-        lab.run_until("all are done", 5 * SECOND, |lab| {
-            (0..4).all(|index| lab.reply(index, ids[index]).is_some())
-        });
+        lab.run_until("all are done", 5 * SECOND, |lab| (0..4).all(|index| lab.reply(ids[index]).is_some()));
     }
     for index in 0..4 {
         assert_eq!(told(&mut lab, index), [""; 0], "{index}");
@@ -308,7 +306,7 @@ fn events_arrive_once_whenever_they_come() {
         }
         let leave = lab.start(2, Command::Leave);
         lab.event(0, "during", b"");
-        lab.run_until("it has left", 5 * SECOND, |lab| lab.reply(2, leave).is_some());
+        lab.run_until("it has left", 5 * SECOND, |lab| lab.reply(leave).is_some());
         assert_eq!(lab.command(2, Command::Stop), Reply::Done);
         lab.kill(2);
         lab.event(0, "between", b"");

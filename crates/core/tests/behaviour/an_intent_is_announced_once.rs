@@ -68,7 +68,7 @@ fn a_live_node_does_not_stay_leaving_at_anybody() {
         lab.run_until("it is alive again", Duration::from_mins(10), |lab| {
             lab.status(1, "node3") == Status::Alive
         });
-        refutations += lab.notes(3).filter(|note| matches!(note, Note::RefutedTime { .. })).count();
+        refutations += lab.noted(3, "RefutedTime");
         // If the node dies now, it counts as failed, and is tried again.
         lab.kill(3);
         lab.run_until("the others call it failed", Duration::from_mins(1), |lab| {

@@ -31,7 +31,7 @@ fn failed_members_are_not_tried_without_a_pause() {
     lab.run_until("it has failed", Duration::from_mins(1), |lab| lab.status(0, "node1") == Status::Failed);
     lab.clear_records();
     lab.run_for(Duration::from_secs(60));
-    let tried = lab.notes(0).filter(|note| matches!(note, Note::Reconnecting { .. })).count();
+    let tried = lab.noted(0, "Reconnecting");
     assert_eq!(tried, 60);
 }
 

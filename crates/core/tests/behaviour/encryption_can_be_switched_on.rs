@@ -24,7 +24,7 @@ fn at_step(index: usize, step: usize) -> Config {
 }
 
 fn refused_packets(lab: &Lab, index: usize) -> usize {
-    lab.notes(index).filter(|note| matches!(note, Note::PacketRefused { .. })).count()
+    lab.noted(index, "PacketRefused")
 }
 
 /// Two nodes at these steps. The second one has joined the first.

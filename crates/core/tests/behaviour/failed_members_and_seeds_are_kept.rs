@@ -95,7 +95,7 @@ fn seeds_are_bounded_and_the_latest_stay() {
     assert_eq!((known.len(), known.last()), (64, Some(&"seed99".into())));
     remember(&mut lab, &["", &"x".repeat(513)]);
     assert_eq!(restored(&lab, 0).seeds, known);
-    assert_eq!(lab.notes(0).filter(|note| matches!(note, Note::SnapshotSeedOdd { .. })).count(), 2);
+    assert_eq!(lab.noted(0, "SnapshotSeedOdd"), 2);
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn encrypted(_: usize, config: &mut Config) {
 }
 
 fn report(lab: &Lab, id: CommandId) -> KeyReport {
-    match lab.reply(0, id) {
+    match lab.reply(id) {
         Some(Reply::Keys(report)) => (**report).clone(),
         other => panic!("there is no report: {other:?}"),
     }
@@ -166,7 +166,7 @@ fn members_say_why_they_fail() {
     ] {
         assert_eq!(rotate(&mut lab, request), KeyReport { failures: 2, messages: said(why), ..all_did(2) });
     }
-    let received = lab.notes(1).filter(|note| matches!(note, Note::KeyQuery { .. })).count();
+    let received = lab.noted(1, "KeyQuery");
     assert_eq!(received, 4);
 
     let mut lab = Lab::cluster(2);
@@ -210,7 +210,7 @@ fn a_change_waits_for_the_one_before() {
     let list = lab.start(0, Command::Keys(KeyRequest::List));
     lab.run_for(Duration::from_secs(1));
     assert_eq!(ring(&lab, 1), [OLD, NEW], "the second change has not begun");
-    assert!([install, primary, list].iter().all(|id| lab.reply(0, *id).is_none()));
+    assert!([install, primary, list].iter().all(|id| lab.reply(*id).is_none()));
     lab.resume(2);
     lab.run_for(Duration::from_secs(2));
     assert_eq!(report(&lab, install), all_did(3));
@@ -281,7 +281,7 @@ fn the_application_cannot_end_it() {
         assert_eq!(lab.command(0, Command::EndQuery(key)), Reply::Done);
     }
     lab.run_for(Duration::from_secs(1));
-    assert_eq!(lab.reply(0, id), None);
+    assert_eq!(lab.reply(id), None);
     lab.resume(1);
     lab.run_for(Duration::from_secs(1));
     assert_eq!(report(&lab, id).responses, 2);
@@ -300,7 +300,7 @@ fn the_answer_waits_until_the_keyring_is_kept() {
     {
         let id = lab.start(0, Command::Keys(request.clone()));
         lab.run_for(Duration::from_millis(1000));
-        assert_eq!(lab.reply(0, id), None, "{request:?}");
+        assert_eq!(lab.reply(id), None, "{request:?}");
         for index in 1..3 {
             let changes = unkept(&mut lab, index);
             let [(token, keys)] = &changes[..] else { panic!("{request:?} at node{index}: {changes:?}") };
@@ -388,7 +388,7 @@ fn nothing_that_is_said_holds_a_key() {
             lab.command(1, Command::KeyringKept { token, result: Err("open ring.json: full".to_owned()) });
         }
         lab.run_for(Duration::from_secs(5));
-        said.push(format!("{:?}", lab.reply(0, id)));
+        said.push(format!("{:?}", lab.reply(id)));
         for index in 0..2 {
             said.extend(lab.notes(index).map(|note| format!("{note} {note:?}")));
             said.extend(lab.take_events(index).iter().map(|event| format!("{event:?}")));

@@ -83,9 +83,8 @@ struct Host {
     is_paused: bool,
     /// The node understands only Serf's dialect.
     is_foreign: bool,
-    events: Vec<(Instant, Event)>,
-    notes: Vec<(Instant, Note)>,
-    replies: BTreeMap<CommandId, Reply>,
+    events: Vec<Event>,
+    notes: Vec<Note>,
     sent: usize,
 }
 
@@ -93,8 +92,9 @@ pub(crate) struct Lab {
     hosts: Vec<Host>,
     by_addr: BTreeMap<SocketAddr, usize>,
     now: Instant,
-    network: Network,
+    pub(crate) network: Network,
     command_count: u64,
+    pub(crate) replies: BTreeMap<CommandId, Reply>,
     cut: BTreeSet<(usize, usize)>,
     /// Addresses of hosts without power or without a network, at which not even a kernel answers.
     dark: BTreeSet<SocketAddr>,
@@ -120,6 +120,7 @@ impl Lab {
             now: Instant::from_nanos(1_000_000_000),
             network: Network::new(LATENCY),
             command_count: 0,
+            replies: BTreeMap::new(),
             cut: BTreeSet::new(),
             dark: BTreeSet::new(),
             refuses: false,
@@ -192,7 +193,6 @@ impl Lab {
             is_foreign: false,
             events: Vec::new(),
             notes: Vec::new(),
-            replies: BTreeMap::new(),
             sent: 0,
         });
         self.input(index, Input::Tick);
@@ -280,6 +280,10 @@ impl Lab {
         &self.hosts[index].node
     }
 
+    pub(crate) fn node_mut(&mut self, index: usize) -> &mut Node {
+        &mut self.hosts[index].node
+    }
+
     /// Metrics of the node since the last call.
     pub(crate) fn take_metrics(&mut self, index: usize) -> Metrics {
         self.hosts[index].node.take_metrics()
@@ -300,11 +304,22 @@ impl Lab {
 
     /// Returns all events for the application since the last call.
     pub(crate) fn take_events(&mut self, index: usize) -> Vec<Event> {
-        std::mem::take(&mut self.hosts[index].events).into_iter().map(|(_, event)| event).collect()
+        std::mem::take(&mut self.hosts[index].events)
+    }
+
+    /// Events of all nodes that were not taken, each with the index of its node.
+    pub(crate) fn events(&self) -> Vec<(usize, Event)> {
+        let hosts = self.hosts.iter().enumerate();
+        hosts.flat_map(|(index, host)| host.events.iter().map(move |event| (index, event.clone()))).collect()
+    }
+
+    /// Number of the node's notes with this name.
+    pub(crate) fn noted(&self, index: usize, name: &str) -> usize {
+        self.notes(index).filter(|note| note.name() == name).count()
     }
 
     pub(crate) fn notes(&self, index: usize) -> impl Iterator<Item = &Note> {
-        self.hosts[index].notes.iter().map(|(_, note)| note)
+        self.hosts[index].notes.iter()
     }
 
     pub(crate) fn clear_records(&mut self) {
@@ -322,17 +337,20 @@ impl Lab {
         id
     }
 
-    pub(crate) fn reply(&self, index: usize, id: CommandId) -> Option<&Reply> {
-        self.hosts[index].replies.get(&id)
+    pub(crate) fn reply(&self, id: CommandId) -> Option<&Reply> {
+        self.replies.get(&id)
     }
 
     /// Gives a command and waits for its reply.
     pub(crate) fn command(&mut self, index: usize, command: Command) -> Reply {
+        self.reply_to(index, command, Duration::from_mins(1))
+    }
+
+    /// The same, and fails if the reply takes longer than `limit`.
+    pub(crate) fn reply_to(&mut self, index: usize, command: Command, limit: Duration) -> Reply {
         let id = self.start(index, command);
-        self.run_until("the command is answered", Duration::from_mins(1), |lab| {
-            lab.reply(index, id).is_some()
-        });
-        self.reply(index, id).expect("the reply was just seen").clone()
+        self.run_until("the command is answered", limit, |lab| lab.reply(id).is_some());
+        self.replies.remove(&id).expect("the reply was just seen")
     }
 
     /// Lets `index` join the others. All of them must answer.
@@ -387,7 +405,7 @@ impl Lab {
     }
 
     /// Handles the next parcel or deadline, unless it is later than `end`.
-    fn step(&mut self, end: Instant) -> bool {
+    pub(crate) fn step(&mut self, end: Instant) -> bool {
         let tick = self
             .hosts
             .iter()
@@ -436,7 +454,7 @@ impl Lab {
         }
     }
 
-    fn input(&mut self, index: usize, input: Input<'_>) {
+    pub(crate) fn input(&mut self, index: usize, input: Input<'_>) {
         let mut out = std::mem::take(&mut self.out);
         let mut store_failed = false;
         self.hosts[index].node.set_date(DATE + self.now.as_nanos() / 1_000_000_000);
@@ -467,17 +485,10 @@ impl Lab {
                     store_failed |= !host.disk.perform(op);
                 }
                 Action::Reply { id, reply } => {
-                    let earlier = self.hosts[index].replies.insert(id, reply.clone());
-                    assert_eq!(earlier, None, "two replies to {id:?}");
+                    assert_eq!(self.replies.insert(id, reply.clone()), None, "two replies to {id:?}");
                 }
-                Action::Event(event) => {
-                    let at = self.now;
-                    self.hosts[index].events.push((at, event.clone()));
-                }
-                Action::Note(note) => {
-                    let at = self.now;
-                    self.hosts[index].notes.push((at, note.clone()));
-                }
+                Action::Event(event) => self.hosts[index].events.push(event.clone()),
+                Action::Note(note) => self.hosts[index].notes.push(note.clone()),
             }
         }
         out.clear();

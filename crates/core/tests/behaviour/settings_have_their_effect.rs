@@ -34,7 +34,7 @@ fn failed_members_are_tried_at_the_reconnect_interval() {
         lab.clear_records();
         lab.run_for(interval * 10);
         // One member has failed and one is alive, so each attempt takes place.
-        let tried = lab.notes(0).filter(|note| matches!(note, Note::Reconnecting { .. })).count();
+        let tried = lab.noted(0, "Reconnecting");
         assert!((9..=10).contains(&tried), "{tried} times in ten intervals of {interval:?}");
     }
 }

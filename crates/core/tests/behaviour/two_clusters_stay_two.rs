@@ -3,7 +3,6 @@ use villein_core::command::{Command, Reply};
 use villein_core::config::Config;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::{Event, Status};
-use villein_core::note::Note;
 use villein_core::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -44,7 +43,7 @@ fn names(lab: &Lab, index: usize) -> String {
 }
 
 fn strangers(lab: &Lab, index: usize) -> usize {
-    lab.notes(index).filter(|note| matches!(note, Note::Stranger { .. })).count()
+    lab.noted(index, "Stranger")
 }
 
 #[test]
@@ -118,7 +117,7 @@ fn nodes_that_have_had_their_names_for_a_minute_stay() {
     for index in [1, others[2]] {
         assert!(!lab.take_events(index).iter().any(|event| matches!(event, Event::NameLost { .. })));
     }
-    let said = |index| lab.notes(index).filter(|note| matches!(note, Note::NameKept { .. })).count();
+    let said = |index| lab.noted(index, "NameKept");
     assert!((1..=2).contains(&(said(1) + said(others[2]))));
     let place = |index: usize| lab.node(index).member(b"node1").map(|member| member.socket_addr());
     assert_eq!([place(0), place(others[0])], [Some(addr(1)), Some(addr(9))]);

@@ -15,7 +15,7 @@ fn a_flood_of_events_waits_for_its_turn() {
         |number| Command::UserEvent { name: format!("e{number}").into(), payload: None, coalesce: false };
     let asked: Vec<_> = (0..FLOOD).map(|number| lab.start(0, event(number))).collect();
     lab.run_for(Duration::from_secs(20));
-    let is_accepted = |id| match lab.reply(0, id) {
+    let is_accepted = |id| match lab.reply(id) {
         Some(Reply::Done) => true,
         Some(Reply::Failed(CommandError::Busy)) => false,
         other => panic!("{other:?}"),

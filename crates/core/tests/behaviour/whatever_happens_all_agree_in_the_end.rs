@@ -91,9 +91,8 @@ impl Town {
 
     fn pass(&mut self, duration: Duration) {
         self.lab.run_for(duration);
-        let (lab, hosts) = (&self.lab, &self.hosts);
-        let (done, leaving) =
-            self.leaving.drain(..).partition(|(node, leave)| lab.reply(hosts[*node], *leave).is_some());
+        let (lab, _hosts) = (&self.lab, &self.hosts);
+        let (done, leaving) = self.leaving.drain(..).partition(|(_node, leave)| lab.reply(*leave).is_some());
         self.leaving = leaving;
         let done: Vec<(usize, CommandId)> = done;
         for (node, _) in done {
