@@ -5,20 +5,22 @@
 //! must follow `=` is a boolean. The arguments of a command are a single list: commands count them.
 
 mod hosts;
+mod kinds;
 mod lock;
 
 pub use self::hosts::{DrainArgs, ExecArgs};
+use self::kinds::Kinds;
 pub use self::lock::LockArgs;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
 use villein_agent::judge::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 
 use crate::flags::AgentArgs;
-use crate::govalue::{boolean, duration, integer, text};
+use crate::govalue::text;
 use crate::help;
 use crate::mistyped::is_key;
 
@@ -137,11 +139,11 @@ pub struct RpcArgs {
 #[derive(Args, Debug)]
 pub struct AskArgs {
     /// Output format: text or json, with one object in a line [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "[NODE...]", value_parser = text::<Text>())]
+    #[arg(words = "[NODE...]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -149,11 +151,11 @@ pub struct AskArgs {
 #[derive(Args, Debug)]
 pub struct ServicesArgs {
     /// Output format: text or json [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "[NAME...]", value_parser = text::<Text>())]
+    #[arg(words = "[NAME...]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -161,14 +163,14 @@ pub struct ServicesArgs {
 #[derive(Args, Debug)]
 pub struct DutiesArgs {
     /// Say that nothing of this duty runs any more on the agent's host, so that the next one has its turn
-    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME")]
     pub ended: Option<Text>,
     /// Output format: text or json [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "[NAME...]", value_parser = text::<Text>())]
+    #[arg(words = "[NAME...]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -177,12 +179,11 @@ pub struct DutiesArgs {
 #[command(after_help = help::ORDER_NOTES)]
 pub struct EventArgs {
     /// Whether receivers may fold repeated events of one name into the last one [default: true]
-    #[arg(long, value_name = "BOOL", require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "true", value_parser = boolean())]
+    #[arg(long, value_name = "BOOL", switch = true)]
     pub coalesce: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "NAME [PAYLOAD]", value_parser = text::<Text>())]
+    #[arg(words = "NAME [PAYLOAD]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -191,12 +192,11 @@ pub struct EventArgs {
 #[command(after_help = help::ORDER_NOTES)]
 pub struct ForceLeaveArgs {
     /// Also remove the member from the list of members
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub prune: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(words = "NAME")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -204,11 +204,11 @@ pub struct ForceLeaveArgs {
 #[derive(Args, Debug)]
 pub struct InfoArgs {
     /// Output format: text or json [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     ignored: Vec<Text>,
 }
 
@@ -216,12 +216,11 @@ pub struct InfoArgs {
 #[derive(Args, Debug)]
 pub struct JoinArgs {
     /// Also deliver user events from before the join
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub replay: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "ADDRESS...", value_parser = text::<Text>())]
+    #[arg(words = "ADDRESS...")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -229,32 +228,26 @@ pub struct JoinArgs {
 #[derive(Args, Debug)]
 pub struct KeysArgs {
     /// List the keys of all members
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub list: bool,
     /// Install this key, in base64, on all members
-    #[arg(long, value_name = "KEY", default_value = "")]
-    #[arg(value_parser = text::<Secret>())]
+    #[arg(long, secret = "KEY", default_value = "")]
     pub install: Secret,
     /// Encrypt with this key from now on; it must be installed
-    #[arg(long = "use", value_name = "KEY", default_value = "")]
-    #[arg(value_parser = text::<Secret>())]
+    #[arg(long = "use", secret = "KEY", default_value = "")]
     pub primary: Secret,
     /// Remove this key from all members; it must not be the one in use
-    #[arg(long, value_name = "KEY", default_value = "")]
-    #[arg(value_parser = text::<Secret>())]
+    #[arg(long, secret = "KEY", default_value = "")]
     pub remove: Secret,
     /// Replace the key: make a new one, have all members use it, and remove the old one. Goes on with an interrupted change
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub rotate: bool,
     /// With -rotate: remove the old key even if failed members may come back with it
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub ignore_failed: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     ignored: Vec<Text>,
 }
 
@@ -263,7 +256,7 @@ pub struct KeysArgs {
 pub struct LeaveArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     ignored: Vec<Text>,
 }
 
@@ -271,34 +264,29 @@ pub struct LeaveArgs {
 #[derive(Args, Debug)]
 pub struct MembersArgs {
     /// Add the protocol versions (text format only)
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub detailed: bool,
     /// Output format: text or json [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     /// Only members whose whole name matches this expression
-    #[arg(long, value_name = "REGEX", default_value = "")]
-    #[arg(value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only members whose status matches: alive, leaving, left, failed
-    #[arg(long, value_name = "REGEX", default_value = "")]
-    #[arg(value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub status: Text,
     /// Deprecated: the same as -tag role=REGEX
-    #[arg(long, value_name = "REGEX", default_value = "")]
-    #[arg(value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub role: Text,
     /// Only members whose tag matches; can be given several times, then all must
-    #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
+    #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// Go on, and show the table anew whenever it changes
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub watch: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     pub(crate) ignored: Vec<Text>,
 }
 
@@ -306,12 +294,11 @@ pub struct MembersArgs {
 #[derive(Args, Debug)]
 pub struct MonitorArgs {
     /// Lowest level of log lines: trace, debug, info, warn, err [default: INFO]
-    #[arg(long, value_name = "LEVEL", default_value = "INFO")]
-    #[arg(value_parser = text::<Text>())]
+    #[arg(long, text = "LEVEL", default_value = "INFO")]
     pub log_level: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     ignored: Vec<Text>,
 }
 
@@ -320,29 +307,26 @@ pub struct MonitorArgs {
 #[command(after_help = help::ORDER_NOTES)]
 pub struct QueryArgs {
     /// Only ask the node with this name; can be given several times
-    #[arg(long = "node", value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long = "node", text = "NAME")]
     pub nodes: Vec<Text>,
     /// Only ask nodes whose tag matches (not anchored); can be given several times, then all must
-    #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
+    #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// How long to wait for answers, like 5s; 0 lets the agent choose by the size of the cluster [default: 0]
-    #[arg(long = "timeout", value_name = "DURATION", default_value = "0")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "timeout", time = "DURATION", default_value = "0")]
     pub timeout_ns: i64,
     /// Do not ask for acknowledgements
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub no_ack: bool,
     /// How many other nodes relay each answer, 0 to 255 [default: 0]
-    #[arg(long, value_name = "NUMBER", default_value = "0")]
-    #[arg(value_parser = integer())]
+    #[arg(long, number = "NUMBER", default_value = "0")]
     pub relay_factor: i64,
     /// Output format: text or json [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "NAME [PAYLOAD]", value_parser = text::<Text>())]
+    #[arg(words = "NAME [PAYLOAD]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -350,12 +334,11 @@ pub struct QueryArgs {
 #[derive(Args, Debug)]
 pub struct ReachabilityArgs {
     /// Print each acknowledgement and the times
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub verbose: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     pub(crate) ignored: Vec<Text>,
 }
 
@@ -363,41 +346,41 @@ pub struct ReachabilityArgs {
 #[derive(Args, Debug)]
 pub struct RenderArgs {
     /// Write this instead of a template: hosts, prometheus, ansible or json
-    #[arg(long, value_name = "NAME", default_value = "", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME", default_value = "")]
     pub format: Text,
     /// Only hosts with this service, each with the port and the tags of the service
-    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// Port of the targets for prometheus
-    #[arg(long, value_name = "NUMBER", value_parser = integer())]
+    #[arg(long, number = "NUMBER")]
     pub port: Option<i64>,
     /// Domain that hosts adds to the names
-    #[arg(long, value_name = "DOMAIN", value_parser = text::<Text>())]
+    #[arg(long, text = "DOMAIN")]
     pub domain: Option<Text>,
     /// Only members whose whole name matches this expression
-    #[arg(long, value_name = "REGEX", default_value = "", value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only members whose status matches; any for all [default: alive, and failed ones for prometheus]
-    #[arg(long, value_name = "REGEX", default_value = "", value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub status: Text,
     /// Only members whose tag matches; can be given several times, then all must
-    #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
+    #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// Write this file instead of standard output, if it is not right already
-    #[arg(long, value_name = "PATH", value_parser = path())]
+    #[arg(long, path = "PATH")]
     pub out: Option<PathBuf>,
     /// Command that must accept the new file first; {} stands for its path
-    #[arg(long, value_name = "COMMAND", value_parser = text::<Text>())]
+    #[arg(long, text = "COMMAND")]
     pub check: Option<Text>,
     /// Command that has a service read the new file; if it fails, the old file comes back
-    #[arg(long, value_name = "COMMAND", value_parser = text::<Text>())]
+    #[arg(long, text = "COMMAND")]
     pub reload: Option<Text>,
     /// Fewest members to write [default: 1]
-    #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = integer())]
+    #[arg(long, number = "NUMBER", default_value = "1")]
     pub at_least: i64,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "TEMPLATE", value_parser = path())]
+    #[arg(hide = true, path = "TEMPLATE")]
     pub(crate) templates: Vec<PathBuf>,
 }
 
@@ -406,20 +389,19 @@ pub struct RenderArgs {
 #[command(after_help = help::REPLAY_NOTES)]
 pub struct ReplayArgs {
     /// Stop after the input with this number, and list the members as they were then
-    #[arg(long, value_name = "NUMBER", value_parser = integer())]
+    #[arg(long, number = "NUMBER")]
     pub until: Option<i64>,
     /// Also show every single note of the gossip layers, of any level
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub notes: bool,
     /// Lowest level of log lines: trace, debug, info, warn, err [default: info]
-    #[arg(long, value_name = "LEVEL", value_parser = text::<Text>())]
+    #[arg(long, text = "LEVEL")]
     pub log_level: Option<Text>,
     /// Replay nothing, but write each gossip packet that was received into a file of this directory, as a corpus for
     /// tests and fuzzers
-    #[arg(long, value_name = "PATH", value_parser = path())]
+    #[arg(long, path = "PATH")]
     pub extract: Option<PathBuf>,
-    #[arg(hide = true, value_name = "FILE", value_parser = path())]
+    #[arg(hide = true, path = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
 
@@ -428,7 +410,7 @@ pub struct ReplayArgs {
 pub struct RttArgs {
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "NODE1 [NODE2]", value_parser = text::<Text>())]
+    #[arg(words = "NODE1 [NODE2]")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -436,14 +418,14 @@ pub struct RttArgs {
 #[derive(Args, Debug)]
 pub struct TagsArgs {
     /// Set a tag; can be given several times
-    #[arg(long, value_name = "KEY=VALUE", value_parser = text::<Text>())]
+    #[arg(long, text = "KEY=VALUE")]
     pub set: Vec<Text>,
     /// Delete a tag; can be given several times
-    #[arg(long, value_name = "KEY", value_parser = text::<Text>())]
+    #[arg(long, text = "KEY")]
     pub delete: Vec<Text>,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     ignored: Vec<Text>,
 }
 
@@ -452,14 +434,12 @@ pub struct TagsArgs {
 #[command(after_help = help::VALIDATE_NOTES)]
 pub struct ValidateArgs {
     /// Leave out what only the machine of the agent can know: interfaces, addresses, other files, scripts
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub elsewhere: bool,
     /// Also fail for mistakes with which an agent starts, such as a command that cannot run
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub strict: bool,
-    #[arg(hide = true, value_name = "PATH...", value_parser = path())]
+    #[arg(hide = true, path = "PATH...")]
     pub(crate) paths: Vec<PathBuf>,
 }
 
@@ -467,27 +447,26 @@ pub struct ValidateArgs {
 #[derive(Args, Debug)]
 pub struct WaitArgs {
     /// Number of members to wait for [default: 1]
-    #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = integer())]
+    #[arg(long, number = "NUMBER", default_value = "1")]
     pub count: i64,
     /// Only members whose whole name matches this expression
-    #[arg(long, value_name = "REGEX", default_value = "", value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only members whose status matches: alive, leaving, left, failed [default: alive]
-    #[arg(long, value_name = "REGEX", default_value = "alive", value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "alive")]
     pub status: Text,
     /// Only members whose tag matches; can be given several times, then all must
-    #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
+    #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// Only hosts on which this service is well
-    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// How long to wait, like 2m; 0 is without limit [default: 1m]
-    #[arg(long = "timeout", value_name = "DURATION", default_value = "1m")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     pub(crate) words: Vec<Text>,
 }
 

@@ -1,37 +1,32 @@
 //! Flags of the commands about the work of hosts: `drain` and `exec`.
 
-use clap::{ArgAction, Args};
+use clap::Args;
 use villein_core::text::Text;
 
-use super::RpcArgs;
-use crate::govalue::{boolean, duration, integer, text};
+use super::{Kinds, RpcArgs};
 use crate::help;
 
 /// Flags of `drain`.
 #[derive(Args, Debug)]
 pub struct DrainArgs {
     /// Only this service, not the whole host
-    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// Let the host take work again
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub off: bool,
     /// Time after which the host takes work again by itself, like 30m; 0 for never [default: 0]
-    #[arg(long = "for", value_name = "DURATION", default_value = "0")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "for", time = "DURATION", default_value = "0")]
     pub time_ns: i64,
     /// How long to wait until all others have followed [default: 1m]
-    #[arg(long = "timeout", value_name = "DURATION", default_value = "1m")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
     /// Only if the machine shuts down, and until its next boot
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub shutdown: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "", value_parser = text::<Text>())]
+    #[arg(words = "")]
     pub(crate) words: Vec<Text>,
 }
 
@@ -40,51 +35,46 @@ pub struct DrainArgs {
 #[command(after_help = help::EXEC_NOTES)]
 pub struct ExecArgs {
     /// Only the node with this name; can be given several times
-    #[arg(long = "node", value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long = "node", text = "NAME")]
     pub nodes: Vec<Text>,
     /// Only nodes whose tag matches this expression as a whole; can be given several times, then all must
-    #[arg(long = "tag", value_name = "KEY=REGEX", value_parser = text::<Text>())]
+    #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// Only nodes whose whole name matches this expression
-    #[arg(long, value_name = "REGEX", default_value = "", value_parser = text::<Text>())]
+    #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only hosts with this service, whether it is well or not
-    #[arg(long, value_name = "NAME", value_parser = text::<Text>())]
+    #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// Also on hosts that are drained
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub all: bool,
     /// Give the command the standard input of this one, up to 1 MiB
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub stdin: bool,
     /// How many hosts at once, like 2 or 10% [default: all]
-    #[arg(long, value_name = "NUMBER", value_parser = text::<Text>())]
+    #[arg(long, text = "NUMBER")]
     pub at_once: Option<Text>,
     /// Begin on a host only while so many of the others take work [default: 0]
-    #[arg(long, value_name = "NUMBER", default_value = "0", value_parser = integer())]
+    #[arg(long, number = "NUMBER", default_value = "0")]
     pub keep: i64,
     /// Pause after each host, before the next one takes its place, like 5s [default: 0]
-    #[arg(long = "pause", value_name = "DURATION", default_value = "0")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "pause", time = "DURATION", default_value = "0")]
     pub pause_ns: i64,
     /// Ask no other host after so many failures
-    #[arg(long, value_name = "NUMBER", value_parser = integer())]
+    #[arg(long, number = "NUMBER")]
     pub stop_after: Option<i64>,
     /// End the command on a host where it takes longer, like 30s; 0 is without limit [default: 0]
-    #[arg(long = "timeout", value_name = "DURATION", default_value = "0")]
-    #[arg(value_parser = duration())]
+    #[arg(long = "timeout", time = "DURATION", default_value = "0")]
     pub timeout_ns: i64,
     /// Print the result of each host when it comes, instead of equal ones together
-    #[arg(long, require_equals = true, action = ArgAction::Set)]
-    #[arg(default_value = "false", value_parser = boolean())]
+    #[arg(long, switch = false)]
     pub each: bool,
     /// Output format: text or json, with a line for each host [default: text]
-    #[arg(long, default_value = "text", value_parser = text::<Text>())]
+    #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
-    #[arg(hide = true, value_name = "-- COMMAND [ARGUMENT...]", value_parser = text::<Text>())]
+    #[arg(words = "-- COMMAND [ARGUMENT...]")]
     pub(crate) words: Vec<Text>,
 }
