@@ -268,8 +268,7 @@ fn tags_that_hide_each_other_are_said() {
 
 #[test]
 fn metrics_of_the_last_minute_are_shown_on_demand() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.signal(Signal::User1);
     assert_eq!(lab.printed_errors, "", "no interval is over yet");
     lab.pass(Duration::from_secs(12));

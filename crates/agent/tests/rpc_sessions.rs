@@ -76,9 +76,7 @@ fn names(records: &[(u64, Record)]) -> Vec<String> {
 
 #[test]
 fn garbage_ends_its_own_connection_and_is_counted() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     let mark = lab.printed.len();
     lab.client_sends(2, b"GET / HTTP/1.1\r\n\r\n");
     assert_eq!(lab.closed, [2]);
@@ -90,8 +88,7 @@ fn garbage_ends_its_own_connection_and_is_counted() {
 
 #[test]
 fn refused_packets_are_counted_by_kind() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     let from = std::net::SocketAddr::from(([127, 0, 0, 9], 7946));
     for _ in 0..3 {
         let socket = villein_agent::io::Socket::Gossip;
@@ -132,9 +129,7 @@ fn stats_name_everything_that_scripts_read() {
 
 #[test]
 fn an_event_reaches_each_stream_once() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &stream("user,user:a,*"));
     lab.request(1, 6, &stream("query"));
     lab.take(1);
@@ -166,9 +161,7 @@ fn who_fires_an_event_is_answered_before_others_hear_of_it() {
 
 #[test]
 fn streams_can_be_stopped_and_started_in_any_order_with_events() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     for round in 0..50 {
         lab.request(1, 5, &stream("user"));
         lab.request(2, 1, &event(&format!("in{round}")));
@@ -187,9 +180,7 @@ fn streams_can_be_stopped_and_started_in_any_order_with_events() {
 
 #[test]
 fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &stream("user"));
     lab.take(1);
     lab.drains = false;
@@ -220,9 +211,7 @@ fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later()
 /// A client that misses a member event has a wrong list of members from then on.
 #[test]
 fn a_client_that_does_not_read_loses_no_member_events_to_others() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &stream("*"));
     lab.take(1);
     lab.drains = false;
@@ -240,9 +229,7 @@ fn a_client_that_does_not_read_loses_no_member_events_to_others() {
 
 #[test]
 fn a_monitor_that_is_not_read_does_not_feed_itself() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &monitor("trace"));
     lab.take(1);
     lab.drains = false;
@@ -278,9 +265,7 @@ fn record_line(record: &Record) -> &[u8] {
 /// This happens when an agent joins a large cluster.
 #[test]
 fn a_monitor_that_is_read_misses_nothing_however_much_is_said_at_once() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &monitor("info"));
     lab.take(1);
     let mut many = Vec::new();
@@ -299,8 +284,7 @@ fn a_monitor_that_is_read_misses_nothing_however_much_is_said_at_once() {
 
 #[test]
 fn a_monitor_sees_its_own_level_of_what_was_and_what_comes() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.request(1, 1, &Request::Event(UserEvent { payload: Some(vec![0; 600]), ..UserEvent::default() }));
     lab.take(1);
     lab.request(1, 2, &monitor("Warn"));
@@ -339,9 +323,7 @@ fn a_member_that_cannot_be_told_fakes_no_line_by_its_name() {
 
 #[test]
 fn the_lines_that_lead_to_an_event_come_before_it() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 1, &stream("user"));
     lab.request(1, 2, &monitor("debug"));
     lab.take(1);
@@ -366,9 +348,7 @@ fn the_lines_that_lead_to_an_event_come_before_it() {
 
 #[test]
 fn a_slow_request_holds_only_its_own_connection() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 1, &Request::Join(Join { existing: vec!["slow.example".into()], replay: false }));
     lab.request(1, 2, &Request::Members);
     lab.request(2, 3, &Request::Members);
@@ -386,8 +366,7 @@ fn a_slow_request_holds_only_its_own_connection() {
 
 #[test]
 fn a_client_that_asks_without_reading_waits_and_is_bounded() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.drains = false;
     let mut ask = Vec::new();
     Request::Stats.encode(1, &mut ask);
@@ -406,8 +385,7 @@ fn a_client_that_asks_without_reading_waits_and_is_bounded() {
 #[test]
 fn a_client_that_asks_much_and_reads_everything_is_read_as_it_reads() {
     const PIECE: usize = 16;
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.drains = false;
     let mut ask = Vec::new();
     let large = UserEvent { name: "large".into(), payload: Some(vec![b'x'; 1000]), coalesce: false };
@@ -535,8 +513,7 @@ fn clients_that_hold_streams_do_not_lock_others_out() {
 
 #[test]
 fn a_flood_of_connections_does_not_end_the_work_of_others() {
-    let mut lab = Lab::new(config());
-    lab.client(0);
+    let mut lab = Lab::with_clients([0]);
     lab.request(0, 1, &monitor("INFO"));
     for conn in 1..5 * RPC_CONNECTIONS as u64 {
         lab.client(conn);
@@ -552,9 +529,7 @@ fn a_flood_of_connections_does_not_end_the_work_of_others() {
 
 #[test]
 fn queries_without_end_leave_room_for_others() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     let endless = Request::Query(Query { name: "q".into(), timeout: i64::MAX, ..Query::default() });
     let done = |bytes: &[u8]| {
         let is_done =
@@ -581,8 +556,7 @@ fn queries_without_end_leave_room_for_others() {
 #[test]
 fn records_that_nobody_reads_are_bounded_for_a_client_and_for_all() {
     const READERS: u64 = 2 + (RPC_BACKLOG_TOTAL / RPC_BACKLOG_BYTES) as u64;
-    let mut lab = Lab::new(config());
-    lab.client(0);
+    let mut lab = Lab::with_clients([0]);
     for conn in 1..=READERS {
         lab.client(conn);
         for seq in 0..RPC_STREAMS as u64 {
@@ -700,9 +674,7 @@ fn tokens_are_wanted_once_per_request() {
 
 #[test]
 fn all_clients_that_ask_for_a_leave_are_answered_before_the_end() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 7, &Request::Leave);
     lab.pass(Duration::from_millis(100));
     lab.request(2, 8, &Request::Leave);
@@ -716,8 +688,7 @@ fn all_clients_that_ask_for_a_leave_are_answered_before_the_end() {
 
 #[test]
 fn a_second_signal_fails_the_leave_of_a_client() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.request(1, 7, &Request::Leave);
     lab.signal(Signal::Interrupt);
     assert_eq!((lab.exit, &lab.closed[..]), (Some(1), &[1][..]));
@@ -725,8 +696,7 @@ fn a_second_signal_fails_the_leave_of_a_client() {
 
 #[test]
 fn a_monitor_gets_the_last_line() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.request(1, 1, &monitor("INFO"));
     lab.take(1);
     lab.signal(Signal::Terminate);
@@ -736,9 +706,7 @@ fn a_monitor_gets_the_last_line() {
 
 #[test]
 fn queries_are_answered_through_a_stream() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 5, &stream("query"));
     lab.take(1);
     let query = Query { name: "load".into(), request_ack: true, timeout: 700_000_000, ..Query::default() };
@@ -773,8 +741,7 @@ fn queries_are_answered_through_a_stream() {
 
 #[test]
 fn a_bad_member_filter_is_an_error_with_an_empty_list() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.request(
         1,
         1,
@@ -796,9 +763,7 @@ fn an_agent_says_when_it_cannot_know_all_members() {
         assert_eq!(listing.members.len(), 1);
         listing.incomplete.to_string()
     };
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     assert_eq!(incomplete(&mut lab), "");
     lab.request(1, 7, &Request::Leave);
     assert_eq!(incomplete(&mut lab), "leaving");
@@ -830,8 +795,7 @@ fn tags_change_for_handlers_and_members() {
 
 #[test]
 fn key_commands_have_a_body_with_their_error() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.request(1, 1, &Request::RemoveKey(Key { key: "not base64!".into() }));
     lab.request(1, 2, &Request::ListKeys);
     lab.request(1, 3, &Request::Members);
@@ -1043,9 +1007,7 @@ fn sizes_that_are_not_sent_cost_nothing() {
         ),
         ("a text that is still to come", b"\x82\xa7Command\xd9\xff".to_vec(), false),
     ] {
-        let mut lab = Lab::new(config());
-        lab.client(1);
-        lab.client(2);
+        let mut lab = Lab::with_clients([1, 2]);
         lab.client_sends(1, &bytes);
         assert_eq!(lab.closed.contains(&1), closed, "{what}");
         lab.request(2, 1, &Request::Members);
@@ -1055,8 +1017,7 @@ fn sizes_that_are_not_sent_cost_nothing() {
 
 #[test]
 fn a_monitor_that_comes_late_gets_the_last_lines() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     for number in 0..LOG_LINES {
         lab.request(1, 1, &event(&format!("e{number}")));
     }
@@ -1070,8 +1031,7 @@ fn a_monitor_that_comes_late_gets_the_last_lines() {
 
 #[test]
 fn a_header_stands_for_itself() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     lab.client_sends(1, b"\x82\xa7Command\xa7members\xa3Seq\x09\x81\xa7Command\xa7members");
     let bytes = lab.take(1);
     let headers: Vec<_> = objects(&bytes).iter().step_by(2).map(|object| header(object)).collect();
@@ -1102,8 +1062,7 @@ fn an_address_of_ipv4_has_four_bytes() {
 
 #[test]
 fn a_monitor_is_one_and_can_be_stopped() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     let mut ask = |seq, request: &Request| {
         lab.request(1, seq, request);
         let objects = objects(&lab.take(1));
@@ -1122,8 +1081,7 @@ fn a_monitor_is_one_and_can_be_stopped() {
 
 #[test]
 fn a_number_may_be_used_again() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
+    let mut lab = Lab::with_clients([1]);
     for request in [Request::Members, Request::Stats] {
         lab.request(1, 1, &request);
         let objects = objects(&lab.take(1));
@@ -1150,9 +1108,7 @@ fn coordinates_are_told_or_not() {
 
 #[test]
 fn an_empty_payload_is_none() {
-    let mut lab = Lab::new(config());
-    lab.client(1);
-    lab.client(2);
+    let mut lab = Lab::with_clients([1, 2]);
     lab.request(1, 1, &stream("*"));
     lab.take(1);
     let (name, payload) = (|| "e".into(), || Some(Vec::new()));
@@ -1199,8 +1155,7 @@ proptest! {
 
     #[test]
     fn no_bytes_harm_the_agent_or_another_client(noise in noise(), cut in 1_usize..40, greeted: bool) {
-        let mut lab = Lab::new(config());
-        lab.client(1);
+        let mut lab = Lab::with_clients([1]);
         if greeted { lab.client(2) } else { lab.connect(2) }
         for chunk in noise.concat().chunks(cut) {
             if !lab.closed.contains(&2) {
@@ -1237,8 +1192,7 @@ fn strangers_fill_no_memory() {
         assert!(lab.closed.contains(&2), "{rpc_auth}");
         assert!(lab.printed.contains("a long request before it introduced itself"), "{}", lab.printed);
     }
-    let mut lab = Lab::new(config());
-    lab.client(2);
+    let mut lab = Lab::with_clients([2]);
     pieces(&mut lab);
     assert!(!lab.closed.contains(&2), "who has introduced himself may send as much as an event holds");
 }
