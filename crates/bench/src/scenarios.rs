@@ -11,6 +11,7 @@ mod loss;
 mod overload;
 mod query;
 mod rpc;
+mod voters;
 mod wire;
 
 use crate::cluster::Program;
@@ -62,6 +63,7 @@ scenarios! {
     handlers, "how many handlers an agent runs, and whether a slow one holds up anything";
     overload, "how many events per second reach everybody, and what too many do";
     growth, "what many files and many pages cost an agent with many members, and whether it answers pings meanwhile";
+    voters, "what ten leases cost a voter while all hosts wait for them";
     duties, "whether one host at a time does what one host shall do, and for how long nobody does, while hosts fail";
     loss, "who is believed dead, and what is missed, while packets are lost";
 }
