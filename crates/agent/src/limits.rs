@@ -257,6 +257,9 @@ pub const HEED_NAMED: usize = 20;
 /// Time between two looks at a member table that changes. Each one passes over all members.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 
+/// Groups of files that are written at the same time. Each has one operation waiting at the host, which refuses too many.
+pub const FILE_ROUNDS: usize = 64;
+
 /// Time between two looks for files that are gone. Whoever has deleted one by mistake notices within a minute.
 pub const FILE_LOOK: Duration = Duration::from_secs(45);
 

@@ -7,6 +7,7 @@ use lab::cluster::{Cluster, config_of};
 use std::collections::BTreeMap;
 use villein_agent::config::{CheckSpec, Config, FileSpec};
 use villein_agent::io::{Input, Signal, Surroundings};
+use villein_agent::limits::FILE_ROUNDS;
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -67,6 +68,22 @@ fn names(cluster: &Cluster) -> String {
     let file = cluster.nodes[2].files.get("/etc/hosts").cloned().unwrap_or_default();
     let lines = file.lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| line.split(' ').nth(1).unwrap_or_default()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn more_files_than_are_written_at_a_time_all_follow() {
+    let file = |number| FileSpec {
+        path: Some(format!("/many/{number}").into()),
+        status: Some("alive".into()),
+        ..hosts()
+    };
+    let mut cluster = three(&(0..3 * FILE_ROUNDS).map(file).collect::<Vec<_>>());
+    let with_gamma =
+        |cluster: &Cluster| cluster.nodes[2].files.values().filter(|text| text.contains("gamma")).count();
+    assert_eq!(with_gamma(&cluster), 3 * FILE_ROUNDS);
+    cluster.give(1, Input::Signal(Signal::Interrupt));
+    cluster.pass(SECOND * 3);
+    assert_eq!(with_gamma(&cluster), 0);
 }
 
 #[test]

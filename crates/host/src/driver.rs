@@ -206,8 +206,9 @@ impl Driver {
             if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
                 break;
             }
-            let next = || if overdue > 0 { self.inbox.take_datagram() } else { self.inbox.take() };
-            let Some(arrival) = self.machine.answers.pop_front().or_else(next) else { break };
+            let datagram = if overdue > 0 { self.inbox.take_datagram() } else { None };
+            let answer = datagram.or_else(|| self.machine.answers.pop_front());
+            let Some(arrival) = answer.or_else(|| self.inbox.take()) else { break };
             overdue = overdue.saturating_sub(1);
             if matches!(arrival, Arrival::AddressLost { .. } | Arrival::Listening { .. }) {
                 self.listen(net);

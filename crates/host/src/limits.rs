@@ -173,9 +173,9 @@ pub const CONFIG_FILES: usize = 1000;
 /// Symbolic links that are followed one after the other to reach a file: as many as Linux follows.
 pub const LINKS: usize = 40;
 
-/// Files that wait to be saved or read. The agent saves one at a time; the rest is room for operators who reload the
-/// configuration again and again.
-pub const FILE_JOBS: usize = 64;
+/// Files that wait to be saved or read: one for each group of files that is being written. The agent saves its own one at a
+/// time; the rest is room for operators who reload the configuration again and again.
+pub const FILE_JOBS: usize = villein_agent::limits::FILE_ROUNDS + 64;
 
 /// Size of a snapshot file, in bytes: four times the size that the file of a hundred thousand members reaches before it
 /// is compacted. A larger file is not a snapshot.

@@ -111,6 +111,11 @@ impl Group {
         self.is_held = false;
     }
 
+    /// Lets a round that was held be tried again.
+    pub(super) fn release(&mut self) {
+        self.is_held = false;
+    }
+
     /// Ends a command that takes too long.
     pub(super) fn on_tick(&mut self, record: &mut Record, cx: &mut Cx<'_>) {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
@@ -123,9 +128,6 @@ impl Group {
     /// Begins the round that is due. `doubt` is a reason why the member table cannot be trusted.
     pub(super) fn begin_due(&mut self, doubt: Option<Doubt>, record: &mut Record, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        if self.running.is_some() || self.files.is_empty() {
-            return;
-        }
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
         match doubt {
@@ -141,14 +143,12 @@ impl Group {
         }
     }
 
-    /// Time at which the next round, if any may begin, or the next step to end a command is due.
-    pub(super) fn deadline(&self, may_begin: bool) -> Option<Instant> {
+    /// Time at which the next round, or the next step to end a command is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.running {
             Some(OpenRound { awaited: Awaited::Command(command), .. }) => command.deadline(),
             // The end of a doubt comes with an input.
-            None if may_begin && !self.is_held => {
-                self.schedule.due().into_iter().chain(self.next_look()).min()
-            }
+            None if !self.is_held => self.schedule.due().into_iter().chain(self.next_look()).min(),
             _ => None,
         }
     }

@@ -12,6 +12,7 @@ pub mod choice;
 pub mod contents;
 mod file;
 mod group;
+mod groups;
 pub mod host;
 mod hosts;
 pub mod listing;
@@ -23,7 +24,7 @@ mod schedule;
 pub mod template;
 
 use self::file::Followed;
-use self::group::{Group, Reader};
+use self::groups::Groups;
 use self::host::OUT;
 use self::record::Record;
 use self::rule::FileRule;
@@ -46,7 +47,7 @@ use villein_core::time::Instant;
 /// All files that follow the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
-    groups: Vec<Group>,
+    groups: Groups,
     record: Record,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
@@ -98,48 +99,32 @@ impl Follower {
 
     /// Takes up the files of the configuration after it was read. Templates are read again.
     pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
-        let before = self.groups.iter_mut().flat_map(|group| std::mem::take(&mut group.files));
         let mut before: BTreeMap<PathBuf, Followed> =
-            before.map(|file| (file.rule.plan.path.clone(), file)).collect();
-        let mut places: BTreeMap<Reader, usize> =
-            self.groups.iter().map(|group| group.reader().clone()).zip(0..).collect();
-        let mut files: BTreeMap<usize, Vec<Followed>> = BTreeMap::new();
+            self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
+        let mut files = Vec::new();
         for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
-            let at = *places.entry(Reader::of(&rule)).or_insert_with_key(|reader| {
-                self.groups.push(Group::new(reader.clone(), cx.clock.now));
-                self.groups.len() - 1
-            });
             let same = before.remove(&rule.plan.path).filter(|file| file.rule.spec == rule.spec);
             let mut file = same.unwrap_or_else(|| Followed::new(rule, self.lost.clone()));
             file.is_stale = true;
-            files.entry(at).or_default().push(file);
+            files.push(file);
         }
-        let listed: BTreeSet<String> = files.values().flatten().map(Followed::shown).collect();
+        let listed: BTreeSet<String> = files.iter().map(Followed::shown).collect();
         cx.counters.troubles.retain(crate::status::finding::kind::FILE, |path| listed.contains(path));
-        for (at, files) in files {
-            self.groups[at].restart(files, cx.clock.now);
-        }
+        self.groups.restart(files, cx.clock.now);
         cx.counters.files.clear();
         cx.counters.file_remarks.clear();
-        if !self.groups.is_empty() {
+        if self.has_files() {
             self.record.begin(cx);
         }
     }
 
     /// Begins the rounds that are due. `doubt` is a reason why the member table cannot be trusted.
     pub(crate) fn on_tick(&mut self, doubt: Option<Doubt>, cx: &mut Cx<'_>) {
+        self.groups.go_on(|group| group.on_tick(&mut self.record, cx));
         if self.may_begin() {
             self.look(cx);
+            self.groups.begin_due(doubt, &mut self.record, cx);
         }
-        let may_begin = self.may_begin();
-        for group in &mut self.groups {
-            group.on_tick(&mut self.record, cx);
-            if may_begin {
-                group.begin_due(doubt, &mut self.record, cx);
-            }
-        }
-        // A round of a group that is no longer in the configuration comes to its end.
-        self.groups.retain(|group| group.is_busy() || !group.files.is_empty());
     }
 
     fn may_begin(&self) -> bool {
@@ -149,7 +134,7 @@ impl Follower {
     /// Looks for changes of the members.
     fn look(&mut self, cx: &mut Cx<'_>) {
         let (now, changes) = (cx.clock.now, cx.node.changes());
-        if self.groups.is_empty() || self.seen.changes == changes {
+        if self.seen.changes == changes || !self.has_files() {
             return;
         }
         let glance = self.seen.at + FILE_GLANCE;
@@ -171,15 +156,17 @@ impl Follower {
             || self.seen.services.iter().any(has_lost);
         let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
         (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services }, None);
-        self.groups.iter_mut().for_each(|group| group.change(urgency, now));
+        self.groups.change(|group| group.change(urgency, now));
     }
 
     /// Writes the files soon that give work to this member, because another host waits for that.
     pub(crate) fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         let is_behind = |file: &Followed| file.gives_work_to(member) && !file.is_right_for(cx.node.changes());
-        for group in self.groups.iter_mut().filter(|group| group.files.iter().any(is_behind)) {
-            group.change(Urgency::Awaited, cx.clock.now);
-        }
+        self.groups.change(|group| {
+            if group.files.iter().any(is_behind) {
+                group.change(Urgency::Awaited, cx.clock.now);
+            }
+        });
     }
 
     /// Why a file that gives work to this member has not followed this state of the member table; `None` if all have.
@@ -190,19 +177,18 @@ impl Follower {
         if !self.may_begin() {
             return Some("its agent starts or ends".to_owned());
         }
-        let mut files = self.groups.iter().flat_map(|group| &group.files);
+        let mut files = self.groups.files();
         files.find(|file| file.gives_work_to(member) && !file.is_right_for(changes)).map(Followed::obstacle)
     }
 
     pub(crate) fn has_files(&self) -> bool {
-        !self.groups.is_empty()
+        self.groups.files().next().is_some()
     }
 
     /// Time at which the next round, or the next step to end a command, is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let may_begin = self.may_begin();
-        let groups = self.groups.iter().filter_map(|group| group.deadline(may_begin));
-        groups.chain(self.glance.filter(|_| may_begin)).min()
+        self.groups.deadline(may_begin).into_iter().chain(self.glance.filter(|_| may_begin)).min()
     }
 
     /// Handles the end of an operation on a file.
@@ -214,16 +200,12 @@ impl Follower {
     ) {
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.record.on_file(id, &result, cx);
-        for group in &mut self.groups {
-            group.on_file(id, &result, &mut self.record, cx);
-        }
+        self.groups.go_on(|group| group.on_file(id, &result, &mut self.record, cx));
     }
 
     /// Handles the end of a child, which may be a command of a file.
     pub(crate) fn on_child(&mut self, child: (ChildId, &ChildStatus), output: &[u8], cx: &mut Cx<'_>) {
-        for group in &mut self.groups {
-            group.on_child(child, output, &mut self.record, cx);
-        }
+        self.groups.go_on(|group| group.on_child(child, output, &mut self.record, cx));
     }
 }
 
