@@ -21,6 +21,10 @@ use villein_core::text::Text;
 /// Key of another program's configuration, which has no meaning here.
 const IGNORED: &str = "MsgpackUseNewTimeFormat";
 
+/// Problems of a file for which a similar key is looked for. A file with more is no configuration, and the search would keep an
+/// agent from its pings.
+const SUGGESTIONS: usize = 100;
+
 /// Keys of an event handler that is written as an object.
 const HANDLER_OPTIONS: [&str; 6] = ["filter", "command", "timeout", "queue", "concurrency", "again"];
 
@@ -233,7 +237,7 @@ impl Decoder {
         let mut unknown = Vec::new();
         for (key, value) in others {
             let folded = fold(&key);
-            let reason = match names.iter().find(|name| fold(name) == folded) {
+            let reason = match names.iter().find(|name| name.eq_ignore_ascii_case(&folded)) {
                 Some(name) if known.contains_key(name) => {
                     format!("is '{name}' in another spelling, which is there too")
                 }
@@ -241,7 +245,8 @@ impl Decoder {
                     known.insert(name, value);
                     continue;
                 }
-                None if parent.is_empty() && folded == fold(IGNORED) => continue,
+                None if parent.is_empty() && folded.eq_ignore_ascii_case(IGNORED) => continue,
+                None if self.problems.len() >= SUGGESTIONS => "is unknown".to_owned(),
                 None => unknown::told(parent, &key, names),
             };
             self.problems.push(Problem {
