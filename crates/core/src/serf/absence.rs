@@ -35,8 +35,6 @@ pub(super) struct Absences {
     due: BTreeSet<(Instant, Text)>,
     /// Whether this node has heard of the absence of its earlier process.
     has_returned: bool,
-    /// End of the time in which words that were sent while this node was down may still be on their way.
-    pub(super) late_until: Instant,
 }
 
 /// The reason for which a member has gone.
@@ -203,10 +201,10 @@ impl Serf {
     }
 
     /// Decides whether a new leave message shows at once. A node that has just been restarted may get it before the word
-    /// that it belongs to, so there the member stays alive until it is gone.
+    /// that it belongs to, so there the member stays alive.
     pub(super) fn weigh_leave(&mut self, name: &[u8], now: Instant) {
         if !self.members.phase(name).is_open() && *name != *self.home.name {
-            let phase = if now < self.absences.late_until { Phase::Back } else { Phase::None };
+            let phase = if now < self.latecomer.until { Phase::Back } else { Phase::None };
             self.members.set_phase(name, phase, now);
         }
     }

@@ -27,6 +27,7 @@ mod joining;
 mod key_handover;
 mod keys;
 mod knocking;
+mod latecomer;
 mod leaving;
 mod members;
 mod mentions;
@@ -72,6 +73,7 @@ use join_time::Beginning;
 use joining::Joining;
 use key_handover::Newcomers;
 use keys::UnsavedKeyrings;
+use latecomer::Latecomer;
 use leaving::Leaving;
 pub(crate) use members::Members;
 use members::{MemberSnapshot, Timeouts};
@@ -130,6 +132,8 @@ enum Due {
     Rotation,
     /// The next step for a member that is expected back.
     Absence,
+    /// Words about members that have just gone should have arrived.
+    Latecomer,
     /// The next members that are told of this node's absence.
     Departure,
 }
@@ -228,6 +232,7 @@ pub(crate) struct Serf {
     strangers: Answers,
     leaving: Leaving,
     absences: Absences,
+    latecomer: Latecomer,
     /// The absence that this node has announced.
     departure: Option<Departure>,
     pruning: Pruning,
@@ -280,6 +285,7 @@ impl Serf {
             tenure: Tenure::default(),
             leaving: Leaving::new(),
             absences: Absences::default(),
+            latecomer: Latecomer::default(),
             departure: None,
             pruning: Pruning::new(),
             sequence: Sequence::default(),
@@ -367,7 +373,7 @@ impl Serf {
         match notice {
             Notice::Joined(node) => self.on_joined(&swim.table().get(node).identity, cx),
             Notice::Gone(node) => {
-                self.on_gone(swim.table().get(node).identity.name(), cx);
+                self.on_lost(&swim.table().get(node).identity, cx);
                 self.wait_for_nobody(swim, cx);
             }
             Notice::Updated(node) => self.on_updated(&swim.table().get(node).identity, cx),
@@ -378,6 +384,7 @@ impl Serf {
             Notice::RemoteState { state, join } => {
                 let was_back = self.has_returned();
                 self.merge_state(&state, join, cx);
+                self.catch_up(cx.now);
                 if self.has_returned() && !was_back {
                     swim.renew(cx);
                 }
@@ -419,6 +426,7 @@ impl Serf {
                 Due::NameCheck => self.check_name(swim, cx),
                 Due::Rotation => self.rotate_on(swim, cx),
                 Due::Absence => self.on_absence_due(swim, cx),
+                Due::Latecomer => self.on_latecomer_due(cx),
                 Due::Departure => self.on_departure_due(cx),
             }
         }

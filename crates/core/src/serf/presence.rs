@@ -37,6 +37,7 @@ impl Serf {
     /// Handles a node that the membership layer has found.
     pub(super) fn on_joined(&mut self, node: &Identity, cx: &mut Cx<'_>) {
         let name = node.name();
+        self.on_found(node, cx);
         let is_flapping = self.members.failed_since(name, cx.now).is_some_and(|gone| gone < FLAP_TIMEOUT);
         if let Some(seen) = self.members.make_room(name) {
             self.reaped(&seen, cx);

@@ -36,7 +36,7 @@ impl Serf {
             cx.note(note);
         }
         if self.settings.knows_absences && !alive.is_empty() {
-            self.absences.late_until = cx.now + self.settings.probe_timeout;
+            self.latecomer.until = cx.now + limits::RESTART;
         }
         let home = SocketAddr::new(self.home.addr.ip(), self.home.port);
         let places = [(alive, Status::Alive), (failed, Status::Failed), (away, Status::Left)];

@@ -274,6 +274,18 @@ fn a_node_that_missed_the_word_gets_it_from_others() {
 }
 
 #[test]
+fn a_node_that_has_just_started_waits_for_the_reason_of_a_leave_but_not_for_long() {
+    let mut lab = cluster(&[Ours; 3]);
+    end(&mut lab, 0, Outage::Restart, false);
+    let again = lab.restart(0, ours(0));
+    lab.run_for(SECOND / 10);
+    lab.start(2, Command::Leave);
+    stays(&mut lab, &[again], ("node2", Status::Alive), SECOND * 3 / 2);
+    assert_eq!(lab.status(1, "node2"), Status::Left);
+    becomes(&mut lab, &[again], ("node2", Status::Left), SECOND);
+}
+
+#[test]
 fn a_node_that_missed_a_forced_leave_gets_it_from_others() {
     let mut lab = cluster(&[Ours; 4]);
     shut_down(&mut lab, 2);
