@@ -59,6 +59,14 @@ impl Host {
         wait_until(&format!("{file} says {text:?}"), || read().contains(text), || read() + &agent.output());
     }
 
+    /// Waits until the events file names the script's process. An agent that is killed before that leaves none to wait for.
+    fn wait_until_process_is_kept(&self, agent: &Agent) {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("there is /proc");
+        let file = || fs::read(self.folder.path("snapshot.events")).unwrap_or_default();
+        let is_known = || String::from_utf8_lossy(&file()).contains(boot.trim());
+        wait_until("the file names the process", is_known, || agent.output());
+    }
+
     fn go(&self) {
         fs::write(self.folder.path("go"), "").expect("the folder can be written");
     }
@@ -83,6 +91,7 @@ fn what_waits_runs_once_and_in_order_whatever_ends_the_agent(runtime: Runtime) {
         let mut agent = host.start(&[&handler]);
         ask_all(&agent, ["a", "b", "c", "d"].map(|name| event(name, None)));
         host.wait_for("ran", "a\n", &agent);
+        host.wait_until_process_is_kept(&agent);
         if end == "leave" {
             let left = client(Program::Villein, &agent, &["leave"]);
             assert_eq!(left.stdout, "Graceful leave complete\n", "{left:?}");
@@ -202,6 +211,7 @@ fn a_script_with_much_to_say_waits_for_the_next_agent(runtime: Runtime) {
     let mut agent = host.start(&[&handler]);
     ask_all(&agent, [event("a", None)]);
     wait_until("the script runs", || host.folder.path("ready").exists(), || agent.output());
+    host.wait_until_process_is_kept(&agent);
     agent.signal("KILL");
     agent.wait();
     host.go();
@@ -216,9 +226,7 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
     let mut agent = host.start(&[&handler]);
     let path = host.folder.path("snapshot.events");
     ask_all(&agent, [event("a", None)]);
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("there is /proc");
-    let is_known = || String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).contains(boot.trim());
-    wait_until("the file names the process", is_known, || agent.output());
+    host.wait_until_process_is_kept(&agent);
     ask_all(&agent, ["b", "c", "d"].map(|name| event(name, None)));
     let has_all = || fs::read(&path).expect("it is there").windows(7).any(|bytes| bytes == b"user\x02\x01d");
     wait_until("the events are in the file", has_all, || agent.output());
