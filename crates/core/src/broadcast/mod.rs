@@ -5,22 +5,19 @@
 //! (gossip.md 10.1). New messages, never sent yet, can be taken separately. Invariant: a queue stays within its bound.
 
 mod echo;
+mod queue;
 mod spoken;
-#[cfg(test)]
-mod tests;
 
 use self::echo::Echo;
+use self::queue::Queue;
 pub(crate) use self::spoken::Spoken;
 use crate::identity::Identity;
 use crate::limits;
 use crate::scale::retransmit_limit;
 use crate::wire::Dialect;
 use crate::wire::serf::Batch;
-use hashbrown::HashTable;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::ops::Range;
 use xxhash_rust::xxh64::xxh64;
 
 /// Bytes that a message needs in a compound in addition to its own (gossip.md 4.7).
@@ -29,275 +26,6 @@ pub(crate) const COMPOUND_ENTRY: usize = 2;
 /// Identifies a broadcast until it is finished: it was sent as often as the limit says, has spread, or was displaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Token(pub(crate) u64);
-
-/// Sort key in the order of sending: number of sendings, length as in [`Spoken::len`], serial number.
-type Rank = (u32, Reverse<usize>, Reverse<u64>);
-
-#[derive(Debug)]
-struct Item {
-    rank: Rank,
-    /// All forms, as in [`Spoken`].
-    bytes: Box<[u8]>,
-    native: Range<usize>,
-    /// Fingerprint of the native form.
-    fingerprint: u64,
-    /// Number of times that other nodes have sent the message to this one.
-    heard: u32,
-    subject: Option<Identity>,
-    token: Option<Token>,
-}
-
-impl Item {
-    fn in_dialect(&self, dialect: Dialect) -> &[u8] {
-        match dialect {
-            Dialect::Serf => &self.bytes[..self.native.start],
-            Dialect::Native => &self.bytes[self.native.clone()],
-        }
-    }
-
-    /// The mention that may stand for the message. The node at which an event begins sends it whole on all ways.
-    fn mention(&self) -> Option<&[u8]> {
-        Some(&self.bytes[self.native.end..]).filter(|mention| !mention.is_empty() && self.heard > 0)
-    }
-}
-
-/// Index of an item in its queue, valid until the item is removed.
-type Place = u32;
-
-/// Invariant: a place refers to an item for as long as the place is stored anywhere.
-const HELD: &str = "what is in the order of sending is in the queue";
-
-/// Places whose memory is always kept. A queue mostly holds a message or two; memory for a flood is freed.
-const PLACES_KEPT: usize = 16;
-
-/// One transmit-limited queue.
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    items: Vec<Option<Item>>,
-    free: Vec<Place>,
-    /// Messages that were sent, and new ones that are not kept apart.
-    order: BTreeMap<Rank, Place>,
-    /// New messages, never sent yet, in the order in which they came.
-    news: VecDeque<Place>,
-    /// During a flood, `news` in the order of sending, because each new message displaces the last; otherwise empty.
-    flood: BTreeMap<Rank, Place>,
-    by_subject: BTreeMap<Identity, Place>,
-    /// Places by fingerprint; of equal messages, the last one.
-    by_fingerprint: HashTable<Place>,
-    pushed: u64,
-    /// Messages for the packet that is being put together; empty between calls.
-    taken: Vec<Place>,
-}
-
-impl Queue {
-    pub(crate) fn len(&self) -> usize {
-        self.order.len() + self.news.len()
-    }
-
-    /// Adds a message that was heard so many times. It displaces an older one of the same `subject`, whose token ends.
-    fn push(
-        &mut self,
-        said: &Spoken,
-        heard: u32,
-        about: (Option<Identity>, Option<Token>),
-        done: &mut Vec<Token>,
-    ) {
-        let (subject, token) = about;
-        if let Some(earlier) = subject.as_ref().and_then(|subject| self.by_subject.get(subject)) {
-            self.drop_waiting(*earlier, done);
-        }
-        self.pushed += 1;
-        let rank = (0, Reverse(said.len()), Reverse(self.pushed));
-        let Spoken { ref bytes, ref native, fingerprint } = *said;
-        let item = Item {
-            rank,
-            bytes: Box::from(&bytes[..]),
-            native: native.clone(),
-            fingerprint,
-            heard,
-            subject,
-            token,
-        };
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.items.push(None);
-            self.items.len() as Place - 1
-        });
-        if let Some(subject) = &item.subject {
-            self.by_subject.insert(subject.clone(), place);
-        }
-        let Queue { items, by_fingerprint, news, flood, .. } = self;
-        items[place as usize] = Some(item);
-        news.push_back(place);
-        if !flood.is_empty() {
-            flood.insert(rank, place);
-        }
-        let fingerprint_of = |known: &Place| get(items, *known).fingerprint;
-        match by_fingerprint.find_mut(fingerprint, |known| fingerprint_of(known) == fingerprint) {
-            Some(known) => *known = place,
-            None => _ = by_fingerprint.insert_unique(fingerprint, place, fingerprint_of),
-        }
-    }
-
-    /// Drops messages from the end of the order until at most `bound` are left. Returns how many were dropped.
-    fn prune(&mut self, bound: usize, done: &mut Vec<Token>) -> usize {
-        let excess = self.len().saturating_sub(bound);
-        for _ in 0..excess {
-            let last = self.last().expect("the excess is at most the length");
-            self.drop_waiting(last, done);
-        }
-        excess
-    }
-
-    /// The message that is last in the order of sending.
-    fn last(&mut self) -> Option<Place> {
-        let known = self.order.last_key_value();
-        // New messages come before those that were sent.
-        if known.is_none_or(|(rank, _)| rank.0 == 0) && self.flood.is_empty() {
-            self.flood.extend(self.news.iter().map(|place| (get(&self.items, *place).rank, *place)));
-        }
-        known.max(self.flood.last_key_value()).map(|(_, place)| *place)
-    }
-
-    /// Drops a waiting message, which is not in `taken`.
-    fn drop_waiting(&mut self, place: Place, done: &mut Vec<Token>) {
-        let rank = get(&self.items, place).rank;
-        if self.order.remove(&rank).is_none() {
-            let news = self.news.binary_search_by_key(&rank.2.0, |place| get(&self.items, *place).rank.2.0);
-            self.news.remove(news.expect("what waits is in the order or news"));
-            self.flood.remove(&rank);
-        }
-        self.forget(place, done);
-    }
-
-    /// Drops a message that has been removed from the order of sending.
-    fn forget(&mut self, place: Place, done: &mut Vec<Token>) {
-        let Item { fingerprint, subject, token, .. } = self.items[place as usize].take().expect(HELD);
-        self.free.push(place);
-        if let Some(subject) = subject {
-            self.by_subject.remove(&subject);
-        }
-        // The entry may already belong to a later message that is equal.
-        if let Ok(known) = self.by_fingerprint.find_entry(fingerprint, |known| *known == place) {
-            known.remove();
-        }
-        done.extend(token);
-        if self.free.len() == self.items.len() {
-            self.items.clear();
-            self.items.shrink_to(PLACES_KEPT);
-            self.free.clear();
-            self.free.shrink_to(PLACES_KEPT);
-        }
-    }
-
-    /// Counts that another node sent this message again; `None` if it is not in the queue. A message that has spread is
-    /// dropped if this node has sent it.
-    fn hear(&mut self, fingerprint: u64, echo: Echo, done: &mut Vec<Token>) -> Option<()> {
-        let Queue { items, by_fingerprint, .. } = self;
-        let place =
-            *by_fingerprint.find(fingerprint, |known| get(items, *known).fingerprint == fingerprint)?;
-        let item = items[place as usize].as_mut().expect(HELD);
-        item.heard += 1;
-        if item.rank.0 > 0 && echo.ends(item.heard) {
-            self.drop_waiting(place, done);
-        }
-        Some(())
-    }
-
-    /// Puts new messages into the common order; they are no longer kept apart.
-    fn mix(&mut self) {
-        self.flood.clear();
-        while let Some(place) = self.news.pop_front() {
-            self.order.insert(get(&self.items, place).rank, place);
-        }
-    }
-
-    /// Does the same with the messages about some subjects, as if all neighbours had sent them.
-    fn age(&mut self, is_meant: impl Fn(&Identity) -> bool) {
-        let Queue { items, news, order, flood, .. } = self;
-        flood.clear();
-        news.retain(|place| {
-            let item = items[*place as usize].as_mut().expect(HELD);
-            let is_old = item.subject.as_ref().is_some_and(&is_meant);
-            if is_old {
-                item.heard = u16::MAX.into();
-                order.insert(item.rank, *place);
-            }
-            !is_old
-        });
-    }
-
-    /// Takes out up to `most` messages that fit into `room` bytes, each with `overhead` (gossip.md 10.2), but none of
-    /// `news`. Returns the bytes used. The messages are in `taken` until [`put_back`](Queue::put_back).
-    fn take(&mut self, (overhead, room, most): (usize, usize, usize), dialect: Dialect) -> usize {
-        let mut used = 0;
-        let mut from: Rank = (0, Reverse(usize::MAX), Reverse(u64::MAX));
-        while !self.order.is_empty() && self.taken.len() < most && room > used + overhead {
-            // Within one tier the longest comes first. Jumping to the length `free` skips messages that are too long.
-            let free = room - used - overhead;
-            let start = (from.0, from.1.max(Reverse(free)), from.2);
-            let start = if start.1 == from.1 { start } else { (start.0, start.1, Reverse(u64::MAX)) };
-            let Some((&rank, &place)) = self.order.range(start..).next() else { break };
-            if rank.1.0 > free {
-                from = (rank.0, Reverse(free), Reverse(u64::MAX));
-                continue;
-            }
-            self.order.remove(&rank);
-            used += overhead + get(&self.items, place).in_dialect(dialect).len();
-            from = rank;
-            self.taken.push(place);
-        }
-        used
-    }
-
-    /// Does the same with `news`: the oldest first, so that none waits forever; the packet begins with the newest.
-    fn take_news(&mut self, (overhead, room, most): (usize, usize, usize), dialect: Dialect) -> usize {
-        let mut used = 0;
-        while let Some(place) = self.news.front()
-            && let Item { rank, .. } = get(&self.items, *place)
-            && self.taken.len() < most
-            && used + overhead + rank.1.0 <= room
-        {
-            used += overhead + get(&self.items, *place).in_dialect(dialect).len();
-            self.flood.remove(rank);
-            self.taken.extend(self.news.pop_front());
-        }
-        self.taken.reverse();
-        used
-    }
-
-    /// The messages that were taken.
-    fn taken(&self) -> impl Iterator<Item = &Item> {
-        self.taken.iter().map(|place| get(&self.items, *place))
-    }
-
-    /// Counts that the taken messages were sent `times` times, and keeps those that must be sent again.
-    fn put_back(&mut self, times: u32, limit: u32, echo: &mut Echo, done: &mut Vec<Token>) {
-        let mut taken = std::mem::take(&mut self.taken);
-        for place in taken.drain(..) {
-            let Item { rank, heard, token, .. } = self.items[place as usize].as_mut().expect(HELD);
-            let is_first = rank.0 == 0;
-            rank.0 += times;
-            if rank.0 >= limit {
-                // It may be sent again, but its token does not wait for nodes that may be gone.
-                done.extend(token.take());
-            }
-            if rank.0 < echo.limit(*heard, limit) && !echo.ends(*heard) {
-                self.order.insert(*rank, place);
-                continue;
-            }
-            // A message that was just sent for the first time cannot have come back.
-            if !is_first {
-                echo.learn(*heard);
-            }
-            self.forget(place, done);
-        }
-        self.taken = taken;
-    }
-}
-
-fn get(items: &[Option<Item>], place: Place) -> &Item {
-    items[place as usize].as_ref().expect(HELD)
-}
 
 /// The four queues of a node.
 #[derive(Debug)]
@@ -315,6 +43,8 @@ pub(crate) struct Broadcasts {
     pub(crate) holds_news: bool,
     /// Whether an event waits for room in the event queue.
     pub(crate) is_awaited: bool,
+    /// Whether news of members were taken to have spread, and no other news of a member has come since.
+    has_aged: bool,
     letters: VecDeque<Letter>,
     /// The membership layer's queue, and those of [`SerfQueue`].
     queues: [Queue; 4],
@@ -369,6 +99,7 @@ impl Broadcasts {
             serf_members: 0,
             holds_news: false,
             is_awaited: false,
+            has_aged: false,
             echo: Echo { tellers: 0, in_a_row: Echo::TRUSTED },
             arriving: 0,
             letters: VecDeque::new(),
@@ -383,6 +114,10 @@ impl Broadcasts {
 
     /// Queues a membership message about `subject`.
     pub(crate) fn push_member(&mut self, subject: &Identity, said: &Spoken, token: Option<Token>) {
+        if std::mem::take(&mut self.has_aged) {
+            // Others may be joining too, and then the members do not know each other after all.
+            self.queues[0].renew();
+        }
         let heard = self.heard(said);
         self.queues[0].push(said, heard, (Some(subject.clone()), token), &mut self.done);
         self.depths[0] += 1;
@@ -431,6 +166,7 @@ impl Broadcasts {
     /// are not lost.
     pub(crate) fn age_members(&mut self, own: &[u8]) {
         self.queues[0].age(|subject| subject.name() != own);
+        self.has_aged = true;
     }
 
     /// Drops all events that wait.

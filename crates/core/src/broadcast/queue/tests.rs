@@ -1,8 +1,11 @@
 //! The order of sending, the bounds of the queues, and messages that come back.
 
 use super::*;
+use crate::broadcast::{Broadcasts, SerfQueue};
+use crate::limits;
 use crate::member::{Versions, WireAddr};
 use crate::wire::message::Message;
+use crate::wire::serf::Batch;
 use proptest::prelude::*;
 
 fn subject(name: &[u8]) -> Identity {
@@ -26,7 +29,7 @@ fn extract(queue: &mut Queue, overhead: usize, room: usize, limit: u32) -> (Vec<
 #[test]
 fn the_recorded_trace_is_followed() {
     let trace: serde_json::Value =
-        serde_json::from_str(include_str!("../../tests/golden/queue-trace.json")).unwrap();
+        serde_json::from_str(include_str!("../../../tests/golden/queue-trace.json")).unwrap();
     let mut queue = Queue::default();
     let steps = trace["steps"].as_array().unwrap();
     assert!(steps.len() > 10);
@@ -230,4 +233,16 @@ fn an_echo_is_trusted_where_all_come_back() {
     assert_eq!([0, 1, 3].map(|heard| echo.limit(heard, 4)), [16, 8, 4]);
     // The number of neighbours is unknown.
     assert!(!Echo { tellers: 0, ..echo }.ends(9));
+}
+
+#[test]
+fn members_of_a_state_are_news_again_when_others_join_too() {
+    let mut broadcasts = Broadcasts::new(4);
+    for (number, name) in (1..).zip([b"a", b"b", b"c"]) {
+        broadcasts.push_member(&subject(name), &said(10, number), None);
+    }
+    broadcasts.age_members(b"a");
+    assert_eq!(broadcasts.queues[0].news.len(), 1);
+    broadcasts.push_member(&subject(b"d"), &said(10, 4), None);
+    assert_eq!(broadcasts.queues[0].news, [0, 1, 2, 3]);
 }
