@@ -231,6 +231,7 @@ fn host_port(host: &str, port: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use std::net::TcpStream;
 
     #[test]
@@ -247,18 +248,20 @@ mod tests {
 
     #[test]
     fn a_taken_port_is_named() {
-        let ip = IpAddr::from([127, 0, 0, 1]);
-        let first = gossip(ip, 0).expect("there are free ports");
-        let port = first.port;
-        let expected = format!(
-            "Failed to start TCP listener on \"127.0.0.1\" port {port}: listen tcp 127.0.0.1:{port}: bind: address already in use"
-        );
-        assert_eq!(gossip(ip, port).map(|gossip| gossip.port), Err(expected));
-        drop(first.tcp);
-        let expected = format!(
-            "Failed to start UDP listener on \"127.0.0.1\" port {port}: listen udp 127.0.0.1:{port}: bind: address already in use"
-        );
-        assert_eq!(gossip(ip, port).map(|gossip| gossip.port), Err(expected));
+        alone(|| {
+            let ip = IpAddr::from([127, 0, 0, 1]);
+            let first = gossip(ip, 0).expect("there are free ports");
+            let port = first.port;
+            let expected = format!(
+                "Failed to start TCP listener on \"127.0.0.1\" port {port}: listen tcp 127.0.0.1:{port}: bind: address already in use"
+            );
+            assert_eq!(gossip(ip, port).map(|gossip| gossip.port), Err(expected));
+            drop(first.tcp);
+            let expected = format!(
+                "Failed to start UDP listener on \"127.0.0.1\" port {port}: listen udp 127.0.0.1:{port}: bind: address already in use"
+            );
+            assert_eq!(gossip(ip, port).map(|gossip| gossip.port), Err(expected));
+        });
     }
 
     #[test]

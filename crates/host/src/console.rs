@@ -125,6 +125,7 @@ fn retry<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::inbox::inbox;
     use std::io::Read;
     use std::sync::{Arc, Mutex};
@@ -211,14 +212,16 @@ mod tests {
 
     #[test]
     fn a_reader_that_is_gone_is_told_once() {
-        let (sender, mut inbox) = inbox();
-        let (reader, writer) = io::pipe().expect("a pipe");
-        drop(reader);
-        let mut console = Console::new(writer, sender).expect("a thread");
-        console.print(b"one\n");
-        console.print(b"two\n");
-        console.finish();
-        assert_eq!(inbox.take(), Some(Arrival::OutputClosed));
-        assert_eq!(inbox.take(), None);
+        alone(|| {
+            let (sender, mut inbox) = inbox();
+            let (reader, writer) = io::pipe().expect("a pipe");
+            drop(reader);
+            let mut console = Console::new(writer, sender).expect("a thread");
+            console.print(b"one\n");
+            console.print(b"two\n");
+            console.finish();
+            assert_eq!(inbox.take(), Some(Arrival::OutputClosed));
+            assert_eq!(inbox.take(), None);
+        });
     }
 }

@@ -15,6 +15,8 @@
 
 mod accounts;
 pub mod address;
+#[cfg(test)]
+mod alone;
 mod attributes;
 pub mod bind;
 pub mod boot;

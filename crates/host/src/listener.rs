@@ -146,36 +146,39 @@ impl AsRawFd for Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::files::tests::{Folder, mode};
     use std::io::{Read, Write};
 
     #[test]
     fn a_socket_is_for_its_group_and_gone_with_its_listener() {
-        let folder = Folder::new();
-        let path = folder.at("s");
-        let listener = Listener::unix(&path).expect("it is free");
-        assert_eq!(mode(&path), 0o660);
-        let why = Listener::unix(&path).expect_err("somebody listens");
-        assert!(why.contains("another program listens"), "{why}");
-        // The second listener has found the first one by a connection.
-        listener.accept().expect("the second listener has come");
-        let mut client = UnixStream::connect(&path).expect("somebody listens");
-        let (mut stream, from) = listener.accept().expect("a client has come");
-        assert_eq!(from.port(), 0);
-        client.write_all(b"x").expect("it is open");
-        let mut byte = [0];
-        stream.read_exact(&mut byte).expect("a byte has come");
-        drop(listener);
-        assert!(!path.exists());
-        drop(UnixListener::bind(&path).expect("it is free"));
-        let first = Listener::unix(&path).expect("the file of a dead listener is replaced");
-        fs::remove_file(&path).expect("it is there");
-        let second = UnixListener::bind(&path).expect("it is free");
-        drop(first);
-        assert!(path.exists(), "it belongs to somebody else");
-        drop(second);
-        assert!(Listener::unix(&path).is_ok(), "the file of a dead listener is replaced");
-        let file = folder.with("f", "text");
-        assert!(Listener::unix(&file).is_err() && file.exists());
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.at("s");
+            let listener = Listener::unix(&path).expect("it is free");
+            assert_eq!(mode(&path), 0o660);
+            let why = Listener::unix(&path).expect_err("somebody listens");
+            assert!(why.contains("another program listens"), "{why}");
+            // The second listener has found the first one by a connection.
+            listener.accept().expect("the second listener has come");
+            let mut client = UnixStream::connect(&path).expect("somebody listens");
+            let (mut stream, from) = listener.accept().expect("a client has come");
+            assert_eq!(from.port(), 0);
+            client.write_all(b"x").expect("it is open");
+            let mut byte = [0];
+            stream.read_exact(&mut byte).expect("a byte has come");
+            drop(listener);
+            assert!(!path.exists());
+            drop(UnixListener::bind(&path).expect("it is free"));
+            let first = Listener::unix(&path).expect("the file of a dead listener is replaced");
+            fs::remove_file(&path).expect("it is there");
+            let second = UnixListener::bind(&path).expect("it is free");
+            drop(first);
+            assert!(path.exists(), "it belongs to somebody else");
+            drop(second);
+            assert!(Listener::unix(&path).is_ok(), "the file of a dead listener is replaced");
+            let file = folder.with("f", "text");
+            assert!(Listener::unix(&file).is_err() && file.exists());
+        });
     }
 }

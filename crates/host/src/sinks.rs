@@ -315,10 +315,12 @@ impl Delivery {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::files::tests::Folder;
     use crate::inbox::{Inbox, inbox};
+    use socket2::SockRef;
     use std::io::BufRead;
-    use std::net::TcpListener;
+    use std::net::{Shutdown, TcpListener};
     use std::os::unix::net::UnixListener;
     use std::time::Duration;
 
@@ -365,20 +367,22 @@ mod tests {
 
     #[test]
     fn nobody_to_take_datagrams_is_told() {
-        let server = UdpSocket::bind("127.42.1.2:0").expect("the loopback is there");
-        let addr = server.local_addr().expect("it is bound");
-        drop(server);
-        let mut delivery = delivery(Target::Datagrams(addr.to_string()));
-        let now = Instant::now();
-        assert_eq!(delivery.deliver(b"1", now), Ok(()), "nobody knows yet");
-        let refused = Err(format!("{addr}: connection refused"));
-        assert_eq!(delivery.deliver(b"2", now), refused);
-        let server = UdpSocket::bind(addr).expect("nobody else wants it");
-        server.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
-        // The second piece was sent again at once, and the system may report its refusal now. The third piece arrives
-        // in any case.
-        let _ = delivery.deliver(b"3", now);
-        assert_eq!(received(|buffer| server.recv(buffer)), b"3");
+        alone(|| {
+            let server = UdpSocket::bind("127.42.1.2:0").expect("the loopback is there");
+            let addr = server.local_addr().expect("it is bound");
+            drop(server);
+            let mut delivery = delivery(Target::Datagrams(addr.to_string()));
+            let now = Instant::now();
+            assert_eq!(delivery.deliver(b"1", now), Ok(()), "nobody knows yet");
+            let refused = Err(format!("{addr}: connection refused"));
+            assert_eq!(delivery.deliver(b"2", now), refused);
+            let server = UdpSocket::bind(addr).expect("nobody else wants it");
+            server.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
+            // The second piece was sent again at once, and the system may report its refusal now. The third piece arrives
+            // in any case.
+            let _ = delivery.deliver(b"3", now);
+            assert_eq!(received(|buffer| server.recv(buffer)), b"3");
+        });
     }
 
     #[test]
@@ -401,33 +405,39 @@ mod tests {
     fn a_stream_that_ends_is_made_again_and_loses_nothing() {
         let server = TcpListener::bind("127.42.1.3:0").expect("the loopback is there");
         let addr = server.local_addr().expect("it is bound");
-        let (feed, mut inbox) = feed(Target::Stream(addr.to_string()));
+        SockRef::from(&server).set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
+        let mut delivery = delivery(Target::Stream(addr.to_string()));
         for piece in ["one\n", "two\n", "three\n"] {
-            feed.give(piece.as_bytes());
+            assert_eq!(delivery.deliver(piece.as_bytes(), Instant::now()), Ok(()));
             let (stream, _) = server.accept().expect("it is connected");
             let mut line = String::new();
-            io::BufReader::new(stream).read_line(&mut line).expect("it is text");
+            io::BufReader::new(&stream).read_line(&mut line).expect("it is text");
             assert_eq!(line, piece);
+            // A piece that is sent while the end is on its way is lost, so the test waits for the end.
+            stream.shutdown(Shutdown::Both).expect("it is open");
+            let Some(Link::Tcp(link)) = &delivery.link else { panic!("it keeps the connection") };
+            assert_eq!(link.peek(&mut [0]).ok(), Some(0));
         }
-        assert_eq!(told(feed, &mut inbox), [""; 0]);
     }
 
     #[test]
     fn a_sink_that_is_not_there_is_told_once_and_then_left_alone() {
-        let server = TcpListener::bind("127.42.1.4:0").expect("the loopback is there");
-        let addr = server.local_addr().expect("it is bound");
-        drop(server);
-        let (feed, mut inbox) = feed(Target::Stream(addr.to_string()));
-        for _ in 0..5 {
-            feed.give(b"x\n");
-        }
-        assert_eq!(told(feed, &mut inbox), [format!("{addr}: connection refused")]);
+        alone(|| {
+            let server = TcpListener::bind("127.42.1.4:0").expect("the loopback is there");
+            let addr = server.local_addr().expect("it is bound");
+            drop(server);
+            let (feed, mut inbox) = feed(Target::Stream(addr.to_string()));
+            for _ in 0..5 {
+                feed.give(b"x\n");
+            }
+            assert_eq!(told(feed, &mut inbox), [format!("{addr}: connection refused")]);
 
-        let mut delivery = delivery(Target::Stream(addr.to_string()));
-        let now = Instant::now();
-        assert!(delivery.deliver(b"x\n", now).is_err());
-        assert_eq!(delivery.deliver(b"x\n", now), Ok(()), "it is not tried");
-        assert!(delivery.deliver(b"x\n", now + limits::SINK_REST).is_err());
+            let mut delivery = delivery(Target::Stream(addr.to_string()));
+            let now = Instant::now();
+            assert!(delivery.deliver(b"x\n", now).is_err());
+            assert_eq!(delivery.deliver(b"x\n", now), Ok(()), "it is not tried");
+            assert!(delivery.deliver(b"x\n", now + limits::SINK_REST).is_err());
+        });
     }
 
     #[test]
@@ -447,26 +457,29 @@ mod tests {
 
     #[test]
     fn syslog_is_whoever_listens_first() {
-        let folder = Folder::new();
-        let paths = ["absent", "stream", "datagrams"].map(|name| folder.at(name)).to_vec();
-        let tried: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        let why = local(&paths).expect_err("nobody is there");
-        assert_eq!(why, format!("Unix syslog delivery error: nobody listens on {}", tried.join(", ")));
+        alone(|| {
+            let folder = Folder::new();
+            let paths = ["absent", "stream", "datagrams"].map(|name| folder.at(name)).to_vec();
+            let tried: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
+            let why = local(&paths).expect_err("nobody is there");
+            assert_eq!(why, format!("Unix syslog delivery error: nobody listens on {}", tried.join(", ")));
 
-        let daemon = UnixDatagram::bind(&paths[2]).expect("the directory can be written");
-        daemon.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
-        let (feed, mut inbox) = feed(Target::Local(paths.clone()));
-        feed.give(b"<133>one");
-        assert_eq!(received(|buffer| daemon.recv(buffer)), b"<133>one");
-        // The daemon restarts, this time with a stream socket.
-        let listener = UnixListener::bind(&paths[1]).expect("the directory can be written");
-        drop(daemon);
-        feed.give(b"<133>two\n\t* of\n\n");
-        feed.give(b"<133>three\n");
-        let (stream, _) = listener.accept().expect("it is connected");
-        let lines = io::BufReader::new(stream).lines().take(2).map(|line| line.expect("it is text"));
-        assert_eq!(lines.collect::<Vec<_>>(), ["<133>two \t* of", "<133>three"], "a message is a line");
-        assert_eq!(told(feed, &mut inbox), [""; 0]);
+            let daemon = UnixDatagram::bind(&paths[2]).expect("the directory can be written");
+            daemon.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
+            let (feed, mut inbox) = feed(Target::Local(paths.clone()));
+            feed.give(b"<133>one");
+            assert_eq!(received(|buffer| daemon.recv(buffer)), b"<133>one");
+            // The daemon restarts, this time with a stream socket.
+            let listener = UnixListener::bind(&paths[1]).expect("the directory can be written");
+            SockRef::from(&listener).set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
+            drop(daemon);
+            feed.give(b"<133>two\n\t* of\n\n");
+            feed.give(b"<133>three\n");
+            let (stream, _) = listener.accept().expect("it is connected");
+            let lines = io::BufReader::new(stream).lines().take(2).map(|line| line.expect("it is text"));
+            assert_eq!(lines.collect::<Vec<_>>(), ["<133>two \t* of", "<133>three"], "a message is a line");
+            assert_eq!(told(feed, &mut inbox), [""; 0]);
+        });
     }
 
     #[test]
