@@ -42,6 +42,8 @@ pub(super) struct Check {
     /// Time between two pings.
     gap: Duration,
     pings: u32,
+    /// Time of the last ping.
+    asked: Instant,
     /// Sequence number of the last ping to another member; `None` once it is answered.
     control: Option<u32>,
     /// Pings that only the other member answered.
@@ -108,6 +110,7 @@ impl Swim {
                 sequence,
                 gap,
                 pings: 0,
+                asked: cx.now,
                 control: None,
                 unanswered: 0,
                 hears: false,
@@ -162,12 +165,15 @@ impl Swim {
             return;
         }
         check.hears = check.pings > 0 && check.control.is_none();
-        check.unanswered += u32::from(check.hears);
+        // A host that refuses is asked faster. That must not shorten the silence that is forgiven.
+        let waited = cx.now.since(std::mem::replace(&mut check.asked, cx.now));
+        check.unanswered += u32::from(check.hears && waited >= check.gap);
         check.pings += 1;
         check.control = Some(control);
         let Check { sequence, gap, refused, .. } = *check;
         let has_failed = check.has_failed();
-        let wait = if refused.is_some() { REFUSAL / 2 } else { self.awareness.stretch(gap) };
+        let refuses = refused.is_some_and(|(_, last)| cx.now.since(last) < REFUSAL);
+        let wait = if refuses { REFUSAL / 2 } else { self.awareness.stretch(gap) };
         self.timers.set(Timer::Check(idx), cx.now + wait);
         if has_failed {
             self.accuse(idx, cx);

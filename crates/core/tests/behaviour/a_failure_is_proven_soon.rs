@@ -1,4 +1,5 @@
 use crate::lab::{Lab, config, names};
+use villein_core::config::Profile;
 use villein_core::member::{MemberEventKind, Status};
 use villein_core::time::Duration;
 
@@ -30,6 +31,21 @@ fn a_member_whose_host_refuses_everything_has_failed_after_a_second() {
     lab.run_for(Duration::from_millis(990));
     assert!(all_say(&lab, Status::Alive), "it may be started again");
     lab.run_for(Duration::from_millis(2100));
+    assert!(all_say(&lab, Status::Failed));
+}
+
+#[test]
+fn a_moment_of_refusals_does_not_shorten_the_silence_that_is_forgiven() {
+    let mut lab = Lab::cluster_with(6, |_, config| config.profile = Profile::WAN);
+    lab.refuses = true;
+    lab.kill(5);
+    let is_accused = |lab: &Lab| OTHERS.iter().any(|index| lab.noted(*index, "FoundRefusing") > 0);
+    lab.run_until("it is accused", Duration::from_mins(1), is_accused);
+    lab.run_for(Duration::from_millis(100));
+    lab.refuses = false;
+    lab.run_for(Duration::from_secs(9));
+    assert!(all_say(&lab, Status::Alive), "its host may be frozen");
+    lab.run_for(Duration::from_secs(3));
     assert!(all_say(&lab, Status::Failed));
 }
 
