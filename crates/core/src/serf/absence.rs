@@ -196,7 +196,10 @@ impl Serf {
         }
         let was_open = entry.phase.is_open();
         self.absences.put(name, (ltime, Cause::Leave), now);
-        self.members.set_phase(name, Phase::None, now);
+        // This may be a copy of a message that still waits for its word (`weigh_leave`).
+        if was_open || now >= self.latecomer.until {
+            self.members.set_phase(name, Phase::None, now);
+        }
         was_open
     }
 

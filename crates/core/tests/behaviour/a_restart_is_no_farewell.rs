@@ -5,6 +5,8 @@ use villein_core::limits::TOLD_AT_ONCE;
 use villein_core::member::{Absence, Event, Status, Tags};
 use villein_core::note::Note;
 use villein_core::time::Duration;
+use villein_core::wire::message::{LeaveIntent, Message, SerfMessage};
+use villein_core::wire::serf::encode;
 
 const SECOND: Duration = Duration::from_secs(1);
 const AWAY: Duration = Duration::from_mins(10);
@@ -283,6 +285,23 @@ fn a_node_that_has_just_started_waits_for_the_reason_of_a_leave_but_not_for_long
     stays(&mut lab, &[again], ("node2", Status::Alive), SECOND * 3 / 2);
     assert_eq!(lab.status(1, "node2"), Status::Left);
     becomes(&mut lab, &[again], ("node2", Status::Left), SECOND);
+}
+
+#[test]
+fn a_copy_of_a_leave_does_not_end_the_wait_for_its_reason() {
+    let mut lab = cluster(&[Ours; 3]);
+    let intent = LeaveIntent { ltime: lab.node(2).stats().member_time, node: b"node2", prune: false };
+    let mut leave = Vec::new();
+    encode(&Message::Serf(SerfMessage::Leave(intent)), &mut leave);
+    end(&mut lab, 0, Outage::Restart, false);
+    lab.kill(2);
+    // The first message comes while only the snapshot names the member.
+    let again = lab.restart(0, ours(0));
+    lab.inject(again, &leave);
+    lab.run_for(SECOND / 10);
+    lab.inject(again, &leave);
+    assert_eq!(lab.status(again, "node2"), Status::Alive);
+    becomes(&mut lab, &[again], ("node2", Status::Left), 10 * SECOND);
 }
 
 #[test]
