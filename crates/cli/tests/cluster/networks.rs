@@ -123,8 +123,20 @@ fn everything_works_in_the_networks_that_people_have() {
     }
     let docker = "ip link add docker0 up type bridge; on docker0 172.17.0.1/16";
     let private = "-bind=private -retry-join=10.0.0.1";
+    // Each host is its own router, which maps a public address and port to the private ones.
+    let nat = |port: u16| {
+        format!(
+            "a 203.0.113.#/24; card inner0 172.20.0.2/24
+            iptables -t nat -A POSTROUTING -o eth0 -j SNAT --to 203.0.113.#
+            for protocol in tcp udp; do for chain in PREROUTING OUTPUT; do
+                iptables -t nat -A $chain -d 203.0.113.# -p $protocol --dport {port} -j DNAT --to 172.20.0.2:7946
+            done; done"
+        )
+    };
+    let behind =
+        |port: u16| format!("-bind=172.20.0.2 -advertise=203.0.113.#:{port} -retry-join=203.0.113.1:{port}");
     // Name, setup of each host, flags, and the address that others are told.
-    let rows: [(&str, &str, &str, &str); 13] = [
+    let rows: [(&str, &str, &str, &str); 15] = [
         ("plain", "a 10.0.0.#/24", "-retry-join=10.0.0.1", "10.0.0.#"),
         ("ipv6", "a fd00::#/64", "-retry-join=fd00::1", "fd00::#"),
         ("ipv6-private", "a 203.0.113.#/24; a fd00::#/64", "-bind=private -retry-join=fd00::1", "fd00::#"),
@@ -153,6 +165,8 @@ fn everything_works_in_the_networks_that_people_have() {
         ("docker", &format!("{docker}; a 10.0.0.#/8"), private, "10.0.0.#"),
         ("vpn", "card pub0 203.0.113.#/24; ip link set eth0 mtu 1280; a 10.0.0.#/24", private, "10.0.0.#"),
         ("other-port", "a 10.0.0.#/24", "-bind=:7999 -advertise=10.0.0.# -retry-join=10.0.0.1", "10.0.0.#"),
+        ("nat", &nat(7946), &behind(7946), "203.0.113.#"),
+        ("mapped-port", &nat(17946), &behind(17946), "203.0.113.#"),
     ];
     for some in rows.chunks(5) {
         std::thread::scope(|scope| {
@@ -221,9 +235,14 @@ fn doctor_knows_a_closed_port_a_forgotten_advertise_and_a_lost_address() {
     net.sh(2, "a 10.0.0.2/24");
     net.until(2, &["doctor"], ("no longer has the address", 0));
 
-    let net =
-        Net::new("forgotten", "card inner0 172.1#.0.2/16; ip route add default dev inner0; a 203.0.113.#/24");
-    let _agents =
-        [net.agent(1, "-advertise=172.11.0.2"), net.agent(2, "-advertise=172.12.0.2 -join=203.0.113.1")];
-    net.until(2, &["doctor"], ("-advertise=203.0.113.1:7946", 1));
+    // Both hosts have forgotten it, or only the one that is joined.
+    for (name, second) in [("forgotten", "172.12.0.2"), ("one-forgot", "203.0.113.2")] {
+        let net =
+            Net::new(name, "card inner0 172.1#.0.2/16; ip route add default dev inner0; a 203.0.113.#/24");
+        let _agents = [
+            net.agent(1, "-advertise=172.11.0.2"),
+            net.agent(2, &format!("-advertise={second} -join=203.0.113.1")),
+        ];
+        net.until(2, &["doctor"], ("-advertise=203.0.113.1:7946", 1));
+    }
 }
