@@ -52,7 +52,7 @@ use self::roll_call::RollCall;
 use self::rounds::Rounds;
 use self::suspicion::Suspicion;
 use self::table::Deck;
-use crate::broadcast::{Broadcasts, Spoken, Token};
+use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Spoken, Token};
 use crate::config::{Config, Profile};
 use crate::crypto::Key;
 use crate::cx::Cx;
@@ -537,8 +537,9 @@ impl Swim {
     fn send(&self, to: Peer, message: &Message<'_>, cx: &mut Cx<'_>) {
         cx.out.batch.speak(to.dialect);
         cx.out.batch.push_message(message);
-        let room = packet_room(self.udp_buffer_size, cx.codec).saturating_sub(cx.out.batch.bytes_len());
-        cx.fill(room);
+        // Serf's agent does not count the length of this message. A native packet has a CRC too, so it must.
+        let entry = if to.dialect == Dialect::Native { COMPOUND_ENTRY } else { 0 };
+        cx.fill(packet_room(self.udp_buffer_size, cx.codec).saturating_sub(cx.out.batch.bytes_len() + entry));
         flush(to.addr, false, cx);
     }
 }

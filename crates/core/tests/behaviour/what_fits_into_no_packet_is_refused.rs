@@ -1,11 +1,14 @@
-use crate::lab::{Lab, text, user_events};
+use crate::lab::{Lab, addr, text, user_events};
 use villein_core::command::{Command, CommandError, QueryParams, Reply};
 use villein_core::config::Config;
 use villein_core::crypto::{Key, Keyring};
+use villein_core::io::{Action, Input, Outbox};
 use villein_core::limits;
 use villein_core::member::Event;
 use villein_core::note::Note;
 use villein_core::time::Duration;
+use villein_core::wire::message::{Message, Ping};
+use villein_core::wire::native;
 
 /// Raises the limits, as an operator would, and disables long events.
 fn raised(_: usize, config: &mut Config) {
@@ -87,4 +90,28 @@ fn what_is_not_refused_arrives_by_gossip() {
         assert_eq!(refused(&mut lab, event(longest_event + 1)), (room + 1, room), "{kind}");
         assert_eq!(refused(&mut lab, query(longest_query + 1)), (room + 1, room), "{kind}");
     }
+}
+
+/// 1,400 bytes and a checksum, as with Serf (gossip.md 4.8).
+#[test]
+fn an_ack_with_gossip_is_no_longer_than_a_packet_of_gossip() {
+    let mut ping = Vec::new();
+    native::encode(&Message::Ping(Ping { node: b"node0", ..Ping::default() }), &mut ping);
+    let longest = (20..60).filter_map(|length| {
+        let mut lab = Lab::cluster(3);
+        lab.pause(1);
+        lab.pause(2);
+        // Offers of long events fill the rest. They are as long in both dialects, so no byte stays unused.
+        for size in [length, 1200].into_iter().chain([2000; 10]) {
+            lab.event(0, "e", &vec![0; size]);
+        }
+        let (now, mut out) = (lab.now(), Outbox::new());
+        lab.node_mut(0).handle(now, Input::Datagram { from: addr(1), bytes: &ping }, &mut out);
+        let sent = out.actions().filter_map(|action| match action {
+            Action::Send { bytes, .. } => Some(bytes.len()),
+            _ => None,
+        });
+        sent.max()
+    });
+    assert_eq!(longest.max(), Some(1405));
 }
