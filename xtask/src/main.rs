@@ -78,8 +78,8 @@ fn run(flags: &[&str], package: &str, arguments: &[&str]) -> bool {
     cargo(&[&["run", "--package", package][..], flags, &["--"], arguments].concat(), &[])
 }
 
-/// Ends a program of tests that hangs; it has named the tests that still run by then. The slowest one takes a fifth of this
-/// time on two cores. `--foreground` lets Ctrl-C reach the tests.
+/// Ends a program of tests that hangs; it has named the tests that still run by then. The slowest one takes five minutes on
+/// two cores. `--foreground` lets Ctrl-C reach the tests.
 const LIMIT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
 
 fn test() -> bool {
