@@ -152,10 +152,11 @@ mod tests {
             let (mut reader, writer) = io::pipe().expect("a pipe");
             let mut console = Console::new(writer, sender).expect("a thread").with_format(format);
             // This is more than the queue and any pipe can hold.
-            for _ in 0..=limits::CONSOLE_BACKLOG / 2000 + 200 {
+            let drops = (0..=limits::CONSOLE_BACKLOG / 2000 + 200).any(|_| {
                 console.print(&[b'x'; 2000]);
-            }
-            assert!(console.dropped > 0);
+                console.dropped > 0
+            });
+            assert!(drops);
             let drain = thread::spawn(move || {
                 let mut text = Vec::new();
                 reader.read_to_end(&mut text).expect("a pipe can be read");

@@ -230,6 +230,7 @@ pub fn build() -> io::Result<Build> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::files::tests::Folder;
     use crate::inbox::{Inbox, inbox};
     use crate::machine::machine;
@@ -305,26 +306,30 @@ mod tests {
 
     #[test]
     fn what_is_no_recording_stays_where_it_is() {
-        let folder = Folder::new();
-        let (path, earlier) = (folder.with("r", "{}"), folder.at("r.1"));
-        let refused = |path: &Path| {
-            let path = path.display();
-            format!("open {path}: this file is there and is not a recording (move it away, or name another)")
-        };
-        let create = |path: &Path| {
-            let checked = Recording::check(path);
-            assert_eq!(Recording::create(path, 1).map(drop), checked, "a check knows it before");
-            checked
-        };
-        assert_eq!(create(&path), Err(refused(&path)));
-        fs::write(&path, MAGIC).expect("it can be written");
-        fs::write(&earlier, "notes").expect("it can be written");
-        assert_eq!(create(&path), Err(refused(&earlier)));
-        assert_eq!(fs::read(&path).expect("it is there"), MAGIC);
-        let nowhere = folder.at("none/r");
-        let why = format!("open {}: no such file or directory", nowhere.display());
-        assert_eq!(create(&nowhere), Err(why));
-        assert_eq!(folder.names(), ["r", "r.1"]);
+        alone(|| {
+            let folder = Folder::new();
+            let (path, earlier) = (folder.with("r", "{}"), folder.at("r.1"));
+            let refused = |path: &Path| {
+                let path = path.display();
+                format!(
+                    "open {path}: this file is there and is not a recording (move it away, or name another)"
+                )
+            };
+            let create = |path: &Path| {
+                let checked = Recording::check(path);
+                assert_eq!(Recording::create(path, 1).map(drop), checked, "a check knows it before");
+                checked
+            };
+            assert_eq!(create(&path), Err(refused(&path)));
+            fs::write(&path, MAGIC).expect("it can be written");
+            fs::write(&earlier, "notes").expect("it can be written");
+            assert_eq!(create(&path), Err(refused(&earlier)));
+            assert_eq!(fs::read(&path).expect("it is there"), MAGIC);
+            let nowhere = folder.at("none/r");
+            let why = format!("open {}: no such file or directory", nowhere.display());
+            assert_eq!(create(&nowhere), Err(why));
+            assert_eq!(folder.names(), ["r", "r.1"]);
+        });
     }
 
     #[test]
@@ -365,27 +370,27 @@ mod tests {
 
     #[test]
     fn who_panics_writes_the_last_input_first() {
-        let folder = Folder::new();
-        let path = folder.at("r");
-        let (mut recorder, _inbox) = start(create(&path));
-        recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
-        let panicked = panic::catch_unwind(|| panic!("on purpose"));
-        assert!(panicked.is_err());
-        assert_eq!(read(&path), (1, recording::Ending::Cut));
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.at("r");
+            let (mut recorder, _inbox) = start(create(&path));
+            recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
+            let panicked = panic::catch_unwind(|| panic!("on purpose"));
+            assert!(panicked.is_err());
+            assert_eq!(read(&path), (1, recording::Ending::Cut));
+        });
     }
 
     #[test]
     fn a_disk_that_fails_is_told() {
         let file = OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
-        let (mut recorder, mut inbox) = start(Recording { file, path: "/dev/full".into(), limit: 1 });
+        let (_recorder, mut inbox) = start(Recording { file, path: "/dev/full".into(), limit: 1 });
         let give_up = Instant::now() + Duration::from_mins(1);
         let arrival = loop {
             match inbox.take() {
                 Some(arrival) => break arrival,
                 None => assert!(Instant::now() < give_up, "nothing is told"),
             }
-            // A panic in another test writes the waiting bytes of every recorder, and drops the error.
-            recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
             thread::sleep(Duration::from_millis(10));
         };
         let why = "write /dev/full: no space left on device".to_owned();

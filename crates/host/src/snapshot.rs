@@ -372,6 +372,7 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::files::tests::{Folder, mode};
     use crate::inbox::{Inbox, inbox};
     use std::os::unix::fs::symlink;
@@ -524,33 +525,35 @@ mod tests {
 
     #[test]
     fn a_disk_that_cannot_be_written_is_told_and_waited_for() {
-        let folder = Folder::new();
-        let path = folder.with("s", "a\n");
-        for errno in [30, 28] {
-            let refused = |_: &Path| Err(io::Error::from_raw_os_error(errno));
-            let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, refused).expect("it can be read");
-            assert_eq!(bytes, b"a\n");
-            assert!(Snapshot::open(&path).is_err(), "it is locked all the same");
-            let why = os_words_of(&path, errno);
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.with("s", "a\n");
+            for errno in [30, 28] {
+                let refused = |_: &Path| Err(io::Error::from_raw_os_error(errno));
+                let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, refused).expect("it can be read");
+                assert_eq!(bytes, b"a\n");
+                assert!(Snapshot::open(&path).is_err(), "it is locked all the same");
+                let why = os_words_of(&path, errno);
+                assert_eq!(
+                    written(snapshot, &[StoreOp::Append(b"x\n"), StoreOp::Sync]),
+                    [Arrival::StoreFailed(why)]
+                );
+                let absent = folder.at("absent");
+                let (snapshot, bytes) =
+                    Snapshot::open_by(&absent, SNAPSHOT, refused).expect("there is nothing to read");
+                assert_eq!(bytes, b"");
+                let why = os_words_of(&absent, errno);
+                let ops = [StoreOp::Append(b"x\n"), StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n")];
+                assert_eq!(written(snapshot, &ops), [Arrival::StoreFailed(why)]);
+                assert_eq!(read(&absent), "b\nc\n", "the disk can be written again");
+                fs::remove_file(&absent).expect("it is there");
+            }
+            let denied = Snapshot::open_by(&path, SNAPSHOT, |_| Err(io::ErrorKind::PermissionDenied.into()));
             assert_eq!(
-                written(snapshot, &[StoreOp::Append(b"x\n"), StoreOp::Sync]),
-                [Arrival::StoreFailed(why)]
+                denied.expect_err("the operator's fault"),
+                format!("open {}: permission denied", path.display())
             );
-            let absent = folder.at("absent");
-            let (snapshot, bytes) =
-                Snapshot::open_by(&absent, SNAPSHOT, refused).expect("there is nothing to read");
-            assert_eq!(bytes, b"");
-            let why = os_words_of(&absent, errno);
-            let ops = [StoreOp::Append(b"x\n"), StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n")];
-            assert_eq!(written(snapshot, &ops), [Arrival::StoreFailed(why)]);
-            assert_eq!(read(&absent), "b\nc\n", "the disk can be written again");
-            fs::remove_file(&absent).expect("it is there");
-        }
-        let denied = Snapshot::open_by(&path, SNAPSHOT, |_| Err(io::ErrorKind::PermissionDenied.into()));
-        assert_eq!(
-            denied.expect_err("the operator's fault"),
-            format!("open {}: permission denied", path.display())
-        );
+        });
     }
 
     fn os_words_of(path: &Path, errno: i32) -> String {

@@ -52,24 +52,30 @@ fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::alone::alone;
     use crate::files::tests::Folder;
     use std::fs;
 
     #[test]
     fn a_file_is_taken_once_and_shows_whether_its_owner_lives() {
-        let folder = Folder::new();
-        let path = folder.at("f");
-        assert_eq!([work_on(&path, FileOp::Take), work_on(&path, FileOp::ReadLocked)], [Ok(None), Ok(None)]);
-        fs::write(&path, "x").expect("the folder can be written");
-        assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
-        let owner = File::open(&path).expect("it is there");
-        owner.lock().expect("nobody else has one");
-        assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(Some(b"x".to_vec())));
-        drop(owner);
-        assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
-        assert_eq!(
-            [work_on(&path, FileOp::Take), work_on(&path, FileOp::Take)],
-            [Ok(Some(b"x".to_vec())), Ok(None)]
-        );
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.at("f");
+            assert_eq!(
+                [work_on(&path, FileOp::Take), work_on(&path, FileOp::ReadLocked)],
+                [Ok(None), Ok(None)]
+            );
+            fs::write(&path, "x").expect("the folder can be written");
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
+            let owner = File::open(&path).expect("it is there");
+            owner.lock().expect("nobody else has one");
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(Some(b"x".to_vec())));
+            drop(owner);
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
+            assert_eq!(
+                [work_on(&path, FileOp::Take), work_on(&path, FileOp::Take)],
+                [Ok(Some(b"x".to_vec())), Ok(None)]
+            );
+        });
     }
 }
