@@ -89,10 +89,13 @@ fn build_static(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
 
 /// Builds the program, and holds it to what is promised.
 fn build(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
-    let mut cargo = compiler("zigbuild", &[], epoch);
+    // Zig strips all symbols when it is asked to strip debug information, so that is done afterwards.
+    let mut cargo = compiler("zigbuild", &["-Cstrip=none".to_owned()], epoch);
     cargo.arg(format!("--target={TARGET}.{}.{}", GLIBC.0, GLIBC.1));
     tools::show(cargo.env("PATH", zig::path(target)?))?;
-    let path = target.join(TARGET).join("release/villein");
+    let linked = target.join(TARGET).join("release/villein");
+    let path = linked.with_extension("stripped");
+    elf::strip(&linked, &path)?;
     let program = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     if let Some(missing) = elf::beyond(&path, GLIBC)? {
         let (major, minor) = GLIBC;

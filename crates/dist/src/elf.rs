@@ -1,4 +1,4 @@
-//! Demands of a program on the host before it can run: its libraries, and how old they may be.
+//! Demands of a program on the host before it can run: its libraries, and how old they may be. Also its symbols.
 //!
 //! `readelf` of binutils reads them; the compiler's linker comes from the same package. Invariant: a file that is no
 //! program is an error, never a program that needs nothing.
@@ -30,6 +30,17 @@ pub(crate) fn beyond(program: &Path, glibc: (u32, u32)) -> Result<Option<String>
         return Err(format!("readelf finds no C library in {}", program.display()));
     }
     Ok(shown.lines().find_map(|line| missing(line, glibc)).map(str::to_owned))
+}
+
+/// Copies a program without its debug information. The names of its functions stay, for the backtrace of a panic.
+///
+/// # Errors
+/// Says what binutils say, or that the names are gone.
+pub(crate) fn strip(program: &Path, copy: &Path) -> Result<(), String> {
+    tools::output(Command::new("objcopy").arg("--strip-debug").args([program, copy]))?;
+    let sections = tools::output(Command::new("readelf").args(["--wide", "--sections"]).arg(copy))?;
+    let has_names = sections.contains(".symtab");
+    has_names.then_some(()).ok_or_else(|| format!("{} has no symbols: link it with them", program.display()))
 }
 
 fn missing(line: &str, (major, minor): (u32, u32)) -> Option<&str> {
