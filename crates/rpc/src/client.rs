@@ -16,8 +16,8 @@ use crate::request::{
     Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
 };
 use crate::response::{
-    Account, Duties, Finding, FromReply, Joined, KeyReport, Listing, Located, Member, QueryAnswer,
-    QueryRecord, Record, Stats, Status,
+    Account, Duties, Finding, FromReply, Joined, KeyReport, LeaseRecord, Listing, Located, Member,
+    QueryAnswer, QueryRecord, Record, Stats, Status,
 };
 use crate::session::{Response, Session};
 use crate::system::os_words;
@@ -94,6 +94,8 @@ pub struct Client {
     subscriptions: BTreeSet<u64>,
     /// Records that arrived while the client waited for something else.
     records: VecDeque<(u64, Record)>,
+    /// Follow-up to the [`Taken`](LeaseRecord::Taken) that was returned last. It is the next record.
+    follow_up: Option<(u64, Record)>,
     closed: bool,
 }
 
@@ -118,6 +120,7 @@ impl Client {
             record_timeout: None,
             subscriptions: BTreeSet::new(),
             records: VecDeque::new(),
+            follow_up: None,
             closed: false,
         };
         client.quick::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
@@ -195,12 +198,19 @@ impl Client {
     }
 
     /// Asks for a lease. Returns the `Seq` of the records about it.
+    ///
+    /// Each [`Taken`](LeaseRecord::Taken) is followed by `Waiting` or `Refused` with the same reason, for
+    /// programs that know only those. The follow-up is dropped if the caller acts on `Taken` first, by requesting a lease
+    /// or by giving this one back. A [`Session`] returns `Taken` alone.
     pub fn lock(&mut self, lock: Lock) -> Result<u64, RpcError> {
+        // A caller that retries must not mistake the old refusal for the answer to this request.
+        self.follow_up = None;
         self.subscribe(&Request::Lock(lock))
     }
 
     /// Says that nothing is done any more under a lease, or that it is not wanted any more.
     pub fn give_back(&mut self, lease: u64) -> Result<(), RpcError> {
+        self.follow_up.take_if(|(seq, _)| *seq == lease);
         self.quick(&Request::Stop(Stop { stop: lease }))
     }
 
@@ -300,16 +310,18 @@ impl Client {
 
     /// Waits for the next record of any subscription. Returns it with the `Seq` of the subscription.
     pub fn next_record(&mut self) -> Result<(u64, Record), RpcError> {
-        match self.records.pop_front() {
-            Some(record) => Ok(record),
-            None => self.keep(|client| client.await_record(|_| true)),
-        }
+        let (seq, record) = match self.follow_up.take().or_else(|| self.records.pop_front()) {
+            Some(record) => record,
+            None => self.keep(|client| client.await_record(|_| true))?,
+        };
+        self.follow_up = follow_up(&record).map(|record| (seq, record));
+        Ok((seq, record))
     }
 
     /// Waits until [`next_record`](Client::next_record) has something to read, at most for this time. Returns whether it
     /// has.
     pub fn wait(&mut self, limit: Duration) -> Result<bool, RpcError> {
-        if !self.records.is_empty() || self.session.objects.buffered() > 0 {
+        if self.follow_up.is_some() || !self.records.is_empty() || self.session.objects.buffered() > 0 {
             return Ok(true);
         }
         self.keep(|client| {
@@ -354,6 +366,7 @@ impl Client {
 
     fn forget(&mut self, subscription: u64) {
         self.subscriptions.remove(&subscription);
+        self.follow_up.take_if(|(seq, _)| *seq == subscription);
         self.records.retain(|(seq, _)| *seq != subscription);
     }
 
@@ -460,6 +473,15 @@ impl Client {
             _ => RpcError::Io(error),
         }
     }
+}
+
+/// The record that release 0.2.0 returned in place of `record`, if that was a different one.
+///
+/// Programs for 0.2.0 and 0.3.0 request a lease with the same call, so the client cannot tell them apart and returns both.
+fn follow_up(record: &Record) -> Option<Record> {
+    let Record::Lease(LeaseRecord::Taken { waits, why }) = record else { return None };
+    let why = why.clone();
+    Some(Record::Lease(if *waits { LeaseRecord::Waiting(why) } else { LeaseRecord::Refused(why) }))
 }
 
 /// Answers to a query, as they arrive.

@@ -12,8 +12,9 @@ pub enum LeaseRecord {
     /// The lease cannot be had yet, for this reason.
     Waiting(Text),
     /// The same because another host has the lease or comes first, so that somebody does what it is for.
+    /// [`Client`](crate::Client) follows it with `Waiting` or `Refused`: see [`Client::lock`](crate::Client::lock).
     Taken {
-        /// Whether the lease is still wanted. If not, nothing more comes.
+        /// Whether the lease is still wanted. If not, the agent sends nothing more.
         waits: bool,
         /// The reason.
         why: Text,

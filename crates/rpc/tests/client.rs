@@ -4,9 +4,10 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use villein_rpc::request::{Auth, Handshake, Join, MemberFilter, Query, Request, Stream};
+use villein_rpc::request::{Auth, Handshake, Join, Lock, MemberFilter, Query, Request, Stream};
 use villein_rpc::response::{
-    Joined, KeyReport, Member, QueryAnswer, QueryRecord, Record, Reply, ResponseHeader, UserEvent, refusal,
+    Held, Joined, KeyReport, LeaseRecord, Member, QueryAnswer, QueryRecord, Record, Reply, ResponseHeader,
+    UserEvent, refusal,
 };
 use villein_rpc::{Client, ConnectError, Decoder, RpcError, Text};
 
@@ -308,4 +309,75 @@ fn a_query_that_is_left_early_does_not_disturb_what_follows() {
     assert_eq!(client.members().expect("members"), []);
     assert_eq!(client.next_record().expect("a record"), (stream, user_event("during the query")));
     thread.join().expect("the script ran");
+}
+
+fn taken(waits: bool) -> Record {
+    Record::Lease(LeaseRecord::Taken { waits, why: "web1 holds it".into() })
+}
+
+fn held() -> Record {
+    Record::Lease(LeaseRecord::Held(Held { number: 7, ..Held::default() }))
+}
+
+/// Connects to an agent that answers each request with the next list of records.
+fn lease_client(answers: Vec<Vec<Record>>) -> Client {
+    let (addr, _) = agent(|mut agent| {
+        agent.handshake();
+        for records in answers {
+            let Some((seq, _)) = agent.next() else { return };
+            agent.header(seq, "");
+            for record in &records {
+                agent.record(seq, record);
+            }
+        }
+    });
+    Client::connect(&addr, None).expect("a session")
+}
+
+#[test]
+fn a_program_for_0_2_0_hears_refused_and_waiting() {
+    let why = Text::from("web1 holds it");
+    for (wait, expected) in [(false, LeaseRecord::Refused(why.clone())), (true, LeaseRecord::Waiting(why))] {
+        // The second answer keeps the connection open, so only a pending record can end the `wait` below.
+        let mut client = lease_client(vec![vec![taken(wait)], vec![]]);
+        let lease = client.lock(Lock { wait, ..Lock::default() }).expect("it is accepted");
+        let heard = (0..2).find_map(|_| {
+            assert!(client.wait(Duration::from_secs(30)).expect("the agent is there"));
+            match client.next_record().expect("a record") {
+                (seq, Record::Lease(known @ (LeaseRecord::Refused(_) | LeaseRecord::Waiting(_)))) => {
+                    Some((seq, known))
+                }
+                _ => None,
+            }
+        });
+        assert_eq!(heard, Some((lease, expected)));
+    }
+}
+
+#[test]
+fn a_program_for_0_3_0_hears_taken_first_and_can_retry() {
+    let mut client = lease_client(vec![vec![taken(false)], vec![taken(false)], vec![held()]]);
+    for expected in [taken(false), taken(false), held()] {
+        let lease = client.lock(Lock::default()).expect("it is accepted");
+        assert_eq!(client.next_record().expect("a record"), (lease, expected));
+    }
+}
+
+#[test]
+fn the_follow_up_to_taken_precedes_later_records() {
+    let mut client = lease_client(vec![vec![taken(true), held()]]);
+    client.lock(Lock { wait: true, ..Lock::default() }).expect("it is accepted");
+    let records: Vec<Record> = (0..3).map(|_| client.next_record().expect("a record").1).collect();
+    assert_eq!(records, [taken(true), Record::Lease(LeaseRecord::Waiting("web1 holds it".into())), held()]);
+}
+
+#[test]
+fn a_cancelled_request_has_no_follow_up() {
+    for cancel in [Client::give_back, Client::stop] {
+        let mut client = lease_client(vec![vec![taken(true)], vec![]]);
+        let lease = client.lock(Lock { wait: true, ..Lock::default() }).expect("it is accepted");
+        assert_eq!(client.next_record().expect("a record"), (lease, taken(true)));
+        cancel(&mut client, lease).expect("it is accepted");
+        assert!(matches!(client.next_record(), Err(RpcError::Closed)));
+    }
 }
