@@ -25,6 +25,7 @@ pub mod response;
 pub mod session;
 pub mod system;
 
+mod compat;
 mod decode;
 mod dial;
 mod doctor;

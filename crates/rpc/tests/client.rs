@@ -381,3 +381,21 @@ fn a_cancelled_request_has_no_follow_up() {
         assert!(matches!(client.next_record(), Err(RpcError::Closed)));
     }
 }
+
+#[test]
+fn filtered_members_work_as_the_vector_of_0_1_0() {
+    let (addr, thread) = agent(|mut agent| {
+        agent.handshake();
+        agent.expect(2, "members-filtered");
+        agent.reply(2, "", &Reply::Members(vec![member("beta"), member("alpha")]));
+    });
+    let mut client = Client::connect(&addr, None).expect("a session");
+    let mut members = client.members_filtered(MemberFilter::default()).expect("members");
+    members.sort_by(|a, b| a.name.cmp(&b.name));
+    let sorted = [member("alpha"), member("beta")];
+    assert_eq!((members.len(), &members[0]), (2, &sorted[0]));
+    assert!(sorted.iter().eq(&members));
+    assert_eq!(members.clone().into_iter().collect::<Vec<Member>>(), sorted);
+    assert_eq!(Vec::from(members), sorted);
+    thread.join().expect("the script ran");
+}
