@@ -50,6 +50,7 @@
 mod broadcast;
 pub mod character;
 pub mod command;
+mod compat;
 pub mod config;
 pub mod coordinate;
 pub mod crypto;
@@ -80,6 +81,8 @@ pub mod time;
 mod timers;
 pub mod wire;
 
+#[doc(hidden)] // Its path in release 0.1.0.
+pub use compat::gather;
 pub use node::{Node, Stats};
 
 // The tests in `tests/` use the crate by this name, and the unit tests share their network.

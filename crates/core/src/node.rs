@@ -57,7 +57,7 @@ pub struct Node {
     metrics: Metrics,
     rng: Rng,
     coordinates: Coordinates,
-    serf: Serf,
+    pub(crate) serf: Serf,
 }
 
 /// Figures about a node, for operators.

@@ -126,8 +126,8 @@ impl Terms {
         self.hold().saturating_sub(self.grace())
     }
 
-    /// Time that it has for that, beside what its work is known to need.
-    fn grace(&self) -> Duration {
+    /// Time that a holder has to stop before its lease expires, in addition to what its work is known to need.
+    pub fn grace(&self) -> Duration {
         self.time * 3 / 10
     }
 
@@ -233,8 +233,9 @@ pub struct Leases {
 }
 
 impl Leases {
-    /// A machine that has just started, with what its earlier lives have left.
-    pub fn new(terms: Terms, seed: [u8; 32], past: &Past<'_>, now: Instant) -> Leases {
+    /// A machine that has just started, with what its earlier lives have left: a `&Past`, or only its `bound`.
+    pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
+        let past = &past.into();
         let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
         let (asker, lists) =

@@ -83,7 +83,12 @@ impl Serf {
     /// Whether this node ignores gossiped events for now. It wants no events from before its join, and does not know
     /// yet which ones those are: gossip of the node that it joins may overtake the answer that tells it.
     pub(super) fn ignores_gossiped_events(&self) -> bool {
-        self.beginning.is_new() && self.joining.ignores_old()
+        self.is_new() && self.joining.ignores_old()
+    }
+
+    /// Whether this node has never been part of a cluster, in this run or an earlier one.
+    pub(crate) fn is_new(&self) -> bool {
+        self.beginning.is_new()
     }
 
     /// Begins a join, by contacting each address. At those that `are_seeds`, strangers are left alone.

@@ -28,6 +28,7 @@ mod an_intent_is_announced_once;
 mod any_time_and_any_setting_is_lived_through;
 mod applications_call_each_other;
 mod commands;
+mod compat;
 mod coordinates_can_be_disabled;
 mod encryption_can_be_switched_on;
 mod equal_seeds_make_equal_runs;
