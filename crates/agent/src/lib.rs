@@ -21,6 +21,7 @@
 mod access;
 mod agent;
 mod cluster;
+mod compat;
 pub mod config;
 mod counters;
 mod cx;

@@ -45,6 +45,12 @@ pub struct Decoded {
     pub mistakes: Vec<Problem>,
     /// Oddities that may be intended: the agent and `validate` only warn about them.
     pub warnings: Vec<Problem>,
+    /// Line of the text that follows the JSON value. From release 0.1.0; `mistakes` reports it too.
+    #[doc(hidden)]
+    pub rest: Option<usize>,
+    /// Keys that are repeated further down. From release 0.1.0; `mistakes` reports them too.
+    #[doc(hidden)]
+    pub repeated: Vec<Problem>,
     /// Line numbers of keys, and of elements of lists and tags.
     lines: BTreeMap<String, usize>,
 }
@@ -92,7 +98,7 @@ pub(super) fn told(text: &str, problems: &[Problem], path: &str) -> String {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DecodeError {
     /// Message in Serf's wording.
-    text: String,
+    pub(crate) text: String,
     /// All mistakes.
     pub problems: Vec<Problem>,
     /// The valid part of the file.
@@ -127,6 +133,7 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
             return Err(alone(Problem { line: None, key: String::new(), reason, remedy }));
         }
     }
+    decoder.decoded.rest = rest;
     let reason = || "what follows the first JSON value is ignored".to_owned();
     decoder.decoded.mistakes.extend(rest.map(|line| Problem {
         line: Some(line),
@@ -212,12 +219,9 @@ impl Decoder {
             let name = named(&key);
             if let Some((earlier, _)) = last.insert(key, (line, value)) {
                 let reason = format!("stands again on line {line}, where it counts");
-                self.decoded.mistakes.push(Problem {
-                    line: Some(earlier),
-                    key: name,
-                    reason,
-                    ..Problem::default()
-                });
+                let problem = Problem { line: Some(earlier), key: name, reason, ..Problem::default() };
+                self.decoded.repeated.push(problem.clone());
+                self.decoded.mistakes.push(problem);
             }
         }
         last

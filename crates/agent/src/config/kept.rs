@@ -28,7 +28,7 @@ pub struct Kept<T> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptError {
     /// The step that failed, in Serf's wording.
-    what: &'static str,
+    pub(crate) what: &'static str,
     /// Place and reason.
     pub problem: Problem,
 }

@@ -4,6 +4,9 @@
 //! for the operator; the caller knows in which step of the start it matters and what to put before it. Invariant: an
 //! empty text, an empty list and a duration of zero mean the same as no value.
 
+#[doc(hidden)] // Their paths in release 0.1.0.
+pub use crate::compat::{kept_keys, kept_tags};
+
 use super::decode::{Problem, decode};
 use super::odd::odd;
 use super::origin::Origins;
