@@ -12,6 +12,9 @@
 //! ended when no process is left in it: the leader is mostly the shell, which ends at once, while the script still
 //! cleans up.
 
+mod next;
+
+use self::next::NextChild;
 use crate::events;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
@@ -42,6 +45,7 @@ pub struct Children {
     /// Each running child holds a clone of this, so the reference count is the number of children.
     places: Arc<()>,
     nursery: Nursery,
+    pub(crate) next: NextChild,
 }
 
 /// State that the threads of all children share.
@@ -59,7 +63,7 @@ impl Children {
     pub fn new(inbox: Sender) -> Children {
         let (groups, waited) = (Groups::default(), Waited::new());
         let nursery = Nursery { inbox, groups, waited, private: Arc::default() };
-        Children { places: Arc::new(()), nursery }
+        Children { places: Arc::new(()), nursery, next: NextChild::default() }
     }
 
     /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
@@ -70,7 +74,7 @@ impl Children {
 
     /// Starts a child. `Err` says why it cannot be started; then nothing is put into the inbox.
     pub fn spawn(&self, id: ChildId, spawn: &Spawn) -> Result<(), String> {
-        self.spawn_with(id, spawn, None)
+        if self.next.withdraw(id) { self.spawn_with(id, spawn, None) } else { Ok(()) }
     }
 
     /// Starts a child that has an entry in the events file.
@@ -82,8 +86,20 @@ impl Children {
     ) -> Result<(), String> {
         self.has_room()?;
         let (group, spawn) = (spawn.own_group.then(|| self.nursery.groups.expect(id)), spawn.clone());
+        let next = self.next.clone();
         self.attend(move |nursery, place| {
-            nursery.report(id, see(nursery.start(&spawn, group, entry), &nursery.waited), place);
+            let (mut id, mut running) = (id, nursery.start(&spawn, group, entry));
+            loop {
+                let seen = see(running, &nursery.waited);
+                // The next child inherits the place, so it starts only if nothing holds the place any longer.
+                let is_free = seen.2.as_ref().is_none_or(OpenPipes::is_free);
+                let Some((next_id, spawn)) = is_free.then(|| next.take(id)).flatten() else {
+                    return nursery.report(id, seen, place);
+                };
+                let group = spawn.own_group.then(|| nursery.groups.expect(next_id));
+                nursery.report(id, seen, place.clone());
+                (id, running) = (next_id, nursery.start(&spawn, group, None));
+            }
         })
     }
 
@@ -484,6 +500,35 @@ mod tests {
         assert_eq!(result(&shell("/nonexistent/x 2>/dev/null")).0, ChildStatus::Exited(127));
         let status = result(&shell("a\0b")).0;
         assert!(matches!(status, ChildStatus::NotStarted(_)), "{status:?}");
+    }
+
+    /// Runs a child with a second one queued behind it, and lets `meddle` act before the first one ends.
+    fn queued(meddle: impl FnOnce(&Children)) -> (Children, Inbox) {
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        children
+            .spawn(ChildId(1), &Spawn { own_group: true, ..shell("exec sleep 600") })
+            .expect("there is room");
+        children.spawn_next(ChildId(1), ChildId(2), &shell("echo queued"));
+        meddle(&children);
+        children.kill(ChildId(1), Kill::AtOnce);
+        assert_eq!(end(&mut inbox).0, ChildId(1));
+        (children, inbox)
+    }
+
+    #[test]
+    fn a_queued_child_starts_once_after_its_predecessor() {
+        let (children, mut inbox) = queued(|_| ());
+        assert_eq!(end(&mut inbox), (ChildId(2), ChildStatus::Exited(0), "queued\n".to_owned(), 7));
+        children.spawn(ChildId(2), &shell("echo again")).expect("it has run already");
+        assert_eq!((Arc::strong_count(&children.places), inbox.take()), (1, None));
+    }
+
+    #[test]
+    fn a_cancelled_child_does_not_start() {
+        let (children, mut inbox) = queued(|children| children.cancel(ChildId(2)));
+        children.spawn(ChildId(2), &shell("echo direct")).expect("there is room");
+        assert_eq!(end(&mut inbox).2, "direct\n");
     }
 
     #[test]

@@ -23,6 +23,7 @@ pub mod boot;
 mod caller;
 pub mod child;
 pub mod clock;
+mod compat;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod console;

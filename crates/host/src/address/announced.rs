@@ -161,7 +161,7 @@ fn default_route_of_ipv6(table: &str) -> Option<String> {
 
 /// Finds the interface of the default route in the kernel's table, whose columns are: interface, destination, gateway,
 /// flags, two counters, metric, mask.
-fn default_route_of(table: &str) -> Option<String> {
+pub(crate) fn default_route_of(table: &str) -> Option<String> {
     let routes = table.lines().skip(1).filter_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (name, destination, metric, mask) =
@@ -173,7 +173,7 @@ fn default_route_of(table: &str) -> Option<String> {
 }
 
 /// Whether the address is in a special-purpose range that is forwarded between networks (agent.md 5.1).
-fn is_private(ip: IpAddr) -> bool {
+pub(crate) fn is_private(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(v4) => {
             let within = |net: [u8; 4], bits: u32| {

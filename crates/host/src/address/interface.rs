@@ -2,6 +2,9 @@
 //!
 //! [`all`] reads them from the system. [`crate::announced`] chooses the address that others are told.
 
+#[doc(hidden)] // Their paths in release 0.1.0.
+pub use crate::compat::{default_route, private_address};
+
 use crate::address::Bind;
 use crate::announced::is_additional;
 use nix::ifaddrs::getifaddrs;
