@@ -15,6 +15,11 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
+mod compat;
+
+#[doc(hidden)] // Its path in release 0.1.0.
+pub use compat::Readiness;
+
 use async_io::{Async, Timer};
 use smol::future;
 use smol::io::{AsyncRead, AsyncWrite};
