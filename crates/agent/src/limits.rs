@@ -257,6 +257,10 @@ pub const HEED_NAMED: usize = 20;
 /// Time between two looks at a member table that changes. Each one passes over all members.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 
+/// Time for which a member stays in a hosts file after a leave that may be a restart. It covers a restart or an upgrade of
+/// its agent; a host that is gone for good should not resolve for much longer.
+pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(60);
+
 /// Groups of files that are written at the same time. Each has one operation waiting at the host, which refuses too many.
 pub const FILE_ROUNDS: usize = 64;
 

@@ -99,11 +99,11 @@ fn a_file_has_the_members_and_follows_them() {
 }
 
 #[test]
-fn a_host_has_its_name_also_while_its_agent_is_stopped() {
-    let mut cluster = three(&[hosts()]);
+fn status_any_keeps_hosts_that_have_left_or_failed() {
+    let mut cluster = three(&[FileSpec { status: Some("any".into()), ..hosts() }]);
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.nodes[0].side = 1;
-    cluster.pass(SECOND * 30);
+    cluster.pass(SECOND * 100);
     assert_eq!((cluster.alive()[2], names(&cluster).as_str()), (1, "alpha beta gamma"));
 }
 

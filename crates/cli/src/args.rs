@@ -360,7 +360,7 @@ pub struct RenderArgs {
     /// Only members whose whole name matches this expression
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
-    /// Only members whose status matches; any for all [default: alive, and failed ones for prometheus]
+    /// Only members whose status matches; any for all [default: alive; prometheus adds failed, hosts also rebooting]
     #[arg(long, text = "REGEX", default_value = "")]
     pub status: Text,
     /// Only members whose tag matches; can be given several times, then all must

@@ -256,6 +256,15 @@ impl Client {
         Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
+    /// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older
+    /// ones close the connection. For `villein render`, and not part of the stable interface.
+    #[doc(hidden)]
+    pub fn returning(&mut self) -> Result<Vec<Text>, RpcError> {
+        let status: Status = self.quick(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
+        let lists = status.lists.into_iter().filter(|list| list.title == "Returning");
+        Ok(lists.flat_map(|list| list.items).map(|item| item.name).collect())
+    }
+
     /// Facts and counters of the agent.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
         self.quick(&Request::Stats)

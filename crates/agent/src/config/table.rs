@@ -323,7 +323,8 @@ settings! {
         tags: Tags {},
         /// Only members whose whole name matches this expression
         name: Text {},
-        /// Only members whose status matches this expression; any for all of them
+        /// Only members whose status matches this expression; any for all of them. The format hosts also keeps members
+        /// that have failed or reboot, unless this is set
         status: Text { default: "alive" },
         /// Port of the targets for prometheus
         port: Positive {},

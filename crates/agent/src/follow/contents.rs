@@ -52,7 +52,7 @@ impl Form {
         match self {
             // Monitoring has to hear of hosts that failed, not of those that left.
             Form::Prometheus { .. } => "alive|failed",
-            // A name says where a host is, not whether its agent runs.
+            // A host that has failed or reboots keeps its name. Callers omit those that have left for good.
             Form::Hosts { .. } => "",
             Form::Ansible | Form::Json | Form::Template(_) => "alive",
         }

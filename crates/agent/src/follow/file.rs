@@ -6,7 +6,7 @@ use super::hosts;
 use super::round::{Change, End, fingerprint};
 use super::rule::{FileRule, Source};
 use super::template::Template;
-use super::{Lost, prometheus};
+use super::{Lost, departed, prometheus};
 use crate::cx::Cx;
 use crate::escape;
 use crate::limits::LEFT_OUT_NAMED;
@@ -96,6 +96,11 @@ impl Followed {
         let node = cx.node;
         let mut chosen =
             self.rule.choice.of(&form, cx.roster.records(node).iter(), |name| Host::distance(name, node));
+        if self.rule.omits_departed() {
+            chosen.members.retain(|Host { member, .. }| {
+                member.status != Status::Left.name() || departed::may_return(&member.name, node)
+            });
+        }
         self.distances
             .steady(chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)));
         let mut contents = form.render_chosen(&chosen, &Host::of(&node.local_member(), node), now)?;

@@ -10,6 +10,7 @@
 mod ansible;
 pub mod choice;
 pub mod contents;
+pub(crate) mod departed;
 mod file;
 mod group;
 mod groups;
@@ -54,6 +55,8 @@ pub(crate) struct Follower {
     seen: Seen,
     /// Time of the next look at it, if it has changed.
     glance: Option<Instant>,
+    /// Time at which the next member that has left is due to be removed from hosts files.
+    expiry: Option<Instant>,
     lost: Arc<Lost>,
 }
 
@@ -122,6 +125,7 @@ impl Follower {
     pub(crate) fn on_tick(&mut self, doubt: Option<Doubt>, cx: &mut Cx<'_>) {
         self.groups.go_on(|group| group.on_tick(&mut self.record, cx));
         if self.may_begin() {
+            self.expire(cx);
             self.look(cx);
             self.groups.begin_due(doubt, &mut self.record, cx);
         }
@@ -129,6 +133,19 @@ impl Follower {
 
     fn may_begin(&self) -> bool {
         self.is_running && self.record.is_read()
+    }
+
+    /// Schedules the hosts files when the grace period of a member that has left is over.
+    fn expire(&mut self, cx: &Cx<'_>) {
+        if self.expiry.is_none_or(|expiry| cx.clock.now < expiry) {
+            return;
+        }
+        self.expiry = departed::next_expiry(cx);
+        self.groups.change(|group| {
+            if group.files.iter().any(|file| file.rule.omits_departed()) {
+                group.change(Urgency::Usual, cx.clock.now);
+            }
+        });
     }
 
     /// Looks for changes of the members.
@@ -156,6 +173,7 @@ impl Follower {
             || self.seen.services.iter().any(has_lost);
         let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
         (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services }, None);
+        self.expiry = departed::next_expiry(cx);
         self.groups.change(|group| group.change(urgency, now));
     }
 
@@ -188,7 +206,8 @@ impl Follower {
     /// Time at which the next round, or the next step to end a command, is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let may_begin = self.may_begin();
-        self.groups.deadline(may_begin).into_iter().chain(self.glance.filter(|_| may_begin)).min()
+        let own = [self.glance, self.expiry].into_iter().flatten().filter(|_| may_begin);
+        self.groups.deadline(may_begin).into_iter().chain(own).min()
     }
 
     /// Handles the end of an operation on a file.

@@ -75,6 +75,13 @@ impl FileRule {
             spec: spec.clone(),
         })
     }
+
+    /// Whether members that have left for good are omitted: the default of the hosts format, which no expression for the
+    /// status can say.
+    pub(super) fn omits_departed(&self) -> bool {
+        matches!(self.source, Source::Format(Form::Hosts { .. }))
+            && self.spec.status.as_ref().is_none_or(|status| status.is_empty())
+    }
 }
 
 fn source(spec: &FileSpec) -> Result<Source, Fault> {

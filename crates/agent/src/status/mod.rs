@@ -28,6 +28,7 @@ use self::report::{Gathered, Report, can_report, is_there};
 use crate::cx::Cx;
 use crate::duties::{Duties, Listing};
 use crate::errand::{Errand, Ticket, Waiter};
+use crate::follow::departed::may_return;
 use crate::limits::STATUS_PAUSE;
 use crate::survey::{Answers, Survey, Topic};
 use crate::why::{Question, Why};
@@ -200,12 +201,15 @@ impl Overseer {
         cx.command(Waiter::Nobody, Command::Say { call, body: Words::Reported(Box::new(report)).encode() });
     }
 
-    /// The times at which members have failed or left.
+    /// The times at which members have failed or left, and a second list of those that have left but may return.
     pub(crate) fn gone(cx: &Cx<'_>) -> Arc<Status> {
         let gone = cx.node.members().filter_map(|member| {
             Some(overview::timed(cx.node.gone_for(&member.name)?, member.name, member.status.name(), cx))
         });
-        Arc::new(overview::status("", "", Vec::new(), [("Gone", gone.collect())], cx))
+        let gone: Vec<_> = gone.collect();
+        // Clients of 0.3.0 merge all lists, so the second one repeats entries of the first.
+        let returning = gone.iter().filter(|item| may_return(&item.name, cx.node)).cloned().collect();
+        Arc::new(overview::status("", "", Vec::new(), [("Gone", gone), ("Returning", returning)], cx))
     }
 }
 

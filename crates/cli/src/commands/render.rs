@@ -16,10 +16,10 @@ use villein_agent::io::ChildStatus;
 use villein_host::files;
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
-use villein_rpc::response::{Listing, incomplete};
+use villein_rpc::response::{Listing, Member, incomplete};
 
 use super::rtt::distance_of;
-use super::{Failure, Outcome, connect, failed, remark, tag_filter};
+use super::{Failure, Outcome, connect, connect_quietly, failed, remark, tag_filter};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
@@ -50,6 +50,9 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let name =
         stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..])).cloned().unwrap_or_default();
     let me = members.iter().find(|member| member.name == name).cloned().unwrap_or_default();
+    if matches!(form, Form::Hosts { .. }) && args.status.is_empty() {
+        omit_departed(&mut members, args);
+    }
     // Each distance is a request of its own.
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
     let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
@@ -81,6 +84,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         Change::None => writeln!(out, "{} is right already", path.display())?,
     }
     Ok(())
+}
+
+/// Removes the members that have left for good, as the agent does for its own hosts files.
+fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
+    let has_left = |member: &Member| member.status == "left";
+    // Serf and releases before 0.3 close the connection at this request. With them every leave counts as final.
+    let client = members.iter().any(has_left).then(|| connect_quietly(&args.rpc)).flatten();
+    let returning = client.and_then(|mut client| client.returning().ok()).unwrap_or_default();
+    members.retain(|member| !has_left(member) || returning.contains(&member.name));
 }
 
 fn refused(why: String) -> Failure {

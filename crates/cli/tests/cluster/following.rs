@@ -2,7 +2,9 @@
 //! namespace of their own.
 
 use crate::namespaces::{can_make_hosts, ip};
-use crate::support::{Agent, Folder, Kind, Printed, Program, Runtime, available, exists, run, wait_until};
+use crate::support::{
+    Agent, Folder, Kind, Printed, Program, Runtime, available, client, exists, run, wait_until,
+};
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -292,4 +294,27 @@ fn a_full_disk_leaves_a_file_that_cannot_be_replaced() {
     assert_eq!(printed.status, Some(0), "{printed:?}");
     assert!(printed.stderr.contains("no space left on device"), "{printed:?}");
     assert!(printed.stdout.ends_with("10.9.9.9 own\n"), "{printed:?}");
+}
+
+#[test]
+fn render_omits_a_member_that_has_left_unless_it_may_be_restarting() {
+    let join = "-join=127.58.7.1";
+    let asked = Agent::on_loopback(Runtime::Smol, "127.58.7.1", "lb", &[]);
+    let others = [
+        Agent::on_loopback(Runtime::Smol, "127.58.7.2", "current", &[join]),
+        Agent::on_loopback(Runtime::Smol, "127.58.7.3", "older", &[join, "-dialect=serf"]),
+    ];
+    let ask = |words: &[&str]| client(Program::Villein, &asked, words).stdout;
+    let members = || ask(&["members"]);
+    wait_until("all have joined", || members().matches(" alive").count() == 3, members);
+    for agent in &others {
+        assert_eq!(client(Program::Villein, agent, &["leave"]).status, Some(0));
+    }
+    wait_until("both have left", || members().matches(" left").count() == 2, members);
+    let names = |words: &[&str]| {
+        let file = ask(words);
+        file.lines().filter_map(|line| line.strip_prefix("127.58.7.")).collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(names(&["render", "-format=hosts"]), "1 lb, 3 older");
+    assert_eq!(names(&["render", "-format=hosts", "-status=any"]), "2 current, 1 lb, 3 older");
 }

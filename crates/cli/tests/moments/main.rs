@@ -80,11 +80,14 @@ fn deploy(site: &Site, moment: &str, servers: &[&str]) {
     }));
 }
 
-/// The host is no target while it is off, and keeps its name.
+fn is_in_hosts_file(name: &str) -> String {
+    format!("grep ' {name}$' /etc/hosts")
+}
+
+/// The host is no target while it is off.
 fn shut_down(site: &Site, name: &str) {
     site.host(name).shut_down();
     site.until("lb", &format!("{} && ! {}", has_status(name, "left"), is_target(name)));
-    site.on("lb", &format!("grep ' {name}$' /etc/hosts"));
 }
 
 fn lose_power(site: &Site, name: &str, others: &[&str]) {
@@ -132,6 +135,7 @@ fn no_client_notices_a_change() {
 
     assert_nothing_is_lost(&during("reboot", (site.address(), "web2"), || {
         shut_down(site, "web2");
+        site.on("lb", &is_in_hosts_file("web2"));
         site.host("web2").switch_on();
         served_by(site, &WEB);
     }));
@@ -153,12 +157,14 @@ fn no_client_notices_a_change() {
     site.on("web4", r#"echo '{"away_time": "20s"}' >/etc/villein/away.json; systemctl reload villein"#);
     assert_nothing_is_lost(&during("shutdown for good", (site.address(), "web1"), || {
         shut_down(site, "web4");
+        site.on("lb", &is_in_hosts_file("web4"));
         site.until("lb", &format!("{} && {}", has_status("web4", "failed"), is_target("web4")));
     }));
     site.on("lb", "villein doctor | grep 'web4.* has not come back from a shutdown'");
 
     site.on("web3", r#"echo '{"away_time": "0"}' >/etc/villein/away.json; systemctl reload villein"#);
     shut_down(site, "web3");
+    site.until("lb", &format!("! {}", is_in_hosts_file("web3")));
     site.on("lb", "! villein doctor | grep web3 && ! journalctl -u villein | grep 'web3 shuts down'");
 
     site.on_all(&WEB[..2], "echo 2 >/shop/start");
