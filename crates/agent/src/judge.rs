@@ -2,7 +2,8 @@
 //!
 //! A *remark* is a mistake with which an agent runs. `validate`, `doctor` and the log show it, and only
 //! `validate -strict` fails for it. This module sees the text alone; the host adds what only the machine knows.
-//! Invariant: no remark changes the meaning of a setting, and none shows a secret.
+//! A remark may quote a command, so only those who may read the log get its text. Invariant: no remark changes the meaning
+//! of a setting, and none shows a key or a token of the agent.
 
 pub mod address;
 pub mod command;

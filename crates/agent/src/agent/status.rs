@@ -28,8 +28,8 @@ impl Agent {
             StatusErrand::Member(viewer, name) => Overseer::ask_member(viewer, &name, &mut self.why, cx),
             StatusErrand::Gone(viewer) =>
                 cx.errand(Errand::Status(StatusErrand::Tell(viewer, Ok(Overseer::gone(cx))))),
-            StatusErrand::Examine(client, names, findings, reported) =>
-                self.doctor.begin(client, &names, (findings, reported), cx),
+            StatusErrand::Examine(request, findings, reported) =>
+                self.doctor.begin(&request, (findings, reported), cx),
             StatusErrand::Tell(Viewer::Client(client), Ok(status)) =>
                 self.rpc.on_found(client, &Reply::Status((*status).clone()), cx),
             StatusErrand::Tell(Viewer::Client(client), Err(why)) => self.rpc.on_left(client, Err(why), cx),

@@ -88,6 +88,11 @@ impl Problem {
     }
 }
 
+/// The `FILE:LINE: 'KEY'` of a line made by [`Problem::in_file`], without the text, which may quote the value.
+pub(crate) fn place_of(line: &str) -> Option<&str> {
+    line.find("': ").map(|end| &line[..=end])
+}
+
 /// Serf's message about a file, followed by lines that name the place and the remedy.
 pub(super) fn told(text: &str, problems: &[Problem], path: &str) -> String {
     let advice: Vec<String> = problems.iter().map(|problem| problem.advice(path)).collect();

@@ -52,6 +52,16 @@ pub(crate) struct Doctor {
     watch: Watch,
 }
 
+/// A client's `doctor` request.
+#[derive(Debug)]
+pub(crate) struct Examination {
+    pub(crate) client: Ticket,
+    /// Members to test; empty for all.
+    pub(crate) names: Vec<Text>,
+    /// Whether the client has the right to change, and so may see commands of the configuration.
+    pub(crate) may_change: bool,
+}
+
 /// Receiver of findings.
 #[derive(Debug)]
 enum Asker {
@@ -90,13 +100,12 @@ impl Doctor {
     /// findings of the status, in which the hosts `reported` have had their say.
     pub(crate) fn begin(
         &mut self,
-        client: Ticket,
-        names: &[Text],
+        Examination { client, names, may_change }: &Examination,
         (known, reported): (Vec<Placed>, Vec<Text>),
         cx: &mut Cx<'_>,
     ) {
         let own = cx.node.name().to_vec();
-        let mut findings = self.settings.findings(cx);
+        let mut findings = self.settings.findings(*may_change, cx);
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
         members.retain(|member| names.is_empty() || names.contains(&member.name));
@@ -138,7 +147,7 @@ impl Doctor {
         self.rounds.insert(
             round,
             Round {
-                asker: Asker::Client(client),
+                asker: Asker::Client(*client),
                 findings,
                 hosts: Hosts { reported, overloaded },
                 tests: left,

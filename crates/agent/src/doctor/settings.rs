@@ -3,6 +3,7 @@
 //! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
 
 use super::findings::Finding;
+use crate::config::decode::place_of;
 use crate::cx::Cx;
 use crate::escape;
 use crate::limits::VOTER_UNKNOWN;
@@ -38,10 +39,15 @@ impl Settings {
         }
     }
 
-    pub(super) fn findings(&self, cx: &Cx<'_>) -> Vec<Finding> {
+    /// The remarks. They may quote commands, so a client without the right to change only learns where they are.
+    pub(super) fn findings(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Finding> {
         let own = cx.node.name().into();
-        let remedy = crate::judge::REMEDY;
-        self.remarks.iter().map(|remark| Finding::new(Weight::Note, &own, remark, remedy)).collect()
+        let finding = |remark: &String| {
+            let place = place_of(remark).unwrap_or("the configuration");
+            let brief = format!("{place} has a warning, which 'sudo villein doctor' shows");
+            Finding::new(Weight::Note, &own, if may_change { remark } else { &brief }, crate::judge::REMEDY)
+        };
+        self.remarks.iter().map(finding).collect()
     }
 
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {

@@ -10,7 +10,8 @@ use super::rule::FileRule;
 use super::schedule::{Schedule, Urgency};
 use crate::cluster::certainty::Doubt;
 use crate::cx::Cx;
-use crate::handlers::command::Command;
+use crate::handlers::command::{Command, log_unredacted};
+use crate::handlers::ending::redacted;
 use crate::handlers::refusal::explained;
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
@@ -212,7 +213,10 @@ impl Group {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
             && command.id == id
         {
-            let result = command.ended(status, &[]).map_err(|ending| explained(ending, output));
+            let result = command.outcome(status).map_err(|ending| {
+                log_unredacted("a file's check or reload command", status, output, cx);
+                explained(ending, &redacted(status, output))
+            });
             self.go_on(Answer::Ran(result), record, cx);
         }
     }

@@ -1,10 +1,12 @@
 //! A command of the operator's configuration for which a part of the agent waits. Unlike a handler it gets no event.
 
-use super::ending::{Enforced, Limit, reason};
+use super::ending::{Enforced, Limit, reason, redacted};
+use super::refusal::explained;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, Spawn};
 use crate::owners::ChildOwner;
 use villein_core::gotext;
+use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 
 /// A running command.
@@ -40,12 +42,24 @@ impl Command {
         is_given_up.then(|| Err(self.late()))
     }
 
-    /// Judges the end of the command: `Err` says why it has failed.
+    /// Judges the end of the command: `Err` says why it has failed, in words that every user may read.
     pub(crate) fn ended(&self, status: &ChildStatus, output: &[u8]) -> Result<(), String> {
-        if self.limit.is_over() { Err(self.late()) } else { reason(status, output) }
+        if self.limit.is_over() { Err(self.late()) } else { reason(status, &redacted(status, output)) }
+    }
+
+    /// Like [`ended`](Command::ended), for callers that pick the reason from the output themselves.
+    pub(crate) fn outcome(&self, status: &ChildStatus) -> Result<(), String> {
+        if self.limit.is_over() { Err(self.late()) } else { reason(status, &[]) }
     }
 
     fn late(&self) -> String {
         format!("timed out after {}", gotext::duration(self.longest))
+    }
+}
+
+/// Logs the output of a failed command if its public reason is [`redacted`].
+pub(crate) fn log_unredacted(subject: &str, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+    if !output.is_empty() && redacted(status, output) != output {
+        cx.log(Level::Warn, "agent", &explained(format!("output of {subject}"), output));
     }
 }

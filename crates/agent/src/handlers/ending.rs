@@ -83,6 +83,32 @@ pub fn reason(status: &ChildStatus, output: &[u8]) -> Result<(), String> {
     Err(text)
 }
 
+/// The output of a failed command without the parts that quote the command line, which may hold secrets. Reasons that are
+/// shown to every user and sent to other hosts are made of this; the log gets the original.
+pub(crate) fn redacted(status: &ChildStatus, output: &[u8]) -> Vec<u8> {
+    // Wrappers such as `env` and `timeout` use these statuses too, each with a message of its own.
+    match status {
+        ChildStatus::Exited(126) => return b"program cannot be executed".to_vec(),
+        ChildStatus::Exited(127) => return NOT_FOUND.to_vec(),
+        _ => {}
+    }
+    let lines = output.split(|&byte| byte == b'\n').map(|line| match line.trim_ascii_end() {
+        _ if !is_from_shell(line) => line,
+        text if text.ends_with(b"not found") => NOT_FOUND,
+        _ => b"shell error, see the log",
+    });
+    lines.collect::<Vec<_>>().join(&b'\n')
+}
+
+const NOT_FOUND: &[u8] = b"program not found";
+
+/// Whether a line has a diagnostic of a shell. It may follow output that lacks its final newline.
+fn is_from_shell(line: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(line);
+    let speaker = line.split_once(": ").and_then(|(speaker, _)| speaker.rsplit('/').next());
+    line.contains("/bin/sh: ") || matches!(speaker, Some("sh" | "bash" | "dash" | "ash"))
+}
+
 /// Last line of a failed script's output, which usually gives the reason.
 fn last_line(output: &[u8]) -> Option<&[u8]> {
     output.rsplit(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).find(|line| !line.is_empty())
@@ -119,6 +145,22 @@ mod tests {
         assert_eq!(last_line(b"one\ntwo\r\n\n"), Some(&b"two"[..]));
         assert_eq!(last_line(b"\n \n"), None);
         assert_eq!(last_line(b""), None);
+    }
+
+    #[test]
+    fn diagnostics_that_quote_the_command_are_redacted() {
+        for (status, output, expected) in [
+            (127, "env: 'SECRET': No such file or directory\n", "program not found"),
+            (126, "/bin/sh: 1: ./SECRET: Permission denied\n", "program cannot be executed"),
+            (1, "/bin/sh: 1: http://x/SECRET: not found\n", "program not found\n"),
+            (1, "waiting.../bin/sh: 1: SECRET: not found", "program not found"),
+            (2, "up\nbash: -c: line 1: `curl SECRET )'", "up\nshell error, see the log"),
+            (2, "sh: 1: cannot open SECRET: No such file", "shell error, see the log"),
+            (1, "ssh: no route to host\n", "ssh: no route to host\n"),
+        ] {
+            let shown = redacted(&ChildStatus::Exited(status), output.as_bytes());
+            assert_eq!(String::from_utf8_lossy(&shown), expected);
+        }
     }
 
     #[test]

@@ -128,6 +128,38 @@ impl Line {
     }
 }
 
+/// Names a command by its program alone, for readers who must not see its variables and arguments.
+///
+/// Unlike [`Line::programs`] it also names a built-in or a program before `||`. If only running the line would tell
+/// the program, the name is `sh`.
+pub(crate) fn program_name(command: &[u8]) -> String {
+    let line = Line::read(&String::from_utf8_lossy(command));
+    for token in &line.tokens {
+        match token {
+            // The next word is a file or an element of an array.
+            Token::Operator(text) if text.contains(['<', '>', '(']) => break,
+            Token::Operator(_) => {}
+            Token::Word(Word { text, .. }) if text == "exec" || text == "!" || is_assignment(text) => {}
+            Token::Word(Word { text, .. }) => return path_prefix(text),
+        }
+    }
+    "sh".to_owned()
+}
+
+fn is_assignment(word: &str) -> bool {
+    word.split_once('=').is_some_and(|(name, _)| name.chars().all(|one| one.is_alphanumeric() || one == '_'))
+}
+
+/// Cuts a word where it stops looking like a path. By mistake it may be a URL, or a whole command in quotes.
+fn path_prefix(word: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "-_./+~$".contains(character);
+    let plain = word.split(|character| !is_plain(character)).next().unwrap_or_default();
+    let first = plain.split('/').next().unwrap_or_default();
+    let is_host = first == "localhost" || first.trim_start_matches('.').contains('.');
+    let shown = if is_host { first } else { plain };
+    if shown == word { word.to_owned() } else { format!("{shown}…") }
+}
+
 fn is_operator(character: char) -> bool {
     "|&;<>()\n".contains(character)
 }
@@ -221,4 +253,31 @@ pub fn quoted(word: &str) -> String {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r#"'"'"'"#))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_named_by_its_program_alone() {
+        for (command, name) in [
+            ("/usr/bin/notify -t SECRET", "/usr/bin/notify"),
+            ("AUTH='Bearer SECRET' ./deploy.sh", "./deploy.sh"),
+            ("A=\"x SECRET\" B=x\\ SECRET exec bin/deploy.sh", "bin/deploy.sh"),
+            ("A=SECRET; $HOME/deploy || exit 1", "$HOME/deploy"),
+            ("# SECRET\ndeploy.sh SECRET", "deploy.sh"),
+            ("export A=SECRET; deploy", "export"),
+            ("A=$(echo SECRET) deploy", "sh"),
+            ("A=(x SECRET) deploy", "sh"),
+            ("A='x SECRET deploy", "sh"),
+            ("<SECRET deploy", "sh"),
+            ("'curl -u admin:SECRET'", "curl…"),
+            ("https://chat.example/SECRET", "https…"),
+            ("chat.example/hook/SECRET", "chat.example…"),
+            ("127.0.0.1:1/health?token=SECRET", "127.0.0.1…"),
+        ] {
+            assert_eq!(program_name(command.as_bytes()), name, "{command}");
+        }
+    }
 }

@@ -79,8 +79,8 @@ impl Session {
     /// Carries out a request if this client may make it.
     pub(super) fn decide(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
         let need = Need::of(&request);
-        // Everybody gets an answer to `stats`, but some of it is not for everybody.
-        let wanted = if request == Request::Stats { Need::Change } else { need };
+        // Everybody gets an answer to `stats` and `doctor`, but some of it is not for everybody.
+        let wanted = if matches!(request, Request::Stats | Request::Doctor(_)) { Need::Change } else { need };
         if !Who::Anybody.may(wanted, cx.config.rpc_changes)
             && let Err(user) = self.who(cx.config)
         {

@@ -10,6 +10,7 @@ use super::stats;
 use super::streams::{Monitor, Stream};
 use crate::access::Need;
 use crate::cx::Cx;
+use crate::doctor::Examination;
 use crate::errand::Purpose;
 use crate::errand::RequestKind;
 use crate::errand::{EndErrand, Errand, LeaseErrand, Ticket, Waiter, WorkErrand};
@@ -85,7 +86,9 @@ impl Session {
             Request::Retire => self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Retire(ticket)), cx),
             Request::Exec(body) => self.exec(seq, body, cx),
             Request::Doctor(body) => {
-                self.pass_on(seq, |ticket| Errand::Status(StatusErrand::Doctor(ticket, body.nodes)), cx)
+                let may_change = self.may(Need::Change, cx.config);
+                let request = |client| Examination { client, names: body.nodes, may_change };
+                self.pass_on(seq, |client| Errand::Status(StatusErrand::Doctor(request(client))), cx)
             }
             Request::Status(body) => {
                 self.pass_on(seq, |ticket| Errand::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)

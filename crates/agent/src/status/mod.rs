@@ -26,6 +26,7 @@ use self::finding::Placed;
 use self::history::History;
 use self::report::{Gathered, Report, can_report, is_there};
 use crate::cx::Cx;
+use crate::doctor::Examination;
 use crate::duties::{Duties, Listing};
 use crate::errand::{Errand, Ticket, Waiter};
 use crate::follow::departed::may_return;
@@ -60,9 +61,9 @@ pub(crate) enum StatusErrand {
     /// Tell since when members are gone, and ask nobody.
     Gone(Viewer),
     /// Find what is wrong, and then have the doctor test the network to these members.
-    Doctor(Ticket, Vec<Text>),
+    Doctor(Examination),
     /// Give the doctor the findings, and the names of the hosts whose own findings are among them.
-    Examine(Ticket, Vec<Text>, Vec<Placed>, Vec<Text>),
+    Examine(Examination, Vec<Placed>, Vec<Text>),
     /// Answer, or say why that is not possible.
     Tell(Viewer, Result<Arc<Status>, String>),
 }
@@ -140,7 +141,7 @@ impl Overseer {
                 };
                 StatusErrand::Tell(viewer, Ok(self.made.get_or_insert_with(make).1.clone()))
             }
-            StatusErrand::Doctor(client, names) => {
+            StatusErrand::Doctor(request) => {
                 let reports = gathered
                     .filter(|_| cx.doubt.is_none())
                     .into_iter()
@@ -155,7 +156,7 @@ impl Overseer {
                     .filter(|member| is_there(member, cx))
                     .filter_map(|member| overview::out_of_service(&member, gathered, cx));
                 findings.extend(out.map(|item| (item.name, overview::takes_no_work(&item.text.to_string()))));
-                StatusErrand::Examine(client, names, findings, reported)
+                StatusErrand::Examine(request, findings, reported)
             }
             other => other,
         };

@@ -3,7 +3,7 @@
 use super::finding::{Age, Finding, Weight, kind, listed};
 use crate::cx::Cx;
 use crate::duties::forgetful;
-use crate::escape;
+use crate::judge::command::program_name;
 use crate::limits::{FAULT_MEMORY, FINDING_NAMES, HANDLER_FAULT_MEMORY, HANDLER_STILL_RUNNING, STANDSTILL};
 use villein_core::member::Status;
 use villein_core::note::{Level, Note};
@@ -63,9 +63,7 @@ pub(crate) fn on_script(command: &[u8], failure: Option<&str>, cx: &mut Cx<'_>) 
 
 /// Names a handler by its program alone: the rest of a command may be secret, and more people may see a finding.
 fn handler(command: &[u8]) -> String {
-    let program =
-        command.split(u8::is_ascii_whitespace).find(|word| !word.is_empty() && !word.contains(&b'='));
-    format!("handler {}", escape::line(program.unwrap_or_default()))
+    format!("handler {}", program_name(command))
 }
 
 /// Whether the settings have a key, and the cluster uses another one.

@@ -6,6 +6,7 @@
 use super::test::{Run, Test};
 use crate::cx::Cx;
 use crate::escape;
+use crate::handlers::command::log_unredacted;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::{CHECK_AWAITED, CHECK_PAUSE};
 use crate::report::log::time_text;
@@ -115,7 +116,13 @@ impl Check {
         cx: &mut Cx<'_>,
     ) -> bool {
         let Some(running) = self.running.take_if(|running| running.id() == id) else { return false };
-        self.end(self.rule.test.judge(&running, status, output, cx.config.node.addr.ip()), cx)
+        let was_failing = self.is_failing;
+        let has_changed =
+            self.end(self.rule.test.judge(&running, status, output, cx.config.node.addr.ip()), cx);
+        if self.is_failing && !was_failing {
+            log_unredacted(&escape::line(self.subject().as_bytes()), status, output, cx);
+        }
+        has_changed
     }
 
     /// `check NAME` or `service NAME`.

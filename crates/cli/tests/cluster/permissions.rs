@@ -8,6 +8,7 @@ use std::process::Command;
 
 on_every_runtime! {
     an_ordinary_user_gets_no_key_and_no_command,
+    an_ordinary_user_sees_no_secret_of_a_command,
 }
 
 const KEYS: [&str; 2] =
@@ -58,4 +59,62 @@ fn an_ordinary_user_gets_no_key_and_no_command(runtime: Runtime) {
         let done = ask(true, &agents[0], words);
         assert_eq!(done.status, Some(0), "{words:?}: {done:?}");
     }
+}
+
+/// Commands that fail in the ways in which a shell or a warning quotes them.
+const SECRETS: &str = r#"{"rpc_changes": "group", "lease_voters": ["other"], "exec": {"allow": ["id SECRET, w"]},
+    "event_handlers": ["user=KEY='a SECRET' false", "user=no-notifier -t SECRET", "query=./SECRET"],
+    "checks": [{"name": "url", "command": "http://localhost/?SECRET"},
+               {"name": "masked", "command": "localhost/SECRET || exit 1"},
+               {"name": "input", "command": "cat </none/SECRET"},
+               {"name": "own", "command": "echo disk full; false SECRET"}],
+    "services": [{"name": "web", "port": 1, "check": "localhost:1/?SECRET"}],
+    "files": [{"path": "DIR/checked", "format": "json", "check": "./SECRET %s"},
+              {"path": "DIR/reloaded", "format": "json", "reload": "cd /none/SECRET"}]}"#;
+
+/// A duty needs a host of its own, because it does not run where checks fail.
+const SECRET_DUTY: &str = r#"{"rpc_changes": "group", "lease_voters": ["other"],
+    "duties": [{"name": "job", "run": "true SECRET", "check": "./SECRET"}]}"#;
+
+fn an_ordinary_user_sees_no_secret_of_a_command(runtime: Runtime) {
+    if !available("root, to be somebody else", nix::unistd::Uid::effective().is_root()) {
+        return;
+    }
+    let folder = Folder::new("secrets");
+    let [first, second] = [1, 2].map(|host| runtime.here(&format!("127.83.1.{host}")));
+    let config = |name: &str, text: &str| {
+        let text = text.replace("DIR", &folder.root().display().to_string());
+        fs::write(folder.path(name), text).expect("the folder can be written");
+        format!("-config-file={}", folder.path(name).display())
+    };
+    let owner = Agent::on_loopback(runtime, &first, "owner", &[&config("owner.json", SECRETS)]);
+    let flags = [config("other.json", SECRET_DUTY), format!("-join={first}")];
+    let other = Agent::on_loopback(runtime, &second, "other", &[&flags[0], &flags[1]]);
+    assert_eq!(ask(true, &owner, &["event", "deploy"]).status, Some(0));
+    let failures = [
+        "handler false",
+        "handler no-notifier",
+        "check url",
+        "exit status 1: program not found",
+        "exit status 1: disk full",
+        "shell error, see the log",
+        "service web",
+        "check: exit status 127: program not found",
+        "reload: exit status",
+        "its check fails with status 127",
+    ];
+    let status = || ["owner", "other"].map(|host| ask(false, &other, &["status", host]).stdout).concat();
+    let has_all = |text: String| failures.iter().all(|failure| text.contains(failure));
+    wait_until("every failure is reported", || has_all(status()), status);
+    let commands = ["status", "status owner", "doctor", "info", "why owner", "services", "duties", "members"];
+    for (agent, command) in [&owner, &other].into_iter().flat_map(|agent| commands.map(|one| (agent, one))) {
+        let printed = ask(false, agent, &command.split(' ').collect::<Vec<_>>());
+        assert!(!printed.stdout.is_empty() && !format!("{printed:?}").contains("SECRET"), "{printed:?}");
+    }
+    let query = format!("{:?}", ask(true, &other, &["query", "load"]));
+    assert!(query.contains("program not found") && !query.contains("SECRET"), "{query}");
+    let doctor = |is_root| ask(is_root, &owner, &["doctor"]).stdout;
+    assert!(doctor(false).contains("'files[0].check' has a warning"), "{}", doctor(false));
+    assert!(doctor(true).contains("write ./SECRET {}"), "{}", doctor(true));
+    owner.wait_for("output of check input: /bin/sh:");
 }

@@ -7,7 +7,7 @@ use crate::counters::Exit;
 use crate::cx::Cx;
 use crate::escape;
 use crate::handlers::answers::HandlerOutput;
-use crate::handlers::ending::{Enforced, Limit, failure};
+use crate::handlers::ending::{Enforced, Limit, failure, redacted};
 use crate::handlers::handler::Handler;
 use crate::handlers::refusal::explained;
 use crate::handlers::script::Asked;
@@ -126,8 +126,11 @@ impl Run {
             cx.log(Level::Debug, "agent", &text);
         }
         if let Some(failure) = &mut failure {
-            *failure = explained(std::mem::take(failure), end.output);
-            cx.log(Level::Err, "agent", &format!("Error invoking script '{command}': {failure}"));
+            let whole = explained(failure.clone(), end.output);
+            cx.log(Level::Err, "agent", &format!("Error invoking script '{command}': {whole}"));
+            // The reason goes to the host that sent the query.
+            let output = end.status.map(|status| redacted(status, end.output)).unwrap_or_default();
+            *failure = explained(std::mem::take(failure), &output);
         }
         if end.output_total > end.output.len() as u64 {
             let (total, kept) = (end.output_total, end.output.len());
