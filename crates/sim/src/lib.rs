@@ -16,6 +16,7 @@ mod alarms;
 pub mod bounds;
 pub mod checkers;
 pub mod cluster;
+mod compat;
 mod connections;
 pub mod digest;
 pub mod disk;
