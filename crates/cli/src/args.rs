@@ -19,7 +19,8 @@ use villein_agent::judge::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 
-use crate::flags::AgentArgs;
+#[doc(hidden)] // Its path in release 0.1.0.
+pub use crate::flags::AgentArgs;
 use crate::govalue::text;
 use crate::help;
 use crate::mistyped::is_key;
