@@ -34,7 +34,15 @@ impl From<u64> for Past<'_> {
     }
 }
 
-/// In 0.3.0, `Leases::new` took a `&Past`, to which a mutable reference coerces.
+/// In 0.3.0, `Leases::new` took a reference.
+#[doc(hidden)]
+impl<'a> From<&Past<'a>> for Past<'a> {
+    fn from(past: &Past<'a>) -> Past<'a> {
+        *past
+    }
+}
+
+/// A mutable reference coerced to that one.
 #[doc(hidden)]
 impl<'a> From<&mut Past<'a>> for Past<'a> {
     fn from(past: &mut Past<'a>) -> Past<'a> {

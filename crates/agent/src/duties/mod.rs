@@ -155,7 +155,7 @@ impl Duties {
         let memory = self.disk.take_memory();
         let boot = cx.config.surroundings.boot.as_bytes();
         let past = Past { bound, clock, longest, boot, memory: &memory };
-        self.leases = Some(Leases::new(terms, self.seed, &past, self.now(cx)));
+        self.leases = Some(Leases::new(terms, self.seed, past, self.now(cx)));
         self.give(lease::Input::Tick, cx);
         for (ticket, lock) in std::mem::take(&mut self.early) {
             self.lock(ticket, lock, cx);

@@ -43,12 +43,6 @@ struct Head<'a> {
     bound: u64,
 }
 
-impl<'a> From<&Past<'a>> for Past<'a> {
-    fn from(past: &Past<'a>) -> Past<'a> {
-        *past
-    }
-}
-
 impl Past<'_> {
     /// Lowest number that no lease has had.
     pub(super) fn floor(&self) -> u64 {

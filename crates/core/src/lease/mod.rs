@@ -233,7 +233,7 @@ pub struct Leases {
 }
 
 impl Leases {
-    /// A machine that has just started, with what its earlier lives have left: a `&Past`, or only its `bound`.
+    /// A machine that has just started, with what its earlier lives have left: a [`Past`], or only its `bound`.
     pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
         let past = &past.into();
         let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));

@@ -75,7 +75,7 @@ impl Cluster {
         let name = terms.own.clone();
         let disk = self.agents.get(&name).map_or((0, Duration::ZERO), |(_, disk)| *disk);
         let past = Past { bound: disk.0, clock: 0, longest: disk.1, boot: b"boot", memory };
-        self.agents.insert(name.clone(), (Leases::new(terms, [self.seed; 32], &past, self.now), disk));
+        self.agents.insert(name.clone(), (Leases::new(terms, [self.seed; 32], past, self.now), disk));
         self.give(&name, Input::Tick);
     }
 
@@ -87,7 +87,7 @@ impl Cluster {
     fn restart_as(&mut self, name: &str, terms: Terms) {
         let (leases, disk) = self.agents.remove(&text(name)).expect("it runs");
         let memory = leases.memory().unwrap_or_default();
-        let placeholder = Leases::new(terms.clone(), [0; 32], &Past::default(), self.now);
+        let placeholder = Leases::new(terms.clone(), [0; 32], Past::default(), self.now);
         self.agents.insert(text(name), (placeholder, disk));
         self.start_with(terms, &memory);
     }
@@ -654,7 +654,7 @@ fn a_memory_counts_once_and_under_the_same_terms() {
         assert!(abstains(&terms, &other), "{other:?}");
     }
     // A life that has begun has raised the bound.
-    let (mut next, mut actions) = (Leases::new(terms.clone(), [1; 32], &past, now), Vec::new());
+    let (mut next, mut actions) = (Leases::new(terms.clone(), [1; 32], past, now), Vec::new());
     next.handle(now, Input::Tick, &mut actions);
     let is_raised = |action: &Action| matches!(action, Action::Save(raised) if *raised > bound);
     assert!(actions.iter().any(is_raised), "{actions:?}");

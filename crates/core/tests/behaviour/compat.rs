@@ -32,6 +32,7 @@ fn a_node_has_a_past_once_it_has_joined() {
 }
 
 #[test]
+#[expect(clippy::needless_borrows_for_generic_args, reason = "programs for 0.3.0 pass references")]
 fn leases_start_from_a_bound_or_from_a_past() {
     const BOUND: u64 = 1 << 50;
     let saved = |mut leases: Leases| {

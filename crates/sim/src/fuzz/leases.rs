@@ -10,7 +10,7 @@ use villein_core::time::{Duration, Instant};
 /// that it sends only packets that others understand.
 pub fn leases(bytes: &[u8]) {
     let mut now = Instant::from_nanos(1 << 40);
-    let mut voter = Leases::new(terms(), [7; 32], &Past { bound: 1, ..Past::default() }, now);
+    let mut voter = Leases::new(terms(), [7; 32], Past { bound: 1, ..Past::default() }, now);
     now = now + Duration::from_secs(6);
     let want = Want {
         name: "vip".into(),

@@ -170,7 +170,7 @@ impl World {
         let (boot, memory) =
             (self.hosts[host].boot.to_le_bytes(), std::mem::take(&mut self.hosts[host].memory));
         let past = Past { bound, clock, longest, boot: &boot, memory: &memory };
-        self.hosts[host].leases = Some(Leases::new(terms, seed, &past, now));
+        self.hosts[host].leases = Some(Leases::new(terms, seed, past, now));
         self.say(|| format!("host{host} starts with {bound}"));
         for goal in 0..self.goals.len() {
             let at = self.now + self.rng.duration_below(self.time);
