@@ -63,7 +63,8 @@ impl Record {
         }
         match result {
             Ok(Some(list)) if !self.is_read => {
-                let lines = list.split(|&byte| byte == b'\n').filter(|line| line.starts_with(b"/"));
+                let paths = list.strip_prefix(HEAD).unwrap_or(list);
+                let lines = paths.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
                 self.ours.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
             }
             Ok(_) => {}
