@@ -103,6 +103,26 @@ fn what_a_guard_cannot_do_is_shown_until_an_operator_says_that_nothing_runs() {
 }
 
 #[test]
+fn a_voter_honours_the_grants_that_release_0_3_0_stored() {
+    let bound = include_str!("../../cli/tests/released/0.3.0/snapshot.leases");
+    let longest = include_str!("../../cli/tests/released/0.3.0/snapshot.leases.longest");
+    let files = [("snapshot.leases", bound), ("snapshot.leases.longest", longest)];
+    let mut config = node("a", 1, &["a"]);
+    config.sources.merged.snapshot_path = Some("snapshot".into());
+    let mut cluster = Cluster::default();
+    cluster.start_with(config, files.map(|(path, text)| (path.to_owned(), text.to_owned())).into());
+    cluster.local_client(0, 0);
+    lock(&mut cluster, 0);
+
+    // A stored grant may last 8 s, although `lease_time` is 5 s.
+    cluster.pass(Duration::from_millis(7900));
+    assert!(!heard(&mut cluster, 0).iter().any(|record| matches!(record, LeaseRecord::Held(_))));
+    // The simulated clock is a month behind the stored bound, so only the file can raise the token above it.
+    cluster.pass(Duration::from_secs(4));
+    assert!(held(&mut cluster, 0).number >= 1_798_280_331_065_536);
+}
+
+#[test]
 fn every_host_shows_why_nobody_has_a_duty() {
     let duty = |number| DutySpec {
         name: Some(format!("d{number}").into()),

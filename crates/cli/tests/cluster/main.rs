@@ -32,6 +32,7 @@ mod pasts;
 mod permissions;
 mod recordings;
 mod released;
+mod released_0_3;
 mod restarts;
 mod reused;
 mod rotation;
