@@ -134,11 +134,14 @@ fn without_voters_nothing_is_held(runtime: Runtime) {
     }
 }
 
-/// The voters are two agents of this release and one of 0.2.0; agents of 0.1.0 and of Serf are members.
+/// The voters are agents of this release, of 0.3.0 and of 0.2.0; agents of 0.1.0 and of Serf are members.
 fn restarts_move_nothing_beside_serf_and_older_releases(runtime: Runtime) {
-    let (Some(first), Some(second), true) =
-        (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), serf_is_here())
-    else {
+    let (Some(first), Some(second), Some(third), true) = (
+        released("VILLEIN_RELEASED"),
+        released("VILLEIN_RELEASED_0_2"),
+        released("VILLEIN_RELEASED_0_3"),
+        serf_is_here(),
+    ) else {
         return;
     };
     let folder = Folder::new("duties-releases");
@@ -148,13 +151,13 @@ fn restarts_move_nothing_beside_serf_and_older_releases(runtime: Runtime) {
         "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
     std::fs::write(folder.path("agent.json"), text).expect("the folder can be written");
     let ours = OsStr::new(Program::Villein.path());
-    let programs = [ours, ours, second.as_ref(), first.as_ref(), OsStr::new(Program::Serf.path())];
+    let programs = [ours, third.as_ref(), second.as_ref(), first.as_ref(), OsStr::new(Program::Serf.path())];
     let start = |at: usize| {
         let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
         let mut command = Command::new(programs[at]);
         command.args(["agent", "-node", name, "-bind", &ip(at), "-rpc-addr", &rpc, "-snapshot", name]);
         command.args(["-retry-join", &ip(0), "-retry-interval=1s"]);
-        command.args((at < 2).then(|| runtime.flag())).args((at < 3).then_some("-config-file=agent.json"));
+        command.args((at == 0).then(|| runtime.flag())).args((at < 3).then_some("-config-file=agent.json"));
         command.current_dir(folder.root()).env("RUNTIME_DIRECTORY", folder.root());
         let agent = Agent::spawn(command, &rpc);
         agent.wait_for("agent: Serf agent starting");

@@ -257,12 +257,13 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
     host.wait_for("ran", "e ends\n", &agent);
 }
 
-/// Release 0.1.0 does not know the events that wait; release 0.2.0 runs them itself.
+/// Release 0.1.0 does not know the events that wait; later releases run them themselves.
 fn nothing_old_runs_after_what_an_older_agent_has_run(runtime: Runtime) {
     let cases = [
         ("VILLEIN_RELEASED", true, "e0 e3 e4"),
         ("VILLEIN_RELEASED", false, "e0 e1 e2 e4"),
         ("VILLEIN_RELEASED_0_2", true, "e0 e1 e2 e3 e4"),
+        ("VILLEIN_RELEASED_0_3", true, "e0 e1 e2 e3 e4"),
     ];
     for (release, fires, expected) in cases {
         let Some(program) = released(release) else { return };

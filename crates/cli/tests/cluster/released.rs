@@ -1,6 +1,6 @@
-//! What release 0.1.0 stored is opened whole, and its program lives in one cluster with this one.
+//! What release 0.1.0 stored is opened whole, and the binary of every release shares a cluster with this one.
 //!
-//! The files are in `tests/released`. `VILLEIN_RELEASED` names the program of that release; `.ci/run` builds it.
+//! The files are in `tests/released`. The `VILLEIN_RELEASED*` variables name the binaries; `.ci/run` builds them.
 
 use crate::support::{
     Agent, Folder, Printed, Program, Runtime, client, count, first, on_every_runtime, released, run,
@@ -11,7 +11,9 @@ use std::process::Command;
 
 on_every_runtime! {
     its_configuration_keys_tags_and_snapshot_are_taken_over,
-    its_program_and_this_one_are_one_cluster,
+    shares_a_cluster_with_0_1,
+    shares_a_cluster_with_0_2,
+    shares_a_cluster_with_0_3,
 }
 
 const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
@@ -96,12 +98,24 @@ fn its_recording_is_read_to_its_end() {
     assert!(refused.is_empty(), "{refused:?}");
 }
 
+fn shares_a_cluster_with_0_1(runtime: Runtime) {
+    share_a_cluster(runtime, "VILLEIN_RELEASED", "127.74.0");
+}
+
+fn shares_a_cluster_with_0_2(runtime: Runtime) {
+    share_a_cluster(runtime, "VILLEIN_RELEASED_0_2", "127.74.1");
+}
+
+fn shares_a_cluster_with_0_3(runtime: Runtime) {
+    share_a_cluster(runtime, "VILLEIN_RELEASED_0_3", "127.74.2");
+}
+
 /// Everything that members do together works both ways.
-fn its_program_and_this_one_are_one_cluster(runtime: Runtime) {
-    let Some(program) = released("VILLEIN_RELEASED").map(PathBuf::from) else { return };
+fn share_a_cluster(runtime: Runtime, release: &str, net: &str) {
+    let Some(program) = released(release).map(PathBuf::from) else { return };
     let folder = Folder::new("released-cluster");
     let start = |program: &Path, event_loop: Runtime, host: u8, name: &str| {
-        let ip = runtime.here(&format!("127.74.0.{host}"));
+        let ip = runtime.here(&format!("{net}.{host}"));
         let (rpc, mut command) = (format!("{ip}:7373"), Command::new(program));
         let heard = folder.path(name).display().to_string();
         command.args(["agent", &event_loop.flag()]);
@@ -112,7 +126,7 @@ fn its_program_and_this_one_are_one_cluster(runtime: Runtime) {
             format!("-event-handler=user=wc -c >> {heard}"),
             format!("-event-handler=query:who=echo {name}"),
         ]);
-        command.arg(format!("-retry-join={}", runtime.here("127.74.0.1")));
+        command.arg(format!("-retry-join={}", runtime.here(&format!("{net}.1"))));
         Agent::start(event_loop, command, &rpc)
     };
     // On which event loop the old ones run makes no difference to others.

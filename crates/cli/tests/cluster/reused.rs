@@ -55,6 +55,7 @@ fn a_cluster_that_gets_the_address_of_a_seed_is_left_alone() {
         serf,
         released("VILLEIN_RELEASED"),
         released("VILLEIN_RELEASED_0_2"),
+        released("VILLEIN_RELEASED_0_3"),
     ];
     std::thread::scope(|scope| {
         for (program, net) in programs.iter().flatten().zip(1..) {
