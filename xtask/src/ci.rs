@@ -40,7 +40,8 @@ fn build() -> bool {
                 &["doc", "--workspace", "--no-deps", "--document-private-items"],
                 &[("RUSTDOCFLAGS", "-D warnings")],
             )
-            && cargo(&["test", "--workspace", "--no-run"], &[]);
+            && cargo(&["test", "--workspace", "--no-run"], &[])
+            && crate::run(&[], "villein-api", &[]);
         has_failed.store(!passed, Ordering::Relaxed);
         let (others_passed, said) = background.join().expect("the background thread does not panic");
         println!("{said}");

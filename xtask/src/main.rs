@@ -12,6 +12,7 @@ use std::process::{Command, ExitCode};
 const USAGE: &str = "\
 Usage: cargo xtask <command>
 
+    api     check that the public Rust interface still fits every release [record VERSION]
     bench   measure villein beside serf on this machine [SCENARIO ...] [--quick] [--help]
     demo    build villein and run a small cluster on this host until Ctrl-C
     dist    build villein for every Linux, its manual, completions, unit and packages in target/dist
@@ -27,6 +28,7 @@ fn main() -> ExitCode {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (command, arguments) = words.split_first().unwrap_or((&"", &[]));
     let passed = match *command {
+        "api" => run(&[], "villein-api", arguments),
         "bench" => run(FAST, "villein-bench", arguments),
         "demo" => demo::run(),
         "dist" => run(&[], "villein-dist", arguments),
