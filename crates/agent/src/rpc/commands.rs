@@ -85,11 +85,7 @@ impl Session {
             }
             Request::Retire => self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Retire(ticket)), cx),
             Request::Exec(body) => self.exec(seq, body, cx),
-            Request::Doctor(body) => {
-                let may_change = self.may(Need::Change, cx.config);
-                let request = |client| Examination { client, names: body.nodes, may_change };
-                self.pass_on(seq, |client| Errand::Status(StatusErrand::Doctor(request(client))), cx)
-            }
+            Request::Doctor(body) => self.doctor(seq, body.nodes, cx),
             Request::Status(body) => {
                 self.pass_on(seq, |ticket| Errand::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
             }
@@ -124,6 +120,12 @@ impl Session {
                 Outcome::Refused(format!("Failed to evaluate request: command '{name}' not recognized"))
             }
         }
+    }
+
+    fn doctor(&mut self, seq: u64, names: Vec<Text>, cx: &mut Cx<'_>) -> Outcome {
+        let may_change = self.may(Need::Change, cx.config);
+        let request = |client| Examination { client, names, may_change };
+        self.pass_on(seq, |client| Errand::Status(StatusErrand::Doctor(request(client))), cx)
     }
 
     /// Leaves a request to the part of the agent that answers it later.
