@@ -45,6 +45,9 @@ const RESET: &str = "connection reset by peer";
 /// End of that text if this host itself has no way to the address.
 const NO_WAY: &str = "network is unreachable";
 
+/// Part of that text if this process or its host has no descriptor left.
+const NO_DESCRIPTOR: &str = "too many open files";
+
 impl ExchangeError {
     /// Whether the other host has answered that nothing listens at the address.
     pub fn is_refusal(&self) -> bool {
@@ -65,6 +68,17 @@ impl ExchangeError {
     pub(crate) fn is_silence(&self) -> bool {
         let is_unconnected = matches!(self, ExchangeError::Connect(_) | ExchangeError::ConnectTimedOut);
         is_unconnected && !self.is_refusal() && !self.is_broken_off() && !self.is_own_fault()
+    }
+
+    /// Whether no agent can be reached at the address, provided that this host's network works: there is no route, no
+    /// host, or a process that hangs.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        match self {
+            ExchangeError::Connect(why) => {
+                !(self.is_refusal() || self.is_broken_off() || why.contains(NO_DESCRIPTOR))
+            }
+            other => matches!(other, ExchangeError::ConnectTimedOut | ExchangeError::TimedOut),
+        }
     }
 
     /// Whether the reason lies in this host, so that the failure says nothing about the other one.

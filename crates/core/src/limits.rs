@@ -283,6 +283,10 @@ pub const ODDITY: usize = 128;
 /// enough to be no burden, and large enough to try a hundred dead nodes within minutes.
 pub const REJOINS_AT_ONCE: usize = 8;
 
+/// Members of the snapshot that are probed at the same time after a start, in addition to [`DIALED_STREAMS`]. Each probe
+/// holds a socket for a few seconds, and all streams together must stay well below the usual limit of 1,024 descriptors.
+pub(crate) const SWEPT_AT_ONCE: usize = 256;
+
 /// Hosts that have recently answered a discovery question. This is more than one network segment holds, and a flood of
 /// invented answers costs less than 100 KiB (gossip.md 16).
 pub const MDNS_HOSTS: usize = 1024;

@@ -18,7 +18,7 @@ use crate::snapshot::Details;
 use crate::swim::{Extent, Swim, send_to_native};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use crate::wire::message::{Absent, Absentees, Cause, JoinIntent, Message, SerfMessage};
+use crate::wire::message::{Absent, Absentees, Alive, Cause, JoinIntent, Message, SerfMessage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use xxhash_rust::xxh64::xxh64;
@@ -104,13 +104,21 @@ impl Serf {
     }
 
     /// Takes the words behind a state whose member clock shows `clock`. They must be taken before its intents.
-    pub(super) fn merge_absentees(&mut self, Absentees(all): &Absentees<'_>, clock: u64, cx: &mut Cx<'_>) {
+    /// `restarting` has the addresses and tags that go with announced restarts.
+    pub(super) fn merge_absentees(
+        &mut self,
+        Absentees(all): &Absentees<'_>,
+        restarting: &[Alive<'_>],
+        clock: u64,
+        cx: &mut Cx<'_>,
+    ) {
         if !self.settings.knows_absences {
             return;
         }
         for absent in all.iter().filter(|absent| absent.ltime < clock) {
             if *absent.node != *self.home.name {
                 self.changing(absent.node, cx, |serf, cx| {
+                    serf.adopt_restarting(absent, restarting, cx);
                     // Without its absence the member would have failed, until the intents of this state are merged.
                     if absent.cause == Cause::Leave && serf.members.phase(absent.node).is_open() {
                         let said = Said { ltime: absent.ltime, by: By::Message };
@@ -144,15 +152,19 @@ impl Serf {
         }
     }
 
+    /// Whether this announcement is later than everything that is known about its member.
+    pub(super) fn is_latest(&self, absent: &Absent<'_>) -> bool {
+        let rank = |ltime, cause| (ltime, cause != Cause::Leave);
+        let is_older = |known: &Word| rank(known.ltime, known.cause) < rank(absent.ltime, absent.cause);
+        self.members.entry(absent.node).is_none_or(|(_, entry)| !entry.has_joined_after(absent.ltime))
+            && self.absences.words.get(absent.node).is_none_or(is_older)
+    }
+
     /// Takes a word if it is the latest one. `shutdown` is the phase in which a shutdown begins.
     pub(super) fn hear_absent(&mut self, absent: &Absent<'_>, shutdown: Phase, cx: &mut Cx<'_>) {
         let Absent { ltime, node, cause, within_ms } = *absent;
         let Some((_, entry)) = self.members.entry(node) else { return };
-        let rank = |ltime, cause| (ltime, cause != Cause::Leave);
-        let known = self.absences.words.get(node);
-        if entry.has_joined_after(ltime)
-            || known.is_some_and(|known| rank(known.ltime, known.cause) >= rank(ltime, cause))
-        {
+        if !self.is_latest(absent) {
             return;
         }
         let within = Duration::from_millis(within_ms);
@@ -266,6 +278,11 @@ impl Serf {
                 })
             });
         Absentees(told.collect())
+    }
+
+    /// Names of the members that are restarting, sorted.
+    pub(super) fn restarting(&self) -> impl Iterator<Item = &Text> {
+        self.absences.words.keys().filter(|name| self.members.phase(name) == Phase::Restarting)
     }
 
     /// Fingerprints of the open absences, by name. With them a comparison finds a word that one side has missed.

@@ -49,7 +49,7 @@ impl Serf {
             events: slots.collect(),
         };
         encode_serf(&SerfMessage::PushPull(state), out);
-        native::encode_absentees(&self.absentees(extent, now), out);
+        native::encode_trailer(&self.absentees(extent, now), &self.testimony(extent, now), out);
     }
 
     /// Merges a peer's state. Nothing of it is gossiped, because every node gets it by exchanges of its own.
@@ -90,8 +90,10 @@ impl Serf {
         self.beginning.end();
         let times = std::mem::take(&mut state.status_ltimes);
         self.members.share(times.iter().map(|(name, _)| *name));
-        self.merge_absentees(&native::decode_absentees(rest), state.ltime, cx);
+        let (absentees, testimony) = native::decode_trailer(rest);
+        self.merge_absentees(&absentees, &testimony.restarting, state.ltime, cx);
         self.merge_intents(times, &state.left_members, cx);
+        self.merge_failures(&testimony.failed, cx);
         // They come in the order of the peer's ring, which may begin at any time.
         state.events.sort_by_key(|slot| slot.ltime);
         for EventSlot { ltime, events } in &state.events {

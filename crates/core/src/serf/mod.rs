@@ -39,19 +39,20 @@ mod rejoining;
 mod ring;
 mod rotation;
 mod sequence;
+mod settings;
 mod snapshot_writer;
+mod sweep;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 pub(crate) use self::approach::Answers;
 use self::conflict::Tenure;
 use crate::Stats;
 use crate::broadcast::{SerfQueue, Spoken, Token};
 use crate::config::Config;
-use crate::crypto::Version;
 use crate::cx::Cx;
 use crate::io::Outbox;
-use crate::limits;
 use crate::member::{Member, MemberEventKind, Status};
 use crate::metric::Metric;
 use crate::note::Note;
@@ -75,35 +76,26 @@ use key_handover::Newcomers;
 use keys::UnsavedKeyrings;
 use latecomer::Latecomer;
 use leaving::Leaving;
+use members::MemberSnapshot;
 pub(crate) use members::Members;
-use members::{MemberSnapshot, Timeouts};
 use mentions::Mentions;
 use presence::Source;
 use reaping::Pruning;
 use rejoining::Rejoining;
 use rotation::Rotation;
 use sequence::Sequence;
+use settings::Settings;
 use snapshot_writer::SnapshotWriter;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-
-/// Time for which intents about unknown names are remembered (gossip.md 17.2).
-const INTENT_TIMEOUT: Duration = Duration::from_mins(5);
+use sweep::Sweep;
+use witness::Witness;
 
 /// Time between two checks of a long queue (gossip.md 13.18).
 const QUEUE_CHECK: Duration = Duration::from_secs(30);
 
 /// Depth from which a queue counts as long (gossip.md 13.18).
 const QUEUE_WARNING: usize = 128;
-
-/// Shortest time between two attempts to reach a failed member. Without a pause the attempts would never end.
-const RECONNECT_INTERVAL_MIN: Duration = Duration::from_secs(1);
-
-/// Shortest time for a knock. Without one a node that has no room for a connection would try again for ever.
-const KNOCK_TIMEOUT_MIN: Duration = Duration::from_millis(10);
-
-/// Bytes that a message of this layer needs in a packet in addition to its own (gossip.md 4.8).
-const PACKET_OVERHEAD: usize = 3;
 
 /// Deadlines of this layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,67 +128,10 @@ enum Due {
     Latecomer,
     /// The next members that are told of this node's absence.
     Departure,
-}
-
-/// The settings that this layer needs.
-#[derive(Clone, Debug)]
-struct Settings {
-    protocol: u8,
-    gossip_interval: Duration,
-    probe_interval: Duration,
-    probe_timeout: Duration,
-    /// Time that a knock waits for the host of a member that is being restarted.
-    knock_timeout: Duration,
-    knows_absences: bool,
-    /// Length of the longest message that fits into a gossip packet.
-    gossip_room: usize,
-    user_event_size_limit: usize,
-    long_event_size_limit: usize,
-    query_size_limit: usize,
-    query_response_size_limit: usize,
-    broadcast_timeout: Duration,
-    leave_propagate_delay: Duration,
-    reconnect_interval: Duration,
-    timeouts: Timeouts,
-    name_conflict_resolution: bool,
-    name_tenure: Duration,
-    keyring_file: bool,
-}
-
-impl Settings {
-    fn new(config: &Config) -> Settings {
-        let label = if config.label.is_empty() { 0 } else { 2 + config.label.len() };
-        let encryption = if config.keyring.is_some() { Version::Plain.overhead() } else { 0 };
-        let overhead = 2 + label + encryption + PACKET_OVERHEAD;
-        Settings {
-            protocol: config.protocol,
-            gossip_interval: config.profile.gossip_interval,
-            probe_interval: config.profile.probe_interval,
-            probe_timeout: config.profile.probe_timeout,
-            knock_timeout: (config.profile.failure_after / knocking::SILENT)
-                .max(config.profile.probe_timeout)
-                .max(KNOCK_TIMEOUT_MIN),
-            knows_absences: config.versions().know_absences(),
-            gossip_room: config.udp_buffer_size.saturating_sub(overhead),
-            user_event_size_limit: config.user_event_size_limit.min(limits::USER_EVENT),
-            long_event_size_limit: config.long_event_size_limit.min(limits::LONG_EVENT),
-            query_size_limit: config.query_size_limit.min(limits::USER_EVENT),
-            query_response_size_limit: config
-                .query_response_size_limit
-                .min(limits::DATAGRAM - label - encryption - USER_KIND),
-            broadcast_timeout: config.broadcast_timeout,
-            leave_propagate_delay: config.leave_propagate_delay,
-            reconnect_interval: config.reconnect_interval.max(RECONNECT_INTERVAL_MIN),
-            timeouts: Timeouts {
-                failed: config.reconnect_timeout,
-                left: config.tombstone_timeout,
-                intents: INTENT_TIMEOUT,
-            },
-            name_conflict_resolution: config.name_conflict_resolution,
-            name_tenure: config.name_tenure,
-            keyring_file: config.keyring_file,
-        }
-    }
+    /// The next probes of the members that are still awaited.
+    Sweep,
+    /// The next comparison with a member that may know more about them.
+    Inquiry,
 }
 
 /// A time in which this layer has nothing to do.
@@ -240,6 +175,8 @@ pub(crate) struct Serf {
     delivery: Delivery,
     snapshot: SnapshotWriter,
     rejoining: Rejoining,
+    sweep: Sweep,
+    witness: Witness,
     /// Contents of the snapshot until the first input, with notes that are reported before everything else.
     past: Option<Box<Restored>>,
     timers: Timers<Due>,
@@ -292,6 +229,8 @@ impl Serf {
             delivery: Delivery::new(config.coalesce),
             snapshot: SnapshotWriter::new(config, &restored, now),
             rejoining: Rejoining::new(&restored, &config.name, home_addr),
+            sweep: Sweep::default(),
+            witness: Witness::default(),
             past: None,
             timers: Timers::new(),
             rival: Rival::default(),
@@ -371,8 +310,12 @@ impl Serf {
     /// Handles a notice of the membership layer.
     pub(crate) fn on_notice(&mut self, notice: Notice, swim: &mut Swim, cx: &mut Cx<'_>) {
         match notice {
-            Notice::Joined(node) => self.on_joined(&swim.table().get(node).identity, cx),
+            Notice::Joined(node) => {
+                self.witness.on_contact(cx.now);
+                self.on_joined(&swim.table().get(node).identity, cx);
+            }
             Notice::Gone(node) => {
+                self.check_for_partition(swim.table().get(node).state, swim, cx.now);
                 self.on_lost(&swim.table().get(node).identity, cx);
                 self.wait_for_nobody(swim, cx);
             }
@@ -385,6 +328,7 @@ impl Serf {
                 let was_back = self.has_returned();
                 self.merge_state(&state, join, cx);
                 self.catch_up(cx.now);
+                self.sweep_after_contact(swim, cx.now);
                 if self.has_returned() && !was_back {
                     swim.renew(cx);
                 }
@@ -392,6 +336,7 @@ impl Serf {
             Notice::Peeked { purpose, to, nodes } => self.on_peeked((to, purpose), &nodes, swim, cx),
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
             Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, cx),
+            Notice::Swept { node, result } => self.on_swept(&node, &result, swim, cx),
             Notice::User(body) => self.on_message(None, &body, cx),
             Notice::ExchangeDone { purpose: Purpose::Join(number), to, result } => {
                 self.on_join_exchange(number, to, result, cx);
@@ -427,6 +372,8 @@ impl Serf {
                 Due::Rotation => self.rotate_on(swim, cx),
                 Due::Absence => self.on_absence_due(swim, cx),
                 Due::Latecomer => self.on_latecomer_due(cx),
+                Due::Sweep => self.on_sweep_due(swim, cx),
+                Due::Inquiry => self.on_inquiry_due(swim, cx),
                 Due::Departure => self.on_departure_due(cx),
             }
         }

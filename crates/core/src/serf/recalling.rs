@@ -2,11 +2,13 @@
 //!
 //! A node that starts has the members of before in its table, with their tags, so that nothing that follows the members
 //! sees fewer of them because this node was restarted. Those that had failed or were away still are, with their times.
-//! Others are alive until they answer or fail. What other nodes know of them counts more. The application hears of a
-//! member when it is found, as in any other life; of one that is given up it hears that it was there and has failed.
+//! Others are alive until they answer or fail. The view of a [running member](super::witness) overrides the snapshot.
+//! The application hears of a member when it is found, as in any other life; of one that is given up it hears that it was
+//! there and has failed.
 //!
 //! A host that refuses a connection lives: its agent may be being restarted too. One that is silent has failed, but only
-//! if this node hears others. The invariant: a member that is awaited is looked for ([`rejoining`](super::rejoining)).
+//! if this node hears others. The invariant: a member that is awaited is looked for ([`rejoining`](super::rejoining),
+//! [`sweep`](super::sweep)).
 
 use super::Serf;
 use super::entry::{Memory, Phase};
@@ -22,7 +24,7 @@ use crate::wire::message::Cause;
 use std::net::SocketAddr;
 
 /// Time for which a node that hears nobody waits for others that are silent. A host may be up minutes before its network.
-const LONELY: Duration = Duration::from_mins(5);
+pub(super) const LONELY: Duration = Duration::from_mins(5);
 
 /// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
 const FIRST_DATE: u64 = 1_577_836_800;
@@ -67,6 +69,8 @@ impl Serf {
             }
         }
         cx.broadcasts.serf_members = self.members.len();
+        self.witness.recalled = cx.now;
+        self.sweep_soon(cx.now);
     }
 
     /// Number of members of an earlier life that have neither been found nor given up.

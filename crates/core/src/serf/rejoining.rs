@@ -86,8 +86,9 @@ impl Rejoining {
         let count = if self.is_first_round && !self.is_back { 1 } else { limits::REJOINS_AT_ONCE };
         let count = count.min(self.waiting.len());
         self.untried = self.untried.saturating_sub(count);
+        let under_way = self.trying.len();
         self.trying.extend(self.waiting.drain(..count));
-        self.trying.iter()
+        self.trying[under_way..].iter()
     }
 
     /// Removes a node whose attempt has ended, and returns it.
@@ -145,6 +146,20 @@ impl Serf {
             }
             self.approach(addr, Purpose::Rejoin, swim, cx);
         }
+    }
+
+    /// Lets a node skip the queue, because an agent answers at its address.
+    pub(super) fn rejoin_first(&mut self, name: &Text, swim: &mut Swim, cx: &mut Cx<'_>) {
+        let Rejoining { waiting, trying, .. } = &mut self.rejoining;
+        let at = waiting.iter().position(|(known, _)| known == name);
+        let Some((name, addr)) = at.and_then(|at| waiting.remove(at)) else { return };
+        // A whole round of attempts may be waiting for its timeout.
+        if trying.len() >= 2 * limits::REJOINS_AT_ONCE {
+            return waiting.push_front((name, addr));
+        }
+        trying.push((name.clone(), addr));
+        cx.note(Note::Rejoining { name, addr });
+        self.approach(addr, Purpose::Rejoin, swim, cx);
     }
 
     /// Records that this node has found another one, or was found. Members that had failed are tried like all others.

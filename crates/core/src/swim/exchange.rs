@@ -44,6 +44,8 @@ pub(super) struct Streams {
     open: BTreeMap<StreamId, Stream>,
     /// Number of open streams that peers opened.
     accepted: usize,
+    /// Number of open streams with [`Role::Sweep`]. They have a limit of their own, so that they delay no exchange.
+    sweeping: usize,
     /// Exchanges that wait until a stream may be opened.
     waiting: VecDeque<(SocketAddr, Role)>,
     /// Number of streams that this node has opened since its start.
@@ -82,11 +84,13 @@ pub(super) enum Role {
     Letter(Box<[u8]>),
     /// This node pings the peer: for a probe or a test, or as a [knock](Swim::knock) of the layer above.
     Ping { node: Text, sequence: u32, is_knock: bool },
+    /// This node pings the address that it remembers for a node. The ping has no names, because a stranger may be there.
+    Sweep { node: Text, sequence: u32 },
 }
 
 impl Streams {
     pub(super) fn has_room(&self) -> bool {
-        self.open.len() - self.accepted < limits::DIALED_STREAMS
+        self.open.len() - self.accepted - self.sweeping < limits::DIALED_STREAMS
     }
 
     /// Whether this stream may hold so many more bytes.
@@ -170,7 +174,7 @@ impl Swim {
         // Result of the exchange, if it is over.
         let mut over = None;
         match &stream.role {
-            Role::Ping { .. } | Role::Hearing | Role::Letter(_) | Role::Peek(_) => {}
+            Role::Ping { .. } | Role::Sweep { .. } | Role::Hearing | Role::Letter(_) | Role::Peek(_) => {}
             Role::PushPull(purpose) => self.write_state(id, None, purpose.is_some(), user_state, cx),
             Role::Comparing { .. } => self.write_summary(id, user_state, cx),
             Role::Telling(extent) => {
@@ -246,6 +250,14 @@ impl Swim {
             self.dial(to, Role::Ping { node, sequence, is_knock: true }, end, cx);
         }
         has_room
+    }
+
+    /// Checks whether any agent answers at the address of a node. The layer above gets [`Notice::Swept`] by `end`, and
+    /// keeps to [`limits::SWEPT_AT_ONCE`].
+    pub(crate) fn sweep(&mut self, to: SocketAddr, node: Text, end: Instant, cx: &mut Cx<'_>) {
+        let sequence = self.next_sequence();
+        self.streams.sweeping += 1;
+        self.dial(to, Role::Sweep { node, sequence }, end, cx);
     }
 
     /// Sends messages that fit into no datagram, as far as streams may be opened.
@@ -329,6 +341,10 @@ impl Swim {
                 write(id, cx, |plain| native::encode_stream(&letter, plain));
                 cx.out.close(id);
                 self.finish(id, Ok(()), cx);
+            }
+            Role::Sweep { sequence, .. } => {
+                let ping = Ping { seq: *sequence, ..Ping::default() };
+                write(id, cx, |plain| encode_stream_ping(&ping, plain));
             }
             Role::Ping { node, sequence, .. } => {
                 let ping =
@@ -422,7 +438,11 @@ impl Swim {
                 self.answer_stream_ping(id, &stream, &ping, cx);
                 Ok(())
             }
-            (Ok(StreamMessage::Ack(ack)), Role::Ping { sequence, .. }) if ack.seq == *sequence => Ok(()),
+            (Ok(StreamMessage::Ack(ack)), Role::Ping { sequence, .. } | Role::Sweep { sequence, .. })
+                if ack.seq == *sequence =>
+            {
+                Ok(())
+            }
             (
                 Ok(StreamMessage::Err(text)),
                 Role::PushPull(_) | Role::Peek(_) | Role::Comparing { .. } | Role::Ping { .. },
@@ -502,6 +522,10 @@ impl Swim {
             (Role::Letter(_) | Role::Peek(_), Ok(())) => {}
             (Role::Peek(purpose), result) => {
                 cx.notices.push(Notice::ExchangeDone { purpose, to: peer, result });
+            }
+            (Role::Sweep { node, .. }, result) => {
+                self.streams.sweeping -= 1;
+                cx.notices.push(Notice::Swept { node, result });
             }
             (Role::Ping { node, is_knock: true, .. }, result) => {
                 cx.notices.push(Notice::Knocked { node, result });

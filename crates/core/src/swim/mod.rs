@@ -35,6 +35,7 @@ pub(crate) use self::compare::{Extent, Sums, group};
 pub(crate) use self::exchange::Purpose;
 pub use self::rules::State;
 pub(crate) use self::table::{Entry, MemberIdx, Table};
+pub(crate) use self::verify::admit;
 
 use self::awareness::Awareness;
 use self::calls::Calls;
@@ -134,6 +135,8 @@ pub(crate) enum Notice {
         /// Whether it has answered.
         result: Result<(), ExchangeError>,
     },
+    /// A [probe of a remembered address](Swim::sweep) is over.
+    Swept { node: Text, result: Result<(), ExchangeError> },
     /// A join or reconnect is over.
     ExchangeDone {
         /// Purpose that was given to [`Swim::exchange`].
@@ -220,6 +223,8 @@ pub(crate) struct Swim {
     deck: Deck,
     awareness: Awareness,
     roll_call: RollCall,
+    /// Time at which a host last refused a datagram, which proves that the network works.
+    pub(crate) last_refusal: Option<Instant>,
     /// Running probes for other nodes. The list is short, or at least bounded, and keeps its memory.
     relays: Vec<Relay>,
     streams: Streams,
@@ -269,6 +274,7 @@ impl Swim {
             probe: None,
             probe_missed: false,
             roll_call: RollCall::default(),
+            last_refusal: None,
             relays: Vec::new(),
             streams: Streams::default(),
             calls: Calls::default(),
@@ -319,6 +325,7 @@ impl Swim {
         self.on_probe_refused(by, cx);
         self.on_check_refused(by, cx);
         self.roll_call.refused(by);
+        self.last_refusal = Some(cx.now);
     }
 
     /// Does everything that is due.
@@ -466,11 +473,6 @@ impl Swim {
             1 => self.has_company() && !self.table.find(&self.name).is_some_and(is_live),
             _ => true,
         }
-    }
-
-    /// Whether less than half of the other members have answered when this node asked them.
-    pub(crate) fn hears_few(&self) -> bool {
-        self.roll_call.found_few()
     }
 
     /// A live member that does not speak the native dialect.

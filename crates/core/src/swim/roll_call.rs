@@ -58,6 +58,11 @@ impl RollCall {
 }
 
 impl Swim {
+    /// Whether less than half of the other members have answered when this node asked them.
+    pub(crate) fn hears_few(&self) -> bool {
+        self.roll_call.found_few()
+    }
+
     /// Begins to ask others after a failed probe, unless that goes on already.
     pub(super) fn call_the_roll(&mut self, cx: &mut Cx<'_>) {
         if self.timers.contains(Timer::RollCall) || !self.checks_suspects() {

@@ -44,6 +44,15 @@ impl Swim {
         self.dial(with, Role::Comparing { groups }, cx.now + self.profile.tcp_timeout, cx);
     }
 
+    /// Compares knowledge with a random live node, if that one speaks the native dialect and exchanges are enabled.
+    pub(crate) fn compare_with_any(&mut self, cx: &mut Cx<'_>) {
+        if !self.profile.push_pull_interval.is_zero()
+            && let Some(Peer { addr, dialect: Dialect::Native }) = self.random_peer(cx)
+        {
+            self.compare_with(addr, cx);
+        }
+    }
+
     /// Makes this node ask another one soon after a join. When many nodes join at the same time, the first node that is
     /// asked knows few of them yet, and gossip alone misses some. A comparison costs little, so it comes as soon as new
     /// messages have had time to arrive. A whole state is exchanged within one interval.

@@ -21,7 +21,7 @@ const CURRENT: u8 = 2;
 const SERF: RangeInclusive<u8> = 2..=5;
 
 /// Returns the address and the vector of a node that can be a member, or the reason why it cannot.
-pub(super) fn admit(alive: &Alive<'_>) -> Result<(WireAddr, Versions), &'static str> {
+pub(crate) fn admit(alive: &Alive<'_>) -> Result<(WireAddr, Versions), &'static str> {
     if alive.node.is_empty() {
         return Err("it has no name");
     }

@@ -9,7 +9,7 @@
 //! that understand only that.
 
 use super::Dialect;
-use super::message::{Absentees, Message, SerfMessage, StreamMessage};
+use super::message::{Absentees, Alive, Message, SerfMessage, StreamMessage};
 use super::serf::{DecodeError, Fault};
 use crate::coordinate::Coordinate;
 use crate::limits;
@@ -82,8 +82,34 @@ pub fn encode_absentees(absentees: &Absentees<'_>, out: &mut Vec<u8>) {
 
 /// Decodes the bytes behind a state. Anything else than a list of absent members means nothing there.
 pub fn decode_absentees(rest: &[u8]) -> Absentees<'_> {
-    let list = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::from_bytes(body).ok());
-    list.unwrap_or_default()
+    decode_trailer(rest).0
+}
+
+/// What the sender of a state knows about members that are not among its live nodes (native.md 10).
+#[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
+pub(crate) struct Testimony<'a> {
+    /// Names of the members that have failed.
+    #[serde(borrow)]
+    pub(crate) failed: Vec<&'a [u8]>,
+    /// Last address and tags of the members that are restarting, sorted by name. The incarnations are 0.
+    #[serde(borrow)]
+    pub(crate) restarting: Vec<Alive<'a>>,
+}
+
+/// Appends everything that follows a state. Release 0.3 reads the absent members and ignores the rest.
+pub(crate) fn encode_trailer(absentees: &Absentees<'_>, testimony: &Testimony<'_>, out: &mut Vec<u8>) {
+    if *testimony == Testimony::default() {
+        return encode_absentees(absentees, out);
+    }
+    out.push(VERSION);
+    append(&(absentees, testimony), out);
+}
+
+/// Decodes the bytes behind a state. A part that is missing or malformed is empty.
+pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, Testimony<'_>) {
+    let first = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::take_from_bytes(body).ok());
+    let (absentees, rest) = first.unwrap_or_default();
+    (absentees, postcard::from_bytes(rest).unwrap_or_default())
 }
 
 /// Decodes a stream message after the version byte.
@@ -284,6 +310,19 @@ mod tests {
                 serf::encode(&message, &mut in_serf);
                 prop_assert!(serf::decode(&in_serf).is_ok());
             }
+        }
+    }
+
+    #[test]
+    fn a_testimony_follows_the_list_that_earlier_releases_read() {
+        let testimony = Testimony { failed: vec![b"a"], restarting: Vec::new() };
+        let mut bytes = Vec::new();
+        encode_trailer(&Absentees::default(), &testimony, &mut bytes);
+        assert_eq!(bytes, [VERSION, 0, 1, 1, b'a', 0]);
+        assert_eq!(postcard::from_bytes(&bytes[1..]), Ok(Absentees::default()));
+        assert_eq!(decode_trailer(&bytes).1, testimony);
+        for cut in 0..bytes.len() {
+            assert_eq!(decode_trailer(&bytes[..cut]).1, Testimony::default(), "{cut}");
         }
     }
 }

@@ -185,7 +185,7 @@ fn a_join_by_hand_ends_it() {
     // It may be being restarted too, and is tried for half a minute.
     let attempt = "Attempting re-join to previously known node: node5: 10.0.0.6:7946";
     let failed = "Failed to re-join any previously known node";
-    assert_eq!(said(&lab, again), [attempt, failed, attempt, attempt, attempt, attempt, attempt]);
+    assert_eq!(said(&lab, again), [attempt, failed, attempt, attempt, attempt, attempt]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod a_node_that_slept_judges_nobody;
 mod a_query_ends_when_everybody_has_answered;
 mod a_query_reaches_nearly_everybody;
 mod a_restart_is_no_farewell;
+mod a_running_member_overrides_the_snapshot;
 mod a_snapshot_is_written_in_time_and_stays_small;
 mod a_snapshot_survives_damage;
 mod a_state_is_taken_or_refused;

@@ -73,11 +73,8 @@ fn until_a_member_that_died_meanwhile_has_failed() {
         // The others have called it failed, and say nothing of it any more.
         lab.run_for(Duration::from_mins(3));
         let again = lab.restart(2, keeper(2));
-        lab.run_for(2 * SECOND);
         assert_eq!(lab.status(again, "node3"), Status::Alive);
-        assert_eq!(lab.node(again).awaited(), 1, "the others are found");
-        let limit = if is_silent { 12 * SECOND } else { 40 * SECOND };
-        lab.run_until("it has failed", limit, |lab| lab.status(again, "node3") == Status::Failed);
+        lab.run_until("it has failed", SECOND, |lab| lab.status(again, "node3") == Status::Failed);
         assert_eq!(lab.node(again).awaited(), 0);
         lab.run_for(3 * SECOND);
         let told = kinds(&lab.take_events(again));

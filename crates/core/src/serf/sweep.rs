@@ -1,0 +1,128 @@
+//! Probes all [awaited](super::recalling) members of the snapshot at the same time (native.md 10).
+//!
+//! An attempt to [rejoin](super::rejoining) costs two whole states or a TCP timeout, so only a few run at once. A probe is
+//! one short ping over TCP, which tells a refusal from silence also where ICMP is filtered. A node that is alone learns
+//! from it whom to try first, and nothing else: its own network may be down. Once it has reached its cluster, it gives up
+//! the members that are unreachable. Most starts are over before the first probe.
+//!
+//! The invariant: at most one probe of a member is under way.
+
+use super::entry::Memory;
+use super::recalling::LONELY;
+use super::{Due, Serf, knocking};
+use crate::cx::Cx;
+use crate::exchange_error::ExchangeError;
+use crate::limits;
+use crate::swim::Swim;
+use crate::text::Text;
+use crate::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    /// Members that wait for room.
+    queue: Vec<Text>,
+    /// Members that are being probed, and since when.
+    probing: BTreeMap<Text, Instant>,
+    /// Time at which the first state of another node arrived.
+    contact: Option<Instant>,
+    /// Whether the timer is set for a sweep before the periodic one.
+    is_soon: bool,
+}
+
+impl Serf {
+    /// Plans a sweep for the members that are still awaited when answers and gossip have had time to arrive.
+    pub(super) fn sweep_soon(&mut self, now: Instant) {
+        if self.awaited() > 0 && !std::mem::replace(&mut self.sweep.is_soon, true) {
+            self.timers.set(Due::Sweep, now + self.settings.knock_timeout);
+        }
+    }
+
+    /// Handles the arrival of a state. After the first one of another node, failed probes count.
+    pub(super) fn sweep_after_contact(&mut self, swim: &Swim, now: Instant) {
+        if self.sweep.contact.is_none() && swim.others_live() {
+            self.sweep.contact = Some(now);
+            self.sweep_soon(now);
+            self.plan_inquiry(now);
+        }
+    }
+
+    fn plan_inquiry(&mut self, now: Instant) {
+        let is_early = self.sweep.contact.is_some_and(|contact| now < contact + limits::RESTART);
+        if is_early && self.awaited() > 0 {
+            self.timers
+                .set(Due::Inquiry, now + self.settings.probe_interval.max(self.settings.knock_timeout));
+        }
+    }
+
+    /// Asks the cluster again about the awaited members. One that was only suspect in the first state may have failed since,
+    /// and the membership layer ignores gossip about nodes that it has not found.
+    pub(super) fn on_inquiry_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        if self.awaited() > 0 && self.leaving.is_here() {
+            swim.compare_with_any(cx);
+            self.plan_inquiry(cx.now);
+        }
+    }
+
+    /// Begins a sweep, and plans the next one. One is due when members that refuse connections have had their time.
+    pub(super) fn on_sweep_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        self.sweep.is_soon = false;
+        let uptime = cx.now.since(self.started);
+        if self.awaited() == 0 || !self.leaving.is_here() || (uptime >= LONELY && !swim.others_live()) {
+            return;
+        }
+        if self.sweep.queue.is_empty() {
+            let awaited = self.members.entries().filter(|(_, entry)| entry.memory != Memory::Found);
+            self.sweep.queue = awaited.map(|(identity, _)| identity.name().into()).collect();
+        }
+        self.probe_queued(swim, cx);
+        let from = if uptime < limits::RESTART { self.started } else { cx.now };
+        self.timers.set(Due::Sweep, from + limits::RESTART);
+    }
+
+    fn probe_queued(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        let end = cx.now + self.settings.knock_timeout.saturating_mul(knocking::SILENT);
+        while self.sweep.probing.len() < limits::SWEPT_AT_ONCE {
+            let Some(name) = self.sweep.queue.pop() else { return };
+            let Some((identity, _)) = self.members.get(&name) else { continue };
+            if self.awaits(&name) && !self.sweep.probing.contains_key(&name) {
+                swim.sweep(identity.socket_addr(), name.clone(), end, cx);
+                self.sweep.probing.insert(name, cx.now);
+            }
+        }
+    }
+
+    /// Handles the result of a probe.
+    pub(super) fn on_swept(
+        &mut self,
+        name: &Text,
+        result: &Result<(), ExchangeError>,
+        swim: &mut Swim,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(began) = self.sweep.probing.remove(name) else { return };
+        if !self.leaving.is_here() {
+            return;
+        }
+        let contact = self.sweep.contact.filter(|_| swim.others_live() && !swim.hears_few());
+        match (result, contact) {
+            _ if !self.awaits(name) => {}
+            (Ok(()), _) => self.rejoin_first(name, swim, cx),
+            (Err(why), Some(contact)) if why.is_unreachable() => {
+                // Another node knows the member and reports no failure. All hosts may be booting, some more slowly.
+                let is_shared = self.members.memory(name) == Memory::Shared;
+                let patience = if is_shared { self.settings.tcp_timeout } else { Duration::ZERO };
+                if began >= contact && cx.now.since(contact) >= patience {
+                    self.give_up(name, true, cx);
+                } else {
+                    self.sweep_soon(cx.now);
+                }
+            }
+            (Err(why), Some(_)) if why.is_refusal() || why.is_broken_off() => {
+                self.on_missed(name, why, true, cx);
+            }
+            (Err(_), _) => {}
+        }
+        self.probe_queued(swim, cx);
+    }
+}
