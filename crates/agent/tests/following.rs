@@ -229,6 +229,60 @@ fn nothing_is_written_before_the_cluster_is_reached() {
     assert_eq!(alone.nodes[0].files.len(), 1, "who looks for nobody is a cluster");
 }
 
+/// Starts a load balancer whose snapshot names `beta` and `gamma`, and `more`. Its file is that of the third agent.
+fn restart_balancer(cluster: &mut Cluster, more: &str) -> usize {
+    let snapshot = format!("alive: beta 127.0.0.2:7946\nalive: gamma 127.0.0.3:7946\n{more}");
+    let at = cluster.add(follower(&[balancer()]), Restored::parse(snapshot.as_bytes(), false));
+    cluster.nodes[at].files = cluster.nodes[2].files.clone();
+    cluster.begin(at);
+    at
+}
+
+#[test]
+fn a_member_that_failed_while_the_agent_was_down_is_out_at_once() {
+    let mut cluster = three(&[balancer()]);
+    let delta = cluster.start(native("delta", 4), Restored::default());
+    cluster.join(delta, 0);
+    cluster.pass(SECOND * 5);
+    cluster.nodes[2].exit = Some(1);
+    cluster.pass(SECOND * 20);
+    cluster.nodes[1].exit = Some(1);
+    cluster.pass(SECOND * 60);
+    assert_eq!(cluster.nodes[2].files["/lb.cfg"], "alpha beta delta gamma\n");
+    let at = restart_balancer(&mut cluster, "");
+    cluster.pass(SECOND * 2);
+    assert_eq!(cluster.nodes[at].files["/lb.cfg"], "alpha beta delta\n");
+}
+
+#[test]
+fn an_awaited_member_keeps_its_place_and_holds_up_nobody() {
+    let mut cluster = three(&[balancer()]);
+    cluster.nodes[2].exit = Some(1);
+    let at = restart_balancer(&mut cluster, "alive: slow 127.0.0.9:7946\n# tags: slow /4Gkcm9sZaN3ZWI=\n");
+    cluster.pass(SECOND * 3);
+    cluster.client(0, 1);
+    cluster.request(0, 1, 2, &Request::Drain(Drain::default()));
+    cluster.pass(SECOND * 2);
+    assert_eq!(cluster.nodes[at].agent.node().awaited(), 1);
+    assert_eq!(cluster.nodes[at].files["/lb.cfg"], "alpha gamma slow\n");
+}
+
+/// Without its tags an awaited member would drop out of files that select by tag.
+#[test]
+fn a_snapshot_without_tags_holds_files_only_in_a_cluster_that_has_tags() {
+    for (has_tags, expected) in [(true, "alpha beta gamma\n"), (false, "alpha beta gamma slow\n")] {
+        let mut cluster = three(&[balancer()]);
+        cluster.nodes[2].exit = Some(1);
+        if has_tags {
+            cluster.client(0, 1);
+            cluster.request(0, 1, 2, &Request::Drain(Drain::default()));
+        }
+        let at = restart_balancer(&mut cluster, "alive: slow 127.0.0.9:7946\n");
+        cluster.pass(SECOND * 5);
+        assert_eq!(cluster.nodes[at].files["/lb.cfg"], expected);
+    }
+}
+
 /// Its own address answers, as it does on a host whose network is not ready yet.
 #[test]
 fn who_remembers_others_waits_for_them() {

@@ -39,7 +39,7 @@ timers! {
             agent.invoker.on_contact(contact, cx);
         }
     },
-    agent.follower.deadline() => agent.follower.on_tick(agent.certainty.doubt(), cx),
+    agent.follower.deadline() => agent.follower.on_tick(agent.certainty.doubt_for_files(), cx),
     agent.work.deadline(agent.clock) => agent.work.on_tick(agent.heed.asking.awaits_work(), cx),
     None => agent.exec.asking.on_tick(cx),
     agent.exec.running.deadline() => agent.exec.running.on_tick(cx),

@@ -1,8 +1,8 @@
 //! Whether this agent sees its cluster, so that what it knows of the members can be trusted.
 //!
 //! An agent that has not yet found the members that it is to join knows only itself, and one that is cut off takes all
-//! others for failed. One that was restarted knows the members of before, and not yet which of them are still there. In
-//! all these cases a file or a name made of its members would be wrong. An agent that is cut off hears
+//! others for failed. In both cases a file or a name made of its members would be wrong. One that was restarted
+//! knows the members of before, and uses them for files and names as soon as any member has answered. An agent that is cut off hears
 //! nothing before the first member counts as failed, because a suspicion lasts longer than [`SILENT_PROBES`] probes. If
 //! there was only one other member, its failure looks the same, and is believed. An agent whose packets are all refused
 //! by its own host hears the others, and takes them for failed because they cannot hear it. An agent on the smaller side of
@@ -67,6 +67,10 @@ pub(crate) struct Certainty {
     awaits: bool,
     /// Whether their tags are known meanwhile. The snapshots of earlier releases have none.
     recalls_tags: bool,
+    /// Whether a file would lose them, because the snapshot has no tags and this cluster uses some.
+    lacks_tags: bool,
+    /// State of the member table at which that was last checked; `None` if the snapshot has tags.
+    tags_checked: Option<u64>,
     /// Time for which silence means that this agent is cut off.
     patience: Duration,
     began: Option<Instant>,
@@ -90,6 +94,8 @@ impl Certainty {
         Certainty {
             seeks: joins || config.discover.is_some(),
             recalls_tags: !restored.details.is_empty() || config.node.tags.is_empty(),
+            lacks_tags: false,
+            tags_checked: restored.details.is_empty().then_some(0),
             first_after: (!joins).then_some(LONELY_DISCOVERY),
             remembered,
             awaits: remembered > 0,
@@ -144,6 +150,11 @@ impl Certainty {
         let now = cx.clock.now;
         let began = *self.began.get_or_insert(now);
         self.awaits = cx.node.awaited() > 0;
+        if let Some(checked) = self.tags_checked.as_mut().filter(|_| self.awaits)
+            && std::mem::replace(checked, cx.node.changes()) != cx.node.changes()
+        {
+            self.lacks_tags = cx.node.members().any(|member| !member.tags.is_empty());
+        }
         // Of a single other member the failure is believed.
         let has_lost_one = self.remembered == 1 && !self.awaits;
         if cx.node.others_live() || has_lost_one || self.first_after.is_some_and(|after| now >= began + after)
@@ -194,6 +205,12 @@ impl Certainty {
     pub(crate) fn misses_nobody(&self) -> bool {
         let is_in_contact = !(self.seeks || self.is_cut_off || self.hears_few || self.is_mute);
         is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
+    }
+
+    /// Reason why generated files must stay as they are. An awaited member is none: it keeps its place in them, while
+    /// other members come and go.
+    pub(crate) fn doubt_for_files(&self) -> Option<Doubt> {
+        self.doubt().filter(|_| self.lacks_tags || !self.misses_nobody())
     }
 
     /// Records that the start is complete.
