@@ -41,6 +41,7 @@ mod replay;
 mod restarts;
 mod resurrection;
 mod selfhood;
+mod starts;
 mod succession;
 mod suspicion;
 #[cfg(test)]
@@ -78,6 +79,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<transitions::Transitions>::default(),
         Box::<lists::Lists>::default(),
         Box::<restarts::Restarts>::default(),
+        Box::<starts::Starts>::default(),
         Box::<queries::Queries>::default(),
         Box::<names::Names>::default(),
         Box::<keys::Keys>::default(),

@@ -217,7 +217,7 @@ fn all_rules_hold_and_count() {
     world.run_for(Bounds::of(&world).agreement(), &mut court);
     court.conclude(&world);
     world.act(Deed::Return(hosts[1], Return { outage: Outage::Restart, leaves: true, pause: second }));
-    world.run_for(10 * second, &mut court);
+    world.run_for(20 * second, &mut court);
     assert_eq!(court.violation().map(ToString::to_string), None);
     for (rule, judged) in court.judged() {
         assert!(judged > 0, "nothing was held to the rule that {rule}");
