@@ -417,11 +417,8 @@ impl Swim {
                 self.take_state(&theirs, Origin::Asked(stream.peer), cx)
             }
             (Ok(StreamMessage::PushPull(theirs)), Role::Peek(purpose)) => {
-                cx.notices.push(Notice::Peeked {
-                    purpose: *purpose,
-                    to: stream.peer,
-                    nodes: self.places(&theirs),
-                });
+                let nodes = self.places(&theirs);
+                cx.notices.push(Notice::Peeked { purpose: *purpose, to: stream.peer, nodes });
                 Ok(())
             }
             (Ok(StreamMessage::Call(_)), Role::Accepted) => {
