@@ -113,6 +113,7 @@ fn an_interrupted_script_runs_again_where_it_may_and_not_for_ever() {
         let mut count = 0;
         while started(&lab) == ["x a"] {
             count += 1;
+            assert!(count <= times, "{text}");
             runs(&mut lab, 0);
             lab = start(&[text], &lab.events);
             let (id, _) = lab.adopted[0];

@@ -94,6 +94,10 @@ fn failures_that_are_told_late_are_failures() {
     let mut clock = Clock { now: agent.deadline().expect("it probes"), unix_seconds: 0, offset_seconds: 0 };
     let mut sent = Vec::new();
     while sent.len() < 2 {
+        assert!(
+            clock.now < villein_core::time::Instant::ORIGIN + Duration::from_secs(3600),
+            "no tick sends two packets"
+        );
         clock.now = clock.now.max(agent.deadline().expect("it probes"));
         agent.handle(clock, Input::Tick, &mut out);
         let target = |action| if let Action::Send { to, .. } = action { Some(to) } else { None };

@@ -1155,6 +1155,7 @@ proptest! {
 
     #[test]
     fn no_bytes_harm_the_agent_or_another_client(noise in noise(), cut in 1_usize..40, greeted: bool) {
+        lab::digest::skip();
         let mut lab = Lab::with_clients([1]);
         if greeted { lab.client(2) } else { lab.connect(2) }
         for chunk in noise.concat().chunks(cut) {

@@ -1,5 +1,6 @@
 //! Several agents on a simulated network without delay. All have the same clock; the network can be split.
 
+use super::digest::Digest;
 use super::host::Host;
 use super::{START, owner, without_time};
 use std::borrow::Cow;
@@ -21,6 +22,9 @@ use villein_rpc::Request;
 
 /// Client connection that [`Cluster::join`] uses.
 const JOINER: u64 = 9999;
+
+/// More inputs and advances of time than any test needs.
+const MAX_STEPS: u32 = 100_000;
 
 /// Settings of a node on `127.0.0.NUMBER`.
 pub(crate) fn config_of(name: &str, number: u8) -> Config {
@@ -44,6 +48,9 @@ pub(crate) struct Cluster {
     /// Maps each end of a stream to its other end.
     pipes: BTreeMap<(usize, StreamId), (usize, StreamId)>,
     accepted: u64,
+    digest: Digest,
+    /// Number of inputs and advances of time that the test has asked for.
+    steps: u32,
     /// Number of connection attempts, by address.
     pub(crate) dialed: BTreeMap<SocketAddr, usize>,
     /// Results of name lookups.
@@ -150,10 +157,21 @@ impl Cluster {
 
     /// Gives an agent one input, and performs everything that follows from it.
     pub(crate) fn give(&mut self, place: usize, input: Input<'_>) {
+        self.count_step();
+        self.give_all(place, input);
+    }
+
+    fn give_all(&mut self, place: usize, input: Input<'_>) {
         self.give_one(place, input);
         while let Some(deliver) = self.waiting.pop_front() {
             deliver(self);
         }
+    }
+
+    /// Bounds every loop of a test that waits for the agents, so that it fails instead of hanging.
+    fn count_step(&mut self) {
+        self.steps += 1;
+        assert!(self.steps < MAX_STEPS, "the test waits for something that does not happen");
     }
 
     /// Gives an agent an input when all earlier ones are handled.
@@ -176,6 +194,7 @@ impl Cluster {
             scribe.put(clock, Event::Input(input.clone()), bytes);
         }
         node.agent.handle(clock, input, &mut out);
+        self.digest.add(at, self.now, &out);
         if let Some((scribe, _)) = &mut node.recording {
             scribe.on_actions(&out);
         }
@@ -340,6 +359,7 @@ impl Cluster {
 
     /// Advances the time, with a tick at each deadline.
     pub(crate) fn pass(&mut self, time: Duration) {
+        self.count_step();
         let end = self.now + time;
         let mut ticks = (self.now, 0);
         loop {
@@ -349,7 +369,7 @@ impl Cluster {
             self.now = self.now.max(deadline);
             ticks = (self.now, if ticks.0 == self.now { ticks.1 + 1 } else { 0 });
             assert!(ticks.1 < 1000, "agent {at} has nothing to do, and wants one tick after the other");
-            self.give(at, Input::Tick);
+            self.give_all(at, Input::Tick);
         }
         self.now = end;
     }

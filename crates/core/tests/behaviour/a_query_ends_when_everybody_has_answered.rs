@@ -20,7 +20,9 @@ fn ask(lab: &mut Lab, params: QueryParams, answering: &[usize]) -> (QueryKey, In
     let key = lab.query(0, params);
     let mut unanswered = answering.to_vec();
     let (mut events, mut done) = (Vec::new(), None);
+    let give_up = lab.now() + Duration::from_secs(600);
     while done.is_none() {
+        assert!(lab.now() < give_up, "the query does not end");
         lab.run_for(Duration::from_millis(1));
         unanswered.retain(|&node| {
             let heard = lab.take_events(node);
