@@ -2,9 +2,9 @@
 //! `cargo run --release -p villein-agent --example files`.
 
 use std::time::{Duration, Instant};
-use villein_agent::follow::contents::Form;
-use villein_agent::follow::host::Host;
-use villein_agent::follow::template::Template;
+use villein_agent::internal::model::host::Host;
+use villein_agent::internal::render::Form;
+use villein_agent::internal::render::template::Template;
 
 const MEMBERS: u16 = 5000;
 const RUNS: usize = 15;

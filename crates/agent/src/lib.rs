@@ -18,46 +18,25 @@
 //! # Ok::<(), String>(())
 //! ```
 
-mod access;
 mod agent;
-mod cluster;
+mod api;
 mod compat;
 pub mod config;
-mod counters;
 mod cx;
-mod doctor;
-mod duties;
-mod encoding;
-mod errand;
-pub mod escape;
-pub mod exec;
-pub mod follow;
-pub mod gojson;
-pub mod guard;
-mod handlers;
-mod heed;
-mod http;
+mod features;
+#[doc(hidden)]
+pub mod internal;
 pub mod io;
-mod json;
-pub mod judge;
+#[doc(hidden)]
 pub mod limits;
-mod names;
-mod owners;
+mod model;
+mod ops;
 pub mod recording;
-mod report;
-mod rpc;
-pub mod services;
-pub mod status;
-mod survey;
-mod why;
-mod words;
-pub mod work;
+mod render;
+mod text;
 
 pub use agent::Agent;
-pub use cluster::address;
-pub use cluster::lifecycle::EXIT_MISCONFIGURED;
-pub use duties::offered::guard_file;
-pub use handlers::{ending, handler, kept, shebang};
+pub use agent::observer::Heard;
+pub use compat::paths::*;
+pub use features::cluster::lifecycle::EXIT_MISCONFIGURED;
 pub use recording::replay;
-pub use recording::witness::Heard;
-pub use report::log::{iso_time, time_text};

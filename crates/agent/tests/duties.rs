@@ -277,7 +277,10 @@ fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
         let (next, program) = cluster.nodes[0].programs.pop().expect("another guard runs");
-        let order = program.env.iter().find_map(|(_, value)| villein_agent::guard::Order::decode(value));
+        let order = program
+            .env
+            .iter()
+            .find_map(|(_, value)| villein_agent::internal::features::duties::guard::Order::decode(value));
         assert_eq!(order.map(|order| order.only_clears), Some(is_drained));
         id = next;
     }
@@ -295,7 +298,9 @@ fn a_duty_has_one_guard_though_the_agent_is_another_one() {
     config.surroundings.run_files = FOLDER.into();
     let mut cluster = Cluster::new([]);
     let at = cluster.add(config, Restored::default());
-    let file = villein_agent::guard_file(FOLDER, b"vip").display().to_string();
+    let file = villein_agent::internal::features::duties::supervisor::guard_file(FOLDER, b"vip")
+        .display()
+        .to_string();
     cluster.nodes[at].files.insert(file.clone(), "a guard".to_owned());
     cluster.nodes[at].locked.insert(file);
     cluster.begin(at);

@@ -4,7 +4,7 @@ mod lab;
 
 use lab::cluster::{Cluster, config_of};
 use villein_agent::config::Config;
-use villein_agent::handler::Handler;
+use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::io::{Input, Signal};
 use villein_core::time::Duration;
 

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use villein_agent::config::decode::decode;
-use villein_agent::judge::address::{self, Purpose};
-use villein_agent::judge::command::{Line, quoted};
-use villein_agent::judge::{self, expression, name};
+use villein_agent::internal::config::lint::address::{self, Purpose};
+use villein_agent::internal::config::lint::command::{Line, quoted};
+use villein_agent::internal::config::lint::{self, expression, name};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::time::Duration;
@@ -73,7 +73,7 @@ proptest! {
         let text: String = SETTINGS.split_whitespace().zip(changes.iter().cycle()).map(change).collect();
         let changed = decode(&encoded(&text, encoding)).expect(&text);
         prop_assert_eq!(&changed.file, &decode(SETTINGS.replace('@', "").as_bytes()).expect("it is right").file);
-        prop_assert_eq!((changed.file.tags.len(), judge::remarks(&changed.file).len()), (2, 4));
+        prop_assert_eq!((changed.file.tags.len(), lint::remarks(&changed.file).len()), (2, 4));
     }
 
     #[test]

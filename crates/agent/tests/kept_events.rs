@@ -4,8 +4,8 @@ mod lab;
 
 use lab::{Lab, config, handlers};
 use std::collections::BTreeMap;
+use villein_agent::internal::features::handlers::events_file;
 use villein_agent::io::{ChildStatus, Input, Kill, Process};
-use villein_agent::kept;
 use villein_agent::limits::{EVENTS_FILE_DEAD, EVENTS_FILE_RETRY, HANDLER_INTERRUPTIONS};
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
@@ -40,7 +40,7 @@ fn started(lab: &Lab) -> Vec<String> {
 /// Ends the child with this place among those that were started, and says so in the file as a driver does.
 fn ends(lab: &mut Lab, place: usize) {
     let (id, _) = lab.spawned[place];
-    let record = kept::about_child(&lab.events, id, None);
+    let record = events_file::about_child(&lab.events, id, None);
     lab.events.extend(record);
     lab.child_exits(id, ChildStatus::Exited(0), b"");
 }
@@ -49,7 +49,7 @@ fn ends(lab: &mut Lab, place: usize) {
 fn runs(lab: &mut Lab, place: usize) -> Process {
     let (id, _) = lab.spawned[place];
     let process = Process { pid: 7 + id.0 as i32, ..Process::default() };
-    let record = kept::about_child(&lab.events, id, Some(process.clone()));
+    let record = events_file::about_child(&lab.events, id, Some(process.clone()));
     lab.events.extend(record);
     process
 }
@@ -75,7 +75,7 @@ fn the_next_agent_goes_on_where_the_last_one_ended() {
     assert_eq!(started(&next), ["x b", "y b", "x c", "y c", "x d"]);
     assert_eq!(next.spawned[0].1.stdin, b"p\n"[..].into());
     assert!(next.printed.contains("for 'user a', which outlived its agent, has ended"), "{}", next.printed);
-    assert_eq!(next.events.len(), kept::HEADER, "nothing is left");
+    assert_eq!(next.events.len(), events_file::HEADER, "nothing is left");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_time_limit_holds_for_a_script_that_outlived_its_agent() {
     assert_eq!(lab.killed, [(id, Kill::Politely)]);
     lab.child_exits(id, ChildStatus::Gone, b"");
     assert!(lab.printed.contains("Error invoking script 'x': timed out after 5s"), "{}", lab.printed);
-    assert_eq!((lab.spawned.len(), lab.events.len()), (0, kept::HEADER), "it had its time");
+    assert_eq!((lab.spawned.len(), lab.events.len()), (0, events_file::HEADER), "it had its time");
 }
 
 #[test]
@@ -232,6 +232,6 @@ fn nothing_is_lost_or_doubled() {
         assert_eq!(by_handler.remove("y").unwrap_or_default(), all, "seed {seed}");
         let some: Vec<&String> = all.iter().filter(|name| matches!(name.as_str(), "e1" | "e3")).collect();
         assert_eq!(by_handler.remove("z").unwrap_or_default(), some, "seed {seed}");
-        assert_eq!(lab.events.len(), kept::HEADER, "seed {seed}");
+        assert_eq!(lab.events.len(), events_file::HEADER, "seed {seed}");
     }
 }

@@ -6,7 +6,7 @@ use lab::cluster::{Cluster, config_of};
 use std::net::SocketAddr;
 use villein_agent::Heard;
 use villein_agent::config::{File, Found, Machine, Recipe, Sources};
-use villein_agent::handler::HandlerSpec;
+use villein_agent::internal::config::entry::handler::HandlerSpec;
 use villein_agent::io::{Conn, ConnEvent, Input, Signal};
 use villein_agent::recording::{End, Ending, Event, MAGIC, Reader};
 use villein_agent::replay::Replay;

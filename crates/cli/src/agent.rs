@@ -7,7 +7,7 @@ pub(crate) mod refusal;
 mod runtime;
 
 use crate::flags::AgentArgs;
-use villein_host::os_words;
+use villein_host::internal::os_words;
 use villein_host::start::{Console, start};
 
 /// Runs an agent with these flags. Returns the exit status.

@@ -15,7 +15,7 @@ pub use self::lock::LockArgs;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
-use villein_agent::judge::command::quoted;
+use villein_agent::internal::config::lint::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 

@@ -3,9 +3,9 @@
 //! A variable that is not set leaves an empty value, which would mean all members, or all without a tag. Invariant: an
 //! empty value never chooses hosts for `exec`, `wait` or `render`; `members` and `query` keep the meaning of Serf's.
 
-use villein_agent::escape;
-use villein_agent::judge::command::quoted;
-use villein_agent::judge::expression::{self, NOTHING};
+use villein_agent::internal::config::lint::command::quoted;
+use villein_agent::internal::config::lint::expression::{self, NOTHING};
+use villein_agent::internal::text::escape;
 
 use crate::goflags::Rewritten;
 use crate::mistyped::is_key;

@@ -49,7 +49,7 @@ pub fn run(line: &[OsString]) -> u8 {
         None => (OsStr::new(args::PROGRAM), line),
     };
     if let Some((first, words)) = words.split_first()
-        && first == villein_agent::guard::GUARD
+        && first == villein_agent::internal::features::duties::guard::GUARD
     {
         return commands::lock::guard(words);
     }

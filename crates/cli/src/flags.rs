@@ -12,7 +12,7 @@ use std::any::Any;
 use std::path::PathBuf;
 use villein_agent::config::Sources;
 use villein_agent::config::table::{File, SETTINGS, Setting, Slot};
-use villein_agent::handler::HandlerSpec;
+use villein_agent::internal::config::entry::handler::HandlerSpec;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::{Secret, Text};
 

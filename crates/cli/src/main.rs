@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    if villein_host::IS_STATIC {
-        villein_rpc::system::resolve_with(villein_host::resolve::lookup);
+    if villein_host::internal::os::IS_STATIC {
+        villein_rpc::system::resolve_with(villein_host::internal::net::resolve::lookup);
     }
     // Nobody can set RUST_BACKTRACE after a crash.
     std::panic::set_hook(Box::new(|panic| {

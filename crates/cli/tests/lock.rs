@@ -15,7 +15,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::guard::{GUARD, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{GUARD, ORDER, Order};
 
 /// Longest time for anything that is expected to happen.
 const PATIENCE: Duration = Duration::from_mins(3);

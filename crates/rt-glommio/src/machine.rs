@@ -6,7 +6,7 @@ use nix::libc::iovec;
 use nix::sys::resource::{Resource, getrlimit};
 use std::io;
 use std::thread;
-use villein_host::os_words;
+use villein_host::internal::os_words;
 
 /// Limit of locked memory that glommio demands, in bytes.
 const LOCKED_MEMORY: u64 = 512 << 10;

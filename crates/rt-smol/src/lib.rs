@@ -31,7 +31,7 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::{Duration, Instant};
 use villein_host::boot::Boot;
-use villein_host::os_words;
+use villein_host::internal::os_words;
 use villein_host::serve::{EventLoop, Watched, serve};
 
 /// Event loop of this crate.

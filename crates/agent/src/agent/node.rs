@@ -2,8 +2,8 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::escape;
 use crate::io::{Conn, ConnOp, Outbox, Socket};
+use crate::text::escape;
 use villein_core::io::{self as node_io, StreamOp};
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -80,7 +80,7 @@ impl Agent {
             Event::KeyringChanged { token, keys } => {
                 with_cx!(self, out, |cx| {
                     self.keeping.keep_keyring(*token, keys, cx);
-                    crate::status::own::tell_old_key(cx);
+                    crate::ops::status::local::tell_old_key(cx);
                 });
                 return;
             }
@@ -120,7 +120,7 @@ impl Agent {
         {
             with_cx!(self, out, |cx| {
                 self.invoker.on_services(changes, cx);
-                self.http.publish(|cx| Some(crate::http::records::services(changes, cx.clock)), cx);
+                self.http.publish(|cx| Some(crate::api::http::records::services(changes, cx.clock)), cx);
             });
         }
     }

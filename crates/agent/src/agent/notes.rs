@@ -2,9 +2,9 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::escape;
 use crate::io::Outbox;
-use crate::why::absence;
+use crate::ops::why::absence;
+use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::note::{Component, Level, Note};
 use villein_core::text::Text;
@@ -24,7 +24,7 @@ impl Agent {
         self.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
         with_cx!(self, out, |cx| {
             self.doctor.on_note(note, cx);
-            crate::status::own::on_note(note, cx);
+            crate::ops::status::local::on_note(note, cx);
         });
         if let Some(witness) = &mut self.witness {
             witness.on_note(note, component, self.clock, &self.log);

@@ -2,10 +2,10 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::errand::Errand;
+use crate::cx::effect::Errand;
+use crate::cx::fanout::{Survey, Topic};
 use crate::io::Outbox;
-use crate::status::{Overseer, StatusErrand, Viewer};
-use crate::survey::{Survey, Topic};
+use crate::ops::status::{Overseer, StatusErrand, Viewer};
 use villein_rpc::Reply;
 
 impl Agent {

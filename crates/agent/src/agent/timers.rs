@@ -26,7 +26,7 @@ macro_rules! timers {
 
 timers! {
     agent, cx;
-    agent.discovery.as_ref().map(super::Discovery::deadline) => {
+    agent.discovery.as_ref().map(crate::features::cluster::discovery::Discovery::deadline) => {
         if let Some(discovery) = agent.discovery.as_mut().filter(|discovery| discovery.deadline() <= cx.clock.now) {
             discovery.handle(villein_core::mdns::Input::Tick, cx);
         }

@@ -5,15 +5,15 @@
 //! is converted, except that fractions are cut off. A file with mistakes is read to its end, so that all of them are
 //! reported at once. Invariant: whatever Serf accepts is accepted.
 
-pub use super::unknown::nearest;
+pub use crate::text::suggest::nearest;
 
-use super::odd::odd;
-use super::remedy;
+use super::lint::suspicious::odd;
+use super::lint::{type_hints, unknown_key};
 use super::table::{File, Record, SETTINGS, Slot};
-use super::unknown::{self, fold};
-use crate::escape;
-use crate::handlers::handler::HandlerSpec;
-use crate::json::{self, Entry, Item, Json};
+use crate::config::entry::handler::HandlerSpec;
+use crate::text::escape;
+use crate::text::json::{self, Entry, Item, Json};
+use crate::text::suggest::fold;
 use std::collections::BTreeMap;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
@@ -192,7 +192,7 @@ impl Decoder {
                     objects.insert(object, self.sort_out(object, entries, &names));
                 }
                 Some((line, other)) => {
-                    self.refuse(line, object, expected_map(&other), &remedy::of_object(object, &other));
+                    self.refuse(line, object, expected_map(&other), &type_hints::of_object(object, &other));
                 }
             }
         }
@@ -256,7 +256,7 @@ impl Decoder {
                 }
                 None if parent.is_empty() && folded.eq_ignore_ascii_case(IGNORED) => continue,
                 None if self.problems.len() >= SUGGESTIONS => "is unknown".to_owned(),
-                None => unknown::told(parent, &key, names),
+                None => unknown_key::told(parent, &key, names),
             };
             self.problems.push(Problem {
                 line: Some(value.0),
@@ -348,7 +348,9 @@ impl Decoder {
                         }
                     }
                 }
-                other => self.refuse(line, &name, expected_map(&other), &remedy::of_object(&name, &other)),
+                other => {
+                    self.refuse(line, &name, expected_map(&other), &type_hints::of_object(&name, &other))
+                }
             }
             place.push(record);
         }
@@ -356,7 +358,7 @@ impl Decoder {
 
     /// Reports a value whose type does not fit the setting.
     fn refuse_kind(&mut self, (line, name): (usize, &str), slot: &Slot<'_>, value: &Json) {
-        let own = remedy::of(name, slot, value);
+        let own = type_hints::of(name, slot, value);
         let typed = |wanted| expected(wanted, value, &shown(value));
         let (reason, general) = match slot {
             Slot::Tags(_) => (expected_map(value), MAP),
@@ -397,7 +399,7 @@ impl Decoder {
             Json::Null => Some(Text::default()),
             Json::Text(text) => Some(Text::from(self.readable((line, name), text))),
             other => {
-                let own = remedy::of_text(name, &other);
+                let own = type_hints::of_text(name, &other);
                 self.refuse(
                     line,
                     name,

@@ -4,8 +4,9 @@
 //! `keeping` writes the files. Invariant: no message contains a part of a key.
 
 use super::decode::{Problem, not_utf8, told};
-use super::odd::odd_tag;
-use crate::json::{self, Fault, Json};
+use super::lint::suspicious::odd_tag;
+use crate::text::gojson;
+use crate::text::json::{self, Fault, Json};
 use villein_core::crypto::{Key, KeyError, Keyring, decode_base64};
 use villein_core::member::Tags;
 use villein_core::text::Text;
@@ -164,6 +165,11 @@ impl From<Fault> for Problem {
     fn from(Fault { line, reason, remedy }: Fault) -> Problem {
         Problem { line: Some(line), key: String::new(), reason, remedy }
     }
+}
+
+/// Formats keys as a JSON list, the primary key first.
+pub(crate) fn keys_text(keys: &[Key]) -> String {
+    gojson::pretty(&keys.iter().map(Key::to_base64).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

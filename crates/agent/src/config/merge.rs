@@ -85,7 +85,7 @@ fn replace<T>(place: &mut Option<T>, value: Option<T>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handlers::handler::HandlerSpec;
+    use crate::config::entry::handler::HandlerSpec;
     use villein_core::text::Secret;
 
     #[expect(clippy::unnecessary_wraps, reason = "settings are optional")]

@@ -5,7 +5,7 @@
 use super::decode::{Decoded, Problem};
 use super::merge::same_names;
 use super::table::{File, Slot};
-use crate::judge::Flaw;
+use crate::config::lint::Flaw;
 use std::collections::BTreeMap;
 use std::path::{Component, PathBuf};
 use villein_core::text::Text;

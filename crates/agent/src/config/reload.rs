@@ -5,13 +5,12 @@
 //! files and invalid handlers, `files` or discovery settings change nothing; if only the log level is invalid, only the
 //! level is refused.
 
+use crate::config::entry::exec::Allowed;
+use crate::config::entry::handler::Handler;
 use crate::config::settings::{self, Merged};
 use crate::config::{Changes, CheckSpec, Config, DutySpec, File, FileSpec, ServiceSpec, Setting};
-use crate::errand::TagChange;
-use crate::exec::allowed::Allowed;
-use crate::handlers::handler::Handler;
 use crate::io::ConfigFile;
-use crate::work::tags::is_of_agent;
+use crate::model::tags::{TagChange, is_of_agent};
 use std::collections::BTreeSet;
 use villein_core::crypto::Key;
 use villein_core::member::Tags;

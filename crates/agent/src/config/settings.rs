@@ -5,24 +5,22 @@
 //! empty text, an empty list and a duration of zero mean the same as no value.
 
 #[doc(hidden)] // Their paths in release 0.1.0.
-pub use crate::compat::{kept_keys, kept_tags};
+pub use crate::compat::adapters::{kept_keys, kept_tags};
 
 use super::decode::{Problem, decode};
-use super::odd::odd;
+use super::lint::suspicious::odd;
 use super::origin::Origins;
 use super::table::{CheckSpec, DutySpec, File, FileSpec, Record, ServiceSpec};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
-use crate::config::keeping;
-use crate::duties::offered;
-use crate::escape;
-use crate::exec::allowed::Allowed;
-use crate::follow;
-use crate::follow::host::OUT;
-use crate::handlers::handler::Handler;
+use crate::config::entry::exec::Allowed;
+use crate::config::entry::handler::Handler;
+use crate::config::entry::{check, duty, file, service};
+use crate::config::kept;
 use crate::io::{ConfigFile, Sink};
-use crate::names::Domain;
-use crate::services::SERVICES;
-use crate::work;
+use crate::model::domain::Domain;
+use crate::model::service::SERVICES;
+use crate::model::tags::OUT;
+use crate::text::escape;
 use std::net::IpAddr;
 use std::path::Path;
 use villein_core::command::{CommandError, Size};
@@ -106,7 +104,7 @@ pub fn handlers(file: &File) -> Result<Vec<Handler>, String> {
 
 /// Files that follow the cluster.
 pub fn files(file: &File) -> Result<Vec<FileSpec>, String> {
-    match follow::faults(&file.files).into_iter().next() {
+    match file::faults(&file.files).into_iter().next() {
         Some((key, why)) => Err(format!("Invalid file that follows the cluster: '{key}' {why}")),
         None => Ok(file.files.clone()),
     }
@@ -114,7 +112,7 @@ pub fn files(file: &File) -> Result<Vec<FileSpec>, String> {
 
 /// Checks of this host.
 pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
-    match work::checks::faults(&file.checks).into_iter().next() {
+    match check::faults(&file.checks).into_iter().next() {
         Some((key, why)) => Err(format!("Invalid check of this host: '{key}' {why}")),
         None => Ok(file.checks.clone()),
     }
@@ -122,7 +120,7 @@ pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
 
 /// Services of this host.
 pub fn services(file: &File) -> Result<Vec<ServiceSpec>, String> {
-    match work::offered::faults(&file.services).into_iter().next() {
+    match service::faults(&file.services).into_iter().next() {
         Some((key, why)) => Err(format!("Invalid service of this host: '{key}' {why}")),
         None => Ok(file.services.clone()),
     }
@@ -140,8 +138,8 @@ fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
 
 /// Duties that this host offers.
 pub fn duties(file: &File) -> Result<Vec<DutySpec>, String> {
-    let alone = offered::need_voters(file).err().map(|why| ("duties".to_owned(), why));
-    match offered::faults(file).into_iter().chain(alone).next() {
+    let alone = duty::need_voters(file).err().map(|why| ("duties".to_owned(), why));
+    match duty::faults(file).into_iter().chain(alone).next() {
         Some((key, why)) => Err(format!("Invalid duty of this host: '{key}' {why}")),
         None => Ok(file.duties.clone()),
     }
@@ -331,7 +329,7 @@ pub fn ignored_key(given: Option<&Given>, keyring: &Keyring, path: &Path) -> Opt
 
 /// Contents of the file for a keyring, as [`kept_keys`](super::kept::kept_keys) reads it.
 pub fn keyring_text(keyring: &Keyring) -> String {
-    keeping::keys_text(keyring.keys())
+    kept::keys_text(keyring.keys())
 }
 
 /// Makes a keyring with one key.
@@ -417,8 +415,8 @@ pub fn problems(file: &File) -> Vec<Problem> {
         Some((format!("event_handlers[{index}]"), error.to_string()))
     });
     let others = file.refusals().map(|(key, reason)| (key.to_owned(), reason));
-    let others = others.chain(follow::faults(&file.files)).chain(work::checks::faults(&file.checks));
-    let others = others.chain(offered::faults(file)).chain(work::offered::faults(&file.services));
+    let others = others.chain(file::faults(&file.files)).chain(check::faults(&file.checks));
+    let others = others.chain(duty::faults(file)).chain(service::faults(&file.services));
     let others = others.chain(allowed(file).err().map(|(at, why)| (format!("exec.allow[{at}]"), why)));
     handlers.chain(others).map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()
 }
@@ -433,7 +431,7 @@ pub fn conflicts(file: &File) -> Vec<Problem> {
         ("node_name", name),
         ("tags", too_long),
         ("tags_file", tags(file).err()),
-        ("duties", offered::need_voters(file).err()),
+        ("duties", duty::need_voters(file).err()),
     ];
     let conflicts = conflicts.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
     conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()
@@ -535,7 +533,7 @@ fn size(limit: i64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handlers::handler::HandlerSpec;
+    use crate::config::entry::handler::HandlerSpec;
     use std::net::{IpAddr, Ipv4Addr};
     use villein_core::member::WireAddr;
     use villein_core::text::Secret;
@@ -896,7 +894,8 @@ mod tests {
     /// The table has a default as people read it, and the code has its value.
     #[test]
     fn each_default_of_the_table_is_the_one_in_force() {
-        use crate::config::{Found, SETTINGS, Sources, table::Slot};
+        use crate::config::table::Slot;
+        use crate::config::{Found, SETTINGS, Sources};
         let in_force = |merged: File| {
             let machine = Machine { os: String::new(), arch: String::new(), cpu_count: 1, pid: 1 };
             let config = Config::of(

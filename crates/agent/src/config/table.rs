@@ -6,7 +6,7 @@
 //! `agent` with their help, the completions and the page on configuration are made from it. Lists of objects, such as
 //! `files`, have a table of their own keys. Invariant: each key and each flag is here once.
 
-use crate::handlers::handler::HandlerSpec;
+use crate::config::entry::handler::HandlerSpec;
 use std::path::PathBuf;
 use villein_core::text::{Secret, Text};
 

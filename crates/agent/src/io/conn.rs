@@ -93,3 +93,8 @@ pub enum ConnOp<'a> {
         user: u32,
     },
 }
+
+/// Whether this is the address that every client on a Unix socket has. No packet comes from such an address.
+pub(crate) fn is_on_socket(peer: SocketAddr) -> bool {
+    peer.ip().is_unspecified()
+}

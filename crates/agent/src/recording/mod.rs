@@ -11,9 +11,8 @@
 //! bytes are, reading them ends with an [`Ending`].
 
 pub mod replay;
-pub(crate) mod witness;
 
-use crate::config::recipe::Recipe;
+use crate::config::recorded::Recipe;
 use crate::io::{Clock, Input, Outbox, raw};
 use crc32fast::Hasher;
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,9 @@
 //!
 //! Does not decide what is shown. Invariant: the agent is made like the recorded one and gets exactly the same inputs.
 
-use crate::Agent;
+use crate::agent::Agent;
+use crate::cx::ids::FileOwner;
 use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Input, Outbox};
-use crate::owners::FileOwner;
 use crate::recording::{Ending, Entry, Event, Header, Reader, Scribe};
 use villein_core::snapshot::Restored;
 

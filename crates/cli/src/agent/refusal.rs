@@ -9,8 +9,9 @@ use crate::commands::validate;
 use crate::flags::AgentArgs;
 use villein_agent::EXIT_MISCONFIGURED;
 use villein_agent::config::settings as check;
+use villein_host::internal::fs::files;
+use villein_host::internal::os::notify;
 use villein_host::start::rehearse;
-use villein_host::{files, notify};
 
 /// Tells the service manager, if there is one, why an agent with these flags did not start. Returns the exit status.
 pub(super) fn status(args: &AgentArgs, message: &str) -> u8 {

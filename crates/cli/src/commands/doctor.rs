@@ -3,7 +3,8 @@
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::{escape, judge};
+use villein_agent::internal::config::lint;
+use villein_agent::internal::text::escape;
 use villein_rpc::response::Finding;
 
 use super::{Failure, Format, Outcome, connect, failed, meant, output_format};
@@ -20,7 +21,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let is_well = findings.iter().all(|finding| finding.weight == "note");
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
     if is_well && matches!(format, Format::Text) {
-        let has_remarks = findings.iter().any(|finding| finding.remedy == judge::REMEDY);
+        let has_remarks = findings.iter().any(|finding| finding.remedy == lint::REMEDY);
         writeln!(out, "Nothing {}is wrong.", if has_remarks { "else " } else { "" })?;
     }
     if is_well { Ok(()) } else { Err(Failure::AlreadyReported) }

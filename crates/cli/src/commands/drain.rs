@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use villein_agent::escape;
+use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_core::time::Duration as Time;
 use villein_rpc::request::{Drain, DrainService, Heed};

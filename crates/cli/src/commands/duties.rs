@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use serde::Serialize;
-use villein_agent::escape;
+use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
 use villein_rpc::response::{Duties, Duty, VoterState};

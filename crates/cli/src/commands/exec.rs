@@ -16,8 +16,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use signal_hook::consts::SIGINT;
-use villein_agent::judge::command::quoted;
-use villein_agent::judge::name;
+use villein_agent::internal::config::lint::command::quoted;
+use villein_agent::internal::config::lint::name;
 use villein_rpc::Text;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
@@ -129,7 +129,7 @@ fn standard_input() -> Result<Vec<u8>, Failure> {
 
 /// Name of the user, for the logs of the other hosts.
 fn user() -> Text {
-    let user = villein_host::machine::user_name();
+    let user = villein_host::internal::os::machine::user_name();
     match std::env::var("SUDO_USER") {
         Ok(behind) if !behind.is_empty() && behind != user => format!("{user} ({behind} with sudo)").into(),
         _ => user.into(),

@@ -3,15 +3,15 @@
 use std::io::{self, Write};
 
 use serde::{Serialize, Serializer};
-use villein_agent::gojson::{self, Lossy, Object};
+use villein_agent::internal::text::gojson::{self, Lossy, Object};
 use villein_rpc::response::Stats;
 
 use super::{Format, Outcome, connect, failed, output_format, say};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::escape;
-use villein_agent::follow::host::OUT;
+use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let stats = connect(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use villein_agent::escape;
-use villein_agent::judge::address::{self, Purpose};
+use villein_agent::internal::config::lint::address::{self, Purpose};
+use villein_agent::internal::text::escape;
 use villein_rpc::request::Join;
 
 use super::{Failure, Outcome, connect, failed, remark};

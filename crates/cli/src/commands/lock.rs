@@ -28,7 +28,7 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
-use villein_agent::guard::{GUARD, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{GUARD, ORDER, Order};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_rpc::Text;
 

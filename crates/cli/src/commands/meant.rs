@@ -2,7 +2,7 @@
 //!
 //! Invariant: members are only proposed. No command acts on them.
 
-use villein_agent::judge::{expression, name};
+use villein_agent::internal::config::lint::{expression, name};
 use villein_agent::limits::FINDING_NAMES;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;

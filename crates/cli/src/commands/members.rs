@@ -6,7 +6,7 @@ mod watch;
 use std::io::Write;
 
 use villein_agent::config::decode::nearest;
-use villein_agent::follow::listing;
+use villein_agent::internal::render::members;
 use villein_core::character::{remedy, trimmed};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
@@ -59,7 +59,7 @@ pub(crate) fn run(
         client.members_filtered(filter).map_err(failed("Error retrieving members"))?;
     members.sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
     let text = match output_format(&args.format)? {
-        Format::Json => listing::json(&members).into_bytes(),
+        Format::Json => members::json(&members).into_bytes(),
         Format::Text => match screen {
             Some(screen) => screen.table(&members, &screen.gone(&members, &args.rpc), None).into_bytes(),
             None => table(&members, args.detailed),
@@ -149,7 +149,7 @@ fn versions(Member { delegate_cur, delegate_min, delegate_max, .. }: &Member) ->
 
 /// Cells of one member, separated by `|`.
 fn row(member: &Member, detailed: bool) -> Vec<u8> {
-    let (address, tags) = (listing::address(member), output::tag_list(&member.tags));
+    let (address, tags) = (members::address(member), output::tag_list(&member.tags));
     let mut row = [&member.name[..], address.as_bytes(), &member.status, &tags].join(&b'|');
     if detailed {
         row.extend(format!("|{}", versions(member).join("|")).bytes());

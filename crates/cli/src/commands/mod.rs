@@ -9,8 +9,8 @@ use std::ffi::OsString;
 use std::io::{self, Write as _};
 
 use villein_agent::config::RPC_ADDR;
-use villein_agent::escape;
-use villein_agent::judge::address::{self, Purpose};
+use villein_agent::internal::config::lint::address::{self, Purpose};
+use villein_agent::internal::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;

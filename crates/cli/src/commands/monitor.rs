@@ -12,7 +12,7 @@ use super::{Failure, Outcome, connect, failed, say};
 use crate::args::MonitorArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::escape;
+use villein_agent::internal::text::escape;
 use villein_core::gotext::quote;
 
 const ENDED: &str =

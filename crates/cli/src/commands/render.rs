@@ -4,16 +4,17 @@
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use villein_host::internal::fs::file_ops;
 
-use villein_agent::ending::failure;
-use villein_agent::follow::choice::Choice;
-use villein_agent::follow::contents::{Form, OWN_PORT};
-use villein_agent::follow::host::Host;
-use villein_agent::follow::round::{Answer, Change, Plan, Round, Wish};
-use villein_agent::follow::rule::{self, ANY, MODE};
-use villein_agent::follow::template::Template;
+use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
+use villein_agent::internal::cx::child::timeout::failure;
+use villein_agent::internal::features::files::round::{Answer, Change, Round, Wish};
+use villein_agent::internal::model::host::Host;
+use villein_agent::internal::render::selector::Choice;
+use villein_agent::internal::render::template::Template;
+use villein_agent::internal::render::{Form, OWN_PORT};
 use villein_agent::io::ChildStatus;
-use villein_host::files;
+use villein_host::internal::fs::files;
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, incomplete};
@@ -105,7 +106,7 @@ fn form(args: &RenderArgs) -> Result<Form, Failure> {
         ([], false) if args.format == "prometheus" && args.service.is_some() && args.port.is_none() => {
             Ok(Form::Prometheus { port: OWN_PORT })
         }
-        ([], false) => rule::form(&args.format.to_string(), args.port, args.domain.as_ref())
+        ([], false) => file::form(&args.format.to_string(), args.port, args.domain.as_ref())
             .map_err(|(key, why)| refused(format!("-{key}: {why}"))),
         _ => Err(Failure::Misuse(Some("One template or a -format must be specified"))),
     }
@@ -129,7 +130,7 @@ fn see_through(
 ) -> Result<Change, String> {
     loop {
         let answer = match round.wish() {
-            Wish::File(path, op) => Answer::Done(files::work_on(&path, op)),
+            Wish::File(path, op) => Answer::Done(file_ops::work_on(&path, op)),
             Wish::Make(_, now) => Answer::Made(make(now)),
             Wish::Run(line) => Answer::Ran(run_shell(&line)),
         };
@@ -150,7 +151,7 @@ fn run_shell(line: &[u8]) -> Result<(), String> {
             Some(signal) => ChildStatus::Signaled(signal),
             None => ChildStatus::Exited(status.code().unwrap_or(-1)),
         },
-        Err(error) => ChildStatus::NotStarted(villein_host::os_words(&error)),
+        Err(error) => ChildStatus::NotStarted(villein_host::internal::os_words(&error)),
     };
     failure(&status).map_or(Ok(()), Err)
 }

@@ -12,14 +12,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use villein_agent::Heard;
 use villein_agent::config::{File, settings};
+use villein_agent::internal::text::time::time_text;
 use villein_agent::io::{Clock, Input, Socket};
 use villein_agent::recording::{End, Ending, Event, Reader};
 use villein_agent::replay::{Replay, Step};
-use villein_agent::{Heard, time_text};
 use villein_core::gotext::duration;
 use villein_core::note::Level;
-use villein_host::{os_words, recorder};
+use villein_host::internal::fs::recorder;
+use villein_host::internal::os_words;
 
 use super::{Failure, Outcome, members, monitor, say};
 use crate::args::ReplayArgs;

@@ -13,7 +13,7 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::escape;
+use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::{Client, RpcError, Text};

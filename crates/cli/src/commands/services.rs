@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use villein_agent::escape;
-use villein_agent::services::listing::{self, Instance, state};
+use villein_agent::internal::model::service::instance::{self, Instance, state};
+use villein_agent::internal::text::escape;
 use villein_rpc::Client;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Listing;
@@ -21,11 +21,11 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let Listing { mut members, incomplete } =
         client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
     members.sort_by(|one, other| one.name.cmp(&other.name));
-    let mut all = listing::of(&members);
+    let mut all = instance::of(&members);
     all.retain(|one| args.words.is_empty() || args.words.iter().any(|name| *name == *one.service));
     add_reasons(&mut all, &mut client);
     match format {
-        Format::Json => writeln!(out, "{}", serde_json::json!({"services": listing::json(&all)}))?,
+        Format::Json => writeln!(out, "{}", serde_json::json!({"services": instance::json(&all)}))?,
         Format::Text if all.is_empty() => {}
         Format::Text => writeln!(
             out,

@@ -2,8 +2,10 @@
 
 use std::io::Write;
 
+use villein_agent::internal::ops::status;
+use villein_agent::internal::text::escape;
+use villein_agent::internal::text::time::time_text;
 use villein_agent::io::Clock;
-use villein_agent::{escape, status, time_text};
 use villein_core::time::Instant;
 use villein_rpc::response::{Status, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{RpcError, Text};

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use villein_agent::escape;
-use villein_agent::judge::command::quoted;
+use villein_agent::internal::config::lint::command::quoted;
+use villein_agent::internal::text::escape;
 use villein_core::character::trimmed;
 use villein_core::gotext::quote;
 use villein_rpc::Text;

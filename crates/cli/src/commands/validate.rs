@@ -3,17 +3,17 @@
 //! Decides to which file and line a mistake belongs. The code that starts an agent ([`villein_host::start`]) decides
 //! what is a mistake, for all files together. With `-elsewhere` nothing that depends on the machine is checked.
 //! Invariant: the exit status is 0 only if an agent with these files starts; with `-strict`, only if there is no
-//! [remark](villein_agent::judge) either.
+//! [remark](villein_agent::internal::config::lint) either.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use villein_agent::config::File;
 use villein_agent::config::decode::{DecodeError, Decoded, Problem, decode};
 use villein_agent::config::origin::Origins;
-use villein_agent::config::settings;
-use villein_agent::escape;
-use villein_host::files::{self, Listing};
+use villein_agent::config::{File, settings};
+use villein_agent::internal::text::escape;
+use villein_host::internal::fs::config_dir::Listing;
+use villein_host::internal::fs::files;
 use villein_host::start::{Rehearsal, exposed, rehearse};
 
 use super::{Failure, Outcome};

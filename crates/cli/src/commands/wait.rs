@@ -6,8 +6,8 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::follow::choice::Choice;
-use villein_agent::follow::host::OUT;
+use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::render::selector::Choice;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, RpcError};

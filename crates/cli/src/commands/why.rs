@@ -3,8 +3,9 @@
 use std::io::Write;
 
 use serde::Serialize;
+use villein_agent::internal::text::escape;
+use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
-use villein_agent::{escape, iso_time, time_text};
 use villein_core::time::Instant;
 use villein_rpc::response::{Account, Trace};
 

@@ -7,9 +7,9 @@ use super::lab::{
 };
 use super::streams::{STATS, state_of};
 use super::{Check, Run};
-use crate::bind;
-use crate::boot::Kept;
-use crate::snapshot::Snapshot;
+use crate::fs::snapshot::Snapshot;
+use crate::net::bind;
+use crate::run::boot::Kept;
 use nix::sys::signal::{self, Signal as Number};
 use nix::unistd::Pid;
 use std::io::Write;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, fs, process, thread};
-use villein_agent::handler::Handler;
+use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::io::Signal;
 use villein_rpc::request::Join;
 

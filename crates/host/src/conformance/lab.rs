@@ -4,11 +4,12 @@
 //! checked again and again.
 
 use super::Run;
-use crate::bind;
-use crate::boot::{Boot, Kept, Sockets};
 use crate::inbox::{Arrival, Sender};
-use crate::machine;
-use crate::multicast::Pair;
+use crate::net::bind;
+use crate::net::multicast::Pair;
+use crate::net::sockets::Sockets;
+use crate::os::machine;
+use crate::run::boot::{Boot, Kept};
 use nix::unistd::{Pid, gettid};
 use socket2::{Domain, SockRef, Socket as Raw, Type};
 use std::fs;
@@ -22,8 +23,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use villein_agent::config::Config;
 use villein_agent::io::Signal;
-use villein_core::config::Config as NodeConfig;
-use villein_core::config::Profile;
+use villein_core::config::{Config as NodeConfig, Profile};
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;

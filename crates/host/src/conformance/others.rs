@@ -3,14 +3,14 @@
 use super::endings::temporary;
 use super::lab::{AgentThread, Extras, LOOPBACK, eventually};
 use super::{Check, Run};
-use crate::interface::Interface;
-use crate::multicast;
+use crate::net::interface::Interface;
+use crate::net::multicast;
 use std::io::{self, Write};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, process, thread};
 use villein_agent::config::{Discover, Family};
-use villein_agent::handler::Handler;
+use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::io::Signal;
 use villein_core::mdns::{GROUP_V4, GROUP_V6, Via};
 use villein_rpc::request::UserEvent;

@@ -6,10 +6,10 @@ use villein_agent::config::decode::{DecodeError, Problem, decode};
 use villein_agent::config::kept::{kept_keys, kept_tags};
 use villein_agent::config::settings::{self, conflicts, keyring_text, problems};
 use villein_agent::config::{Config, File, Sources};
-use villein_agent::handler::{EventFilter, Handler, HandlerSpec};
+use villein_agent::internal::config::entry::handler::{EventFilter, Handler, HandlerSpec};
+use villein_agent::internal::config::lint;
+use villein_agent::internal::config::lint::command::{Line, quoted};
 use villein_agent::io::{ConfigFile, Input, Signal};
-use villein_agent::judge;
-use villein_agent::judge::command::{Line, quoted};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
@@ -32,7 +32,7 @@ pub fn config(bytes: &[u8]) {
     decoded.mistakes.iter().chain(&decoded.warnings).for_each(check);
     let merged = File::merged([decoded.file.clone()], &File::default());
     assert_eq!(File::merged([merged.clone()], &File::default()), merged);
-    for problem in problems(&merged).into_iter().chain(conflicts(&merged)).chain(judge::remarks(&merged)) {
+    for problem in problems(&merged).into_iter().chain(conflicts(&merged)).chain(lint::remarks(&merged)) {
         check(&Problem { line: decoded.line(&problem.key), ..problem });
     }
     check_value(&String::from_utf8_lossy(bytes));
@@ -43,11 +43,10 @@ pub fn config(bytes: &[u8]) {
 
 /// Gives the text to the judge of each kind of value. No remedy is the text itself, and quoting makes it one word.
 fn check_value(text: &str) {
-    for meant in [judge::expression::meant(text), judge::address::meant(text, judge::address::Purpose::Http)]
-    {
+    for meant in [lint::expression::meant(text), lint::address::meant(text, lint::address::Purpose::Http)] {
         assert_ne!(meant.as_deref(), Some(text));
     }
-    assert!(judge::name::names(text).iter().all(|name| !name.is_empty()));
+    assert!(lint::name::names(text).iter().all(|name| !name.is_empty()));
     assert!(Line::read(text).programs().iter().all(|words| !words.is_empty()));
     let line = Line::read(&format!("x {}", quoted(&format!(" {text}"))));
     assert!(line.flaw.is_none() && line.programs() == [["x", &format!(" {text}")]], "{line:?}");

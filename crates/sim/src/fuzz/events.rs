@@ -2,8 +2,8 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
+use villein_agent::internal::features::handlers::events_file;
 use villein_agent::io::{ChildId, Input, Process};
-use villein_agent::kept;
 use villein_core::time::Duration;
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.
@@ -12,13 +12,13 @@ pub fn events(bytes: &[u8]) {
     agent.give(Input::EventsRead(bytes));
     agent.pass(Duration::from_secs(3));
     assert_eq!(agent.exit, None, "an agent bears any file");
-    assert!(kept::is_events_file(&agent.events));
-    assert_eq!(agent.events.len(), kept::HEADER, "{}", agent.events.escape_ascii());
-    for (id, _) in kept::children(bytes) {
+    assert!(events_file::is_events_file(&agent.events));
+    assert_eq!(agent.events.len(), events_file::HEADER, "{}", agent.events.escape_ascii());
+    for (id, _) in events_file::children(bytes) {
         // The additions of a driver can be read.
-        let ended = [bytes, &kept::about_child(bytes, id, None)].concat();
-        assert!(kept::children(&ended).len() < kept::children(bytes).len());
+        let ended = [bytes, &events_file::about_child(bytes, id, None)].concat();
+        assert!(events_file::children(&ended).len() < events_file::children(bytes).len());
     }
     let process = Some(Process::default());
-    assert!(!kept::about_child(&agent.events, ChildId(0), process).is_empty());
+    assert!(!events_file::about_child(&agent.events, ChildId(0), process).is_empty());
 }

@@ -3,8 +3,8 @@
 //! The input consists of pieces: the hosts file, and then the names of members.
 
 use super::pieces;
-use villein_agent::follow::contents::Form;
-use villein_agent::follow::host::Host;
+use villein_agent::internal::model::host::Host;
+use villein_agent::internal::render::Form;
 
 /// Checks that each format can be written, that writing it again changes nothing, and that the block in a hosts file has
 /// no more lines than members.

@@ -7,7 +7,7 @@ use super::Progress;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use villein_agent::Agent;
 use villein_agent::config::{Config, Machine};
-use villein_agent::handler::Handler;
+use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, Input, KeepOp, Outbox,
     ResolveId, SaveId, Socket,

@@ -1,7 +1,7 @@
 //! Services: the input is the tag of another member, the `check` of an operator, and the answer of a server.
 
-use villein_agent::services::{read, write};
-use villein_agent::work::test::Test;
+use villein_agent::internal::config::entry::check::Test;
+use villein_agent::internal::model::service::{read, write};
 
 /// Checks that what is read of a tag is written and read the same, that a request has its five lines, and that a reason is one.
 pub fn services(bytes: &[u8]) {

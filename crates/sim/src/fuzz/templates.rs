@@ -1,9 +1,9 @@
 //! Templates: the input is the file of an operator.
 
 use std::path::Path;
-use villein_agent::follow::contents::Form;
-use villein_agent::follow::host::Host;
-use villein_agent::follow::template::Template;
+use villein_agent::internal::model::host::Host;
+use villein_agent::internal::render::Form;
+use villein_agent::internal::render::template::Template;
 
 /// Checks that a template gives the same result twice, that each member is in the file or named, and that a message is
 /// one line.

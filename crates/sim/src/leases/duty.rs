@@ -3,7 +3,7 @@
 //! The rule *never two at work* looks at the work alone, whatever guards and agents believe. It excuses only what the
 //! manual names as beyond any program.
 
-use villein_agent::guard::Wishes;
+use villein_agent::internal::features::duties::guard::Wishes;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Held;

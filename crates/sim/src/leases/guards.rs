@@ -5,7 +5,7 @@ use super::happening::{Happening, News};
 use super::mistakes::Mistake;
 use super::rules::Verdict;
 use super::world::World;
-use villein_agent::guard::{Action, Course, Input, Job};
+use villein_agent::internal::features::duties::guard::{Action, Course, Input, Job};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};

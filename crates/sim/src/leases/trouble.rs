@@ -6,7 +6,7 @@ use super::happening::Happening;
 use super::mistakes::Mistake;
 use super::rules::Verdict;
 use super::world::{Host, World};
-use villein_agent::guard;
+use villein_agent::internal::features::duties::guard;
 use villein_core::lease::{Input, Leases, Past, Terms};
 use villein_core::time::{Duration, Instant};
 

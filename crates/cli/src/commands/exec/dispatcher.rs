@@ -93,7 +93,7 @@ impl Dispatcher {
                 if let Some(name) = &self.who.service {
                     members = members
                         .iter()
-                        .filter_map(|member| villein_agent::services::host_of(member, name))
+                        .filter_map(|member| villein_agent::internal::model::service::host_of(member, name))
                         .collect();
                 }
                 self.looked = Some(Instant::now());

@@ -7,8 +7,8 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use serde::Serialize;
-use villein_agent::escape;
-use villein_agent::exec::failure;
+use villein_agent::internal::cx::child::timeout::failure;
+use villein_agent::internal::text::escape;
 use villein_agent::io::ChildStatus;
 use villein_core::gotext::duration;
 use villein_rpc::Text;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use villein_agent::escape;
-use villein_agent::follow::host::OUT;
+use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 

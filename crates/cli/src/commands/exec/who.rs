@@ -1,10 +1,10 @@
 //! Which hosts are asked, and which of those that match are not.
 
-use villein_agent::follow::host::OUT;
-use villein_agent::judge::command::quoted;
-use villein_agent::judge::expression::{glob, meant};
-use villein_agent::services::host_of;
-use villein_agent::work::is_drain;
+use villein_agent::internal::config::lint::command::quoted;
+use villein_agent::internal::config::lint::expression::{glob, meant};
+use villein_agent::internal::model::drain::is_drain;
+use villein_agent::internal::model::service::host_of;
+use villein_agent::internal::model::tags::OUT;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;

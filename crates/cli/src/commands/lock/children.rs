@@ -17,8 +17,8 @@ use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpid, getppid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
-use villein_agent::guard::Job;
-use villein_host::process::{self, Stat, stat};
+use villein_agent::internal::features::duties::guard::Job;
+use villein_host::internal::os::process::{self, Stat, stat};
 
 /// Variables with which a command finds its lease.
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";

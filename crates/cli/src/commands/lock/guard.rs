@@ -25,8 +25,8 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use villein_agent::escape;
-use villein_agent::guard::{Action, Course, Input, Job, Nanos, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{Action, Course, Input, Job, Nanos, ORDER, Order};
+use villein_agent::internal::text::escape;
 use villein_rpc::request::{Ability, Lock, LockState, Resume};
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
@@ -67,7 +67,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
         Some(_) => Guard::new(order, words)?.watch(),
         None => super::lead(words, order)
             .map(|ended| children::status_of(ended).unwrap_or(1))
-            .map_err(|error| villein_host::os_words(&error)),
+            .map_err(|error| villein_host::internal::os_words(&error)),
     });
     ended.unwrap_or_else(|why| {
         remark(&why);
@@ -111,7 +111,7 @@ struct Guard {
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
     fn new(order: Order, words: &[OsString]) -> Result<Guard, String> {
-        let told = |error: io::Error| villein_host::os_words(&error);
+        let told = |error: io::Error| villein_host::internal::os_words(&error);
         signals::reset().map_err(told)?;
         let open = |number: Option<i32>| number.map(inherited).transpose().map_err(told);
         let (front, notes) = (open(order.front)?, open(order.notes)?);
@@ -144,7 +144,7 @@ impl Guard {
         let traces = Traces::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
         Ok(Guard {
             course: Course::new(order.wishes()),
-            place: Place { boot: villein_host::boot_id().unwrap_or_default(), now: 0 },
+            place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
             order,
             command: words[1..].to_vec(),
             rpc,
@@ -176,7 +176,7 @@ impl Guard {
                 return Ok(self.finish(status));
             }
             if self.pending.is_empty() {
-                self.wait().map_err(|error| villein_host::os_words(&error))?;
+                self.wait().map_err(|error| villein_host::internal::os_words(&error))?;
             }
         }
     }
@@ -410,7 +410,7 @@ impl Guard {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             let name = self.command.first().filter(|_| job == Job::Main && self.order.start.is_none());
             let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name.as_bytes()));
-            self.voice.say(&format!("Cannot run {name}: {}", villein_host::os_words(&error)));
+            self.voice.say(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
             let status = if is_missing { NOT_FOUND } else { NOT_RUN };
             self.pending.push_back(Input::Ended(job, status));
         }

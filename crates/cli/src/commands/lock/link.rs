@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
-use villein_agent::guard::{Input, Nanos};
+use villein_agent::internal::features::duties::guard::{Input, Nanos};
 use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Client, Record, Response, Session};
@@ -49,7 +49,7 @@ impl Link {
                 "The agent at {there} is on another host. A lease needs the agent of this host, whose clock it is measured with."
             ));
         }
-        socket.set_nonblocking(true).map_err(|error| villein_host::os_words(&error))?;
+        socket.set_nonblocking(true).map_err(|error| villein_host::internal::os_words(&error))?;
         Ok(Link { socket, session, returned: 0, lease: 0, state: 0, asked: 0, hears_states: false })
     }
 
@@ -78,7 +78,7 @@ impl Link {
         let mut bytes = Vec::new();
         let seq = self.session.ask(request, &mut bytes);
         // The few requests of a guard always fit into the socket, unless the agent reads nothing.
-        self.socket.write_all(&bytes).map_err(|error| lost(&villein_host::os_words(&error)))?;
+        self.socket.write_all(&bytes).map_err(|error| lost(&villein_host::internal::os_words(&error)))?;
         Ok(seq)
     }
 
@@ -92,7 +92,7 @@ impl Link {
                 Ok(length) => self.session.push(&chunk[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => break Err(lost(&villein_host::os_words(&error))),
+                Err(error) => break Err(lost(&villein_host::internal::os_words(&error))),
             }
         };
         // The guard may have stood still before it read. With an earlier time, the agent's clock would seem to be ahead.

@@ -4,7 +4,7 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use villein_agent::guard::Input;
+use villein_agent::internal::features::duties::guard::Input;
 use villein_rpc::Client;
 
 /// Something that a thread has done.

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use villein_agent::internal::model::drain;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::follow::host::OUT;
-use villein_agent::follow::listing;
-use villein_agent::status::span;
-use villein_agent::{escape, work};
+use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::render::members;
+use villein_agent::internal::text::escape;
+use villein_agent::internal::text::time::span;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
@@ -76,14 +77,14 @@ impl Screen {
         let (colour, mut tags) = (urgency(member).1, member.tags.clone());
         let mut row = vec![
             (member.name.to_string(), colour),
-            (listing::address(member), None),
+            (members::address(member), None),
             (member.status.to_string(), colour),
         ];
         if !self.is_classic {
-            tags.remove(villein_agent::services::SERVICES.as_bytes());
+            tags.remove(villein_agent::internal::model::service::SERVICES.as_bytes());
             let out =
                 tags.remove(OUT.as_bytes()).filter(|_| member.status == "alive").map(|why| why.to_string());
-            let out = out.map(|why| if work::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });
+            let out = out.map(|why| if drain::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });
             let since =
                 gone.get(&member.name).map(|seconds| format!("{} ago", span(Duration::from_secs(*seconds))));
             row.push((out.or(since).unwrap_or_default(), colour));

@@ -1,0 +1,76 @@
+//! Puts into force what the agent is told about itself: its surroundings, and a configuration that was read again.
+
+use super::Agent;
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, Waiter};
+use crate::io::{ConfigFile, Outbox, Surroundings};
+use crate::text::escape;
+use villein_core::note::Level;
+
+impl Agent {
+    /// Takes note of the surroundings of this process, before the agent starts.
+    pub(super) fn settle_in(&mut self, surroundings: Surroundings, out: &mut Outbox) {
+        self.config.surroundings = surroundings;
+        with_cx!(self, out, |cx| self.work.settle_in(cx));
+    }
+
+    /// Applies the configuration files that were read again after SIGHUP.
+    pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
+        let tags = self.node.local_member().tags;
+        let plan = result.map_err(str::to_owned);
+        let plan = plan.and_then(|files| self.reloading.plan(files, &self.config, &tags));
+        self.doctor.settings.on_reload(plan.is_ok());
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(message) => {
+                return with_cx!(self, out, |cx| {
+                    cx.announce(&message);
+                    cx.announce("Failed to reload configs");
+                    let why: Vec<&str> = message.split_whitespace().collect();
+                    let text = format!("configuration not read again: {}", why.join(" "));
+                    cx.log(Level::Err, "agent", &escape::line(text.as_bytes()));
+                    cx.errand(Errand::Reloaded);
+                });
+            }
+        };
+        if let Ok(level) = plan.log_level {
+            self.log.set_level(level);
+            self.config.log_level = level;
+        }
+        self.counters.key_of_settings = plan.key;
+        self.config.handlers = plan.handlers;
+        self.config.files = plan.files;
+        self.config.checks = plan.checks;
+        self.config.exec = plan.exec;
+        self.config.rpc_changes = plan.rpc_changes;
+        self.config.duties = plan.duties;
+        self.config.services = plan.services;
+        self.config.away_time = plan.away_time;
+        self.config.leave_on_terminate = plan.leave_on_terminate;
+        self.config.skip_leave_on_interrupt = plan.skip_leave_on_interrupt;
+        with_cx!(self, out, |cx| {
+            for notice in plan.notices.iter().chain(plan.log_level.as_ref().err()) {
+                cx.announce(notice);
+            }
+            self.invoker.replace_handlers(&cx.config.handlers, cx);
+            self.follower.replace(cx);
+            self.work.replace(cx);
+            self.duties.replace(cx);
+            if let Some(tags) = plan.configured_tags {
+                self.own_tags.on_reload(tags, cx);
+            }
+            match plan.tags {
+                Ok(Some(change)) => cx.errand(Errand::ChangeTags(Waiter::Reload, change)),
+                Ok(None) => cx.errand(Errand::Reloaded),
+                Err(why) => {
+                    cx.announce(&format!("Failed to update tags: {why}"));
+                    cx.errand(Errand::Reloaded);
+                }
+            }
+            for warning in plan.warnings {
+                cx.log(Level::Warn, "agent", &escape::line(warning.as_bytes()));
+            }
+            cx.log(Level::Info, "agent", "configuration read again");
+        });
+    }
+}

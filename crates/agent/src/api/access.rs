@@ -1,0 +1,89 @@
+//! Who may do what: one table for all clients.
+//!
+//! A request needs a permission ([`Need`]), and a client has some by who it is ([`Who`]). RPC and HTTP find out who asks
+//! in ways of their own (`rpc/access.rs`, `http/access.rs`). Invariant: whoever may use keys may do everything, because a
+//! key of the cluster is enough to have other hosts run commands.
+
+use crate::config::Changes;
+use villein_rpc::Request;
+
+/// Permission that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// None: it says nothing about the cluster.
+    Nothing,
+    /// To read the state of the cluster.
+    Read,
+    /// To change something, or to read what the journal keeps for root.
+    Change,
+    /// To use the keys of the cluster, or to run commands on its hosts.
+    Keys,
+}
+
+/// Name of the query that members answer by themselves.
+const PING: &[u8] = b"_serf_ping";
+
+impl Need {
+    /// Permission that an RPC request needs.
+    pub(crate) fn of(request: &Request) -> Need {
+        match request {
+            Request::Handshake(_) | Request::Auth(_) | Request::Stop(_) | Request::Unknown(_) => {
+                Need::Nothing
+            }
+            Request::Members
+            | Request::MembersFiltered(_)
+            | Request::Stats
+            | Request::GetCoordinate(_)
+            | Request::Stream(_)
+            | Request::Doctor(_)
+            | Request::Duties
+            | Request::Status(_)
+            | Request::Why(_) => Need::Read,
+            // This is how `reachability` finds out whom the agent can reach. It starts no handler.
+            Request::Query(query) if *query.name == *PING => Need::Read,
+            Request::Event(_)
+            | Request::Query(_)
+            | Request::Respond(_)
+            | Request::Tags(_)
+            | Request::Drain(_)
+            | Request::DrainService(_)
+            | Request::Heed(_)
+            | Request::Retire
+            | Request::Join(_)
+            | Request::Leave
+            | Request::ForceLeave(_)
+            | Request::Lock(_)
+            | Request::LockState(_)
+            | Request::Monitor(_) => Need::Change,
+            Request::ListKeys
+            | Request::InstallKey(_)
+            | Request::UseKey(_)
+            | Request::RemoveKey(_)
+            // Whoever says that a holder has ended has another host begin.
+            | Request::Ended(_)
+            | Request::Exec(_) => Need::Keys,
+        }
+    }
+}
+
+/// Client, as far as its permissions go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Who {
+    /// It has shown the token, or its user is root, that of the agent, or one of the group `villein`.
+    Trusted,
+    /// A program of the user who runs the commands of other hosts. A deployment takes its host out of service.
+    Runner,
+    /// Any other program of this host, and any other host.
+    Anybody,
+}
+
+impl Who {
+    /// Whether this client has the permission, where this setting says who may change something.
+    pub(crate) fn may(self, need: Need, changes: Changes) -> bool {
+        match need {
+            Need::Nothing | Need::Read => true,
+            Need::Change => changes == Changes::Anybody || self != Who::Anybody,
+            Need::Keys => self == Who::Trusted,
+        }
+    }
+}

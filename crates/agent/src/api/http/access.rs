@@ -1,0 +1,167 @@
+//! Permissions of HTTP clients.
+//!
+//! Over a Unix socket the mode of its file has decided. Over TCP reading is free on loopback while no token is set;
+//! otherwise a request needs a token, and to change something it always does. A browser sends requests for any web site,
+//! also to this machine. So a request must name this host, and one that a web page sends must come from this agent's own
+//! page.
+
+use super::request::Request;
+use super::response::{Refusal, refuse};
+use crate::api::access::Need;
+use crate::api::rpc::equal_in_constant_time;
+use crate::config::{Config, DNS_DOMAIN};
+use crate::io::conn::is_on_socket;
+use std::net::{IpAddr, SocketAddr};
+use villein_core::text::Secret;
+
+/// Whether a request has a token that is none of this agent's.
+pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, config: &Config) -> bool {
+    let tokens = [&config.rpc_auth, &config.http_read_token];
+    let mut known = tokens.into_iter().filter(|token| !token.is_empty()).peekable();
+    let given = request.token.as_deref().filter(|token| !token.is_empty() && !is_on_socket(peer));
+    known.peek().is_some()
+        && given.is_some_and(|given| !known.any(|token| equal_in_constant_time(given, token.reveal())))
+}
+
+/// Checks a request. `Err` is the answer.
+pub(super) fn check(request: &Request, peer: SocketAddr, need: Need, config: &Config) -> Result<(), Refusal> {
+    if is_on_socket(peer) {
+        return Ok(());
+    }
+    let host = request.host.as_deref().unwrap_or_default();
+    if !host.is_empty() && !is_own(name_of(host), config) {
+        let why =
+            format!("this agent is not '{}': use its address, or add the name to http_hosts", name_of(host));
+        return Err(refuse(403, &why));
+    }
+    if let Some(origin) = &request.origin
+        && origin.split_once("://").is_none_or(|(_, place)| place != host)
+    {
+        return Err(refuse(403, "web pages of others may not use this agent"));
+    }
+    let knows = |token: &Secret| {
+        !token.is_empty()
+            && request.token.as_deref().is_some_and(|given| equal_in_constant_time(given, token.reveal()))
+    };
+    let may_change = knows(&config.rpc_auth);
+    let is_free = peer.ip().to_canonical().is_loopback()
+        && config.rpc_auth.is_empty()
+        && config.http_read_token.is_empty();
+    match need {
+        Need::Nothing => Ok(()),
+        Need::Read if is_free || may_change || knows(&config.http_read_token) => Ok(()),
+        Need::Change | Need::Keys if may_change => Ok(()),
+        Need::Change | Need::Keys if config.rpc_auth.is_empty() => {
+            Err(refuse(403, "changes need the Unix socket, or a token: set rpc_auth"))
+        }
+        Need::Read if config.rpc_auth.is_empty() && config.http_read_token.is_empty() => {
+            Err(refuse(403, "from other hosts reading needs a token: set http_read_token or rpc_auth"))
+        }
+        Need::Change | Need::Keys if knows(&config.http_read_token) => {
+            Err(refuse(403, "this token can only read"))
+        }
+        Need::Read | Need::Change | Need::Keys => {
+            Err(refuse(401, "this needs a token: send the header 'Authorization: Bearer TOKEN'"))
+        }
+    }
+}
+
+/// The name in `NAME:PORT`, `[ADDRESS]:PORT` or `NAME`.
+fn name_of(host: &str) -> &str {
+    match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, _)) => address,
+        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
+    }
+}
+
+/// Whether a name means this host. No web site can have an address as its name.
+fn is_own(name: &str, config: &Config) -> bool {
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let is = |own: &str| name.eq_ignore_ascii_case(own);
+    name.parse::<IpAddr>().is_ok()
+        || is("localhost")
+        || is(&config.host_name)
+        || is(config.host_name.split('.').next().unwrap_or_default())
+        || is(&config.node.name.to_string())
+        || config.http_hosts.iter().any(|own| is(own.trim_end_matches('.')))
+        || full_names(config).any(|own| is(&own))
+}
+
+/// Names that this node has in the cluster's DNS and in hosts files. Another agent may be the one that answers DNS.
+fn full_names(config: &Config) -> impl Iterator<Item = String> {
+    let of_dns = config.sources.merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), ToString::to_string);
+    let of_files = config.files.iter().filter_map(|file| Some(file.domain.as_ref()?.to_string()));
+    let node = config.node.name.to_string();
+    of_files.chain([of_dns]).map(move |domain| {
+        format!("{}.{}", node.split('.').next().unwrap_or_default(), domain.trim_matches('.'))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{FileSpec, Machine};
+    use villein_core::config::Config as NodeConfig;
+    use villein_core::member::WireAddr;
+
+    fn config(auth: &str, read: &str) -> Config {
+        let addr = WireAddr::from_ip([127, 0, 0, 1].into());
+        let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
+        let mut config = Config::new(NodeConfig::new("web1".into(), addr, 7946), machine);
+        (config.rpc_auth, config.http_read_token) = (auth.into(), read.into());
+        config.http_hosts = vec!["status.example.com".to_owned()];
+        config.files = vec![FileSpec { domain: Some("lan".into()), ..FileSpec::default() }];
+        config
+    }
+
+    fn status(peer: &str, need: Need, tokens: (&str, &str), headers: &str) -> u16 {
+        let text = format!("GET / HTTP/1.0\r\n{headers}\r\n");
+        let (request, _) = Request::read(text.as_bytes()).expect("it is right").expect("it is whole");
+        let peer = peer.parse().expect("an address");
+        check(&request, peer, need, &config(tokens.0, tokens.1)).map_or_else(|why| why.status, |()| 200)
+    }
+
+    #[test]
+    fn who_may_what() {
+        use Need::{Change, Nothing, Read};
+        let (near, far, socket) = ("127.0.0.1:4000", "10.0.0.9:4000", "0.0.0.0:0");
+        let (change, read) = ("Authorization: Bearer c\r\n", "Authorization: Bearer r\r\n");
+        for (peer, need, tokens, headers, expected) in [
+            (socket, Change, ("c", ""), "Host: anything\r\n", 200),
+            (near, Read, ("", ""), "", 200),
+            (near, Change, ("", ""), "", 403),
+            (far, Read, ("", ""), "", 403),
+            (far, Nothing, ("c", ""), "", 200),
+            (near, Read, ("c", ""), "", 401),
+            (near, Read, ("", "r"), "", 401),
+            (far, Read, ("c", "r"), read, 200),
+            (far, Change, ("c", "r"), read, 403),
+            (far, Change, ("c", "r"), change, 200),
+            (far, Read, ("c", ""), change, 200),
+            (far, Read, ("c", ""), "Authorization: Bearer \r\n", 401),
+        ] {
+            assert_eq!(status(peer, need, tokens, headers), expected, "{peer} {need:?} {tokens:?} {headers}");
+        }
+    }
+
+    #[test]
+    fn no_web_site_reaches_an_agent_through_a_browser() {
+        for (headers, expected) in [
+            ("Host: localhost:7380\r\n", 200),
+            ("Host: [::1]:7380\r\n", 200),
+            ("Host: web1.cluster.internal:7380\r\n", 200),
+            ("Host: web1.cluster.internal.\r\n", 200),
+            ("Host: web1.lan\r\n", 200),
+            ("Host: web2.cluster.internal\r\n", 403),
+            ("Host: web1.example.com\r\n", 403),
+            ("Host: WEB1\r\n", 200),
+            ("Host: status.example.com\r\n", 200),
+            ("Host: evil.example.com:7380\r\n", 403),
+            ("Host: localhost:7380\r\nOrigin: http://localhost:7380\r\n", 200),
+            ("Host: localhost:7380\r\nOrigin: http://evil.example.com\r\n", 403),
+            ("Host: localhost:7380\r\nOrigin: null\r\n", 403),
+        ] {
+            assert_eq!(status("127.0.0.1:4000", Need::Read, ("", ""), headers), expected, "{headers}");
+        }
+    }
+}

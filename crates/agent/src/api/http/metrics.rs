@@ -1,0 +1,247 @@
+//! Metrics for Prometheus: numbers about this agent and its cluster, in the text format or as `OpenMetrics`.
+//!
+//! Every series but those of duties is there from the start, and none is about a single member. Invariant: each name has its help and its
+//! type before its first value, and stands once.
+
+use crate::api::rpc::stats;
+use crate::cx::Cx;
+use crate::features::duties::HELD;
+use crate::model::problem::kind;
+use crate::model::tags::OUT;
+use crate::ops::status::local;
+use crate::text::escape;
+use std::fmt::Write as _;
+use villein_core::limits::SERF_QUEUE;
+use villein_core::member::Status;
+use villein_core::metric::Metric;
+use villein_core::text::Text;
+
+/// Type of an answer in the text format, and as `OpenMetrics`.
+pub(super) const KINDS: [&str; 2] = [
+    "text/plain; version=0.0.4; charset=utf-8",
+    "application/openmetrics-text; version=1.0.0; charset=utf-8",
+];
+
+/// A text that is being written.
+struct Page {
+    text: String,
+    is_open: bool,
+}
+
+impl Page {
+    /// Writes a metric with one value for each value of a label, or a single value without labels.
+    fn put(&mut self, name: &str, kind: &str, help: &str, values: &[(&str, f64)]) {
+        let total = if kind == "counter" { "_total" } else { "" };
+        // `OpenMetrics` names the metric without the end that its values have.
+        let family = if self.is_open { "" } else { total };
+        let label = values.first().and_then(|(label, _)| label.split_once('=')).map(|(label, _)| label);
+        debug_assert!(values.iter().all(|(other, _)| other.split_once('=').map(|(other, _)| other) == label));
+        write!(self.text, "# HELP villein_{name}{family} {help}\n# TYPE villein_{name}{family} {kind}\n")
+            .expect("a String takes everything");
+        for (label, value) in values {
+            let labels = label.split_once('=').map(|(name, value)| format!("{{{name}=\"{value}\"}}"));
+            let labels = labels.unwrap_or_default();
+            writeln!(self.text, "villein_{name}{total}{labels} {value}").expect("a String takes everything");
+        }
+    }
+}
+
+/// Writes all metrics.
+pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
+    let mut page = Page { text: String::new(), is_open };
+    let stats = cx.node.stats();
+    let alive = stats.members.saturating_sub(stats.failed + stats.left);
+    let runtime = &cx.config.runtime_name;
+    let version = concat!("version=", env!("CARGO_PKG_VERSION"));
+    page.put("build_info", "gauge", "Version of the agent.", &[(version, 1.0)]);
+    // Targets have a label `name` of their own, which hides this one.
+    page.put(
+        "event_loop_info",
+        "gauge",
+        "Event loop of the agent.",
+        &[(&format!("loop={runtime}\",name=\"{runtime}"), 1.0)],
+    );
+    let members = [("status=alive", alive), ("status=failed", stats.failed), ("status=left", stats.left)];
+    let members = members.map(|(status, count)| (status, count as f64));
+    page.put("members", "gauge", "Members that this agent knows.", &members);
+    let is_sure = f64::from(u8::from(cx.doubt.is_none()));
+    let help = "1 while this agent can know its members; 0 before it has found them and while it seems to be cut off.";
+    page.put("sees_cluster", "gauge", help, &[("", is_sure)]);
+    let health = f64::from(stats.health_score);
+    page.put(
+        "health_score",
+        "gauge",
+        "0 while the agent is healthy; more if it is slow or badly connected.",
+        &[("", health)],
+    );
+    page.put(
+        "encrypted",
+        "gauge",
+        "1 if the gossip is encrypted.",
+        &[("", f64::from(u8::from(stats.encrypted)))],
+    );
+    let queues = [
+        ("queue=events", stats.event_queue),
+        ("queue=intents", stats.intent_queue),
+        ("queue=queries", stats.query_queue),
+    ];
+    page.put(
+        "queue_messages",
+        "gauge",
+        "Messages that wait to be passed on.",
+        &queues.map(|(queue, length)| (queue, length as f64)),
+    );
+    of_node(&mut page, cx);
+    let dropped = stats::sums_of_dropped(cx);
+    let dropped: Vec<(String, f64)> =
+        dropped.into_iter().map(|(what, count)| (format!("what={what}"), count as f64)).collect();
+    let dropped: Vec<(&str, f64)> = dropped.iter().map(|(what, count)| (what.as_str(), *count)).collect();
+    page.put("dropped", "counter", "What came and was refused, or could not be sent.", &dropped);
+    of_handlers(&mut page, cx);
+    of_faults(&mut page, cx);
+    of_duties(&mut page, cx);
+    if is_open {
+        page.text.push_str("# EOF\n");
+    }
+    page.text.into_bytes()
+}
+
+fn of_handlers(page: &mut Page, cx: &Cx<'_>) {
+    let handlers = &cx.counters.handlers;
+    let sum =
+        |of: fn(&crate::cx::counters::HandlerCounts) -> u64| handlers.iter().map(of).sum::<u64>() as f64;
+    page.put(
+        "handler_runs",
+        "counter",
+        "Scripts of event handlers that have ended.",
+        &[("", sum(|counts| counts.runs))],
+    );
+    page.put(
+        "handler_failures",
+        "counter",
+        "Those of them that failed.",
+        &[("", sum(|counts| counts.failed))],
+    );
+}
+
+/// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
+fn of_faults(page: &mut Page, cx: &Cx<'_>) {
+    let findings = local::findings(cx);
+    let labels = kind::COUNTED.map(|kind| {
+        (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
+    });
+    let faults: Vec<(&str, f64)> =
+        labels.iter().map(|(label, count)| (label.as_str(), *count as f64)).collect();
+    page.put("faults", "gauge", "Faults of this host; 'villein status' names them.", &faults);
+    let out = cx.node.tagged(OUT.as_bytes()).filter(|member| member.status == Status::Alive).count();
+    // A voter that has failed or is expected back has an alarm of its own, or needs none.
+    let is_missing = |voter: &&Text| {
+        cx.node.member(voter).is_none_or(|member| match member.status {
+            Status::Alive => {
+                !member.versions.take_calls() && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
+            }
+            Status::Failed => false,
+            _ => cx.node.absence(voter).is_none(),
+        })
+    };
+    let gauges = [
+        ("members_out_of_work", "Live members that are drained, or whose checks do not succeed.", out as f64),
+        (
+            "takes_work",
+            "1 if this host takes work.",
+            f64::from(!cx.node.local_member().tags.contains_key(OUT.as_bytes())),
+        ),
+        (
+            "voters_missing",
+            "Voters that are no members, have left, or cannot vote.",
+            cx.config.lease_voters.iter().filter(is_missing).count() as f64,
+        ),
+        ("queue_limit_messages", "Most messages that one queue holds.", SERF_QUEUE as f64),
+        ("start_time_seconds", "Time at which this agent started.", cx.counters.started_at as f64),
+        ("time_seconds", "Time of this host's clock.", cx.clock.unix_seconds as f64),
+    ];
+    for (name, help, value) in gauges {
+        page.put(name, "gauge", help, &[("", value)]);
+    }
+}
+
+/// Writes which duties and locks this host holds.
+fn of_duties(page: &mut Page, cx: &Cx<'_>) {
+    if cx.config.lease_voters.is_empty() {
+        return;
+    }
+    // A duty that this host cannot do is not absent, so that an alarm sees when nobody has it.
+    let mut duties = stats::duties(cx);
+    for name in cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()) {
+        duties.entry(name.to_string()).or_default();
+    }
+    let label = |name: &String| {
+        format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
+    };
+    let labels: Vec<String> = duties.keys().map(label).collect();
+    let (mut held, mut stuck, mut offered) = (Vec::new(), Vec::new(), Vec::new());
+    for (label, (name, state)) in labels.iter().zip(&duties) {
+        held.push((label.as_str(), f64::from(state.starts_with(HELD))));
+        if cx.config.duties.iter().any(|spec| spec.name.as_ref().is_some_and(|own| *own == **name)) {
+            offered.push((label.as_str(), 1.0));
+        }
+        stuck.push((label.as_str(), f64::from(cx.counters.stuck.contains(name))));
+    }
+    page.put(
+        "duty_held",
+        "gauge",
+        "1 for a duty or lock that this host holds, 0 if it waits or cannot.",
+        &held,
+    );
+    page.put("duty_offered", "gauge", "1 for each duty in the configuration of this host.", &offered);
+    page.put("duty_stuck", "gauge", "1 for a duty or lock whose work this host cannot end.", &stuck);
+}
+
+/// Writes what the node counts and measures.
+fn of_node(page: &mut Page, cx: &Cx<'_>) {
+    let sum = |metric| cx.telemetry.total(metric, cx.node).sum;
+    let changes = [
+        ("change=join", Metric::MemberJoin),
+        ("change=failed", Metric::MemberFailed),
+        ("change=left", Metric::MemberLeft),
+        ("change=update", Metric::MemberUpdate),
+        ("change=flap", Metric::MemberFlap),
+    ];
+    let changes = changes.map(|(change, metric)| (change, sum(metric)));
+    page.put(
+        "member_changes",
+        "counter",
+        "Changes of members; a flap is a return within a minute.",
+        &changes,
+    );
+    page.put("events", "counter", "Events that were heard.", &[("", sum(Metric::Events))]);
+    page.put("queries", "counter", "Queries that were heard.", &[("", sum(Metric::Queries))]);
+    let sent = [("transport=udp", sum(Metric::UdpSent)), ("transport=tcp", sum(Metric::TcpSent))];
+    page.put("sent_bytes", "counter", "Bytes of gossip that were sent.", &sent);
+    page.put(
+        "received_bytes",
+        "counter",
+        "Bytes of gossip that came as packets.",
+        &[("", sum(Metric::UdpReceived))],
+    );
+    for (name, help, metric) in [
+        (
+            "probe_duration_seconds",
+            "Time until a member answered a probe, or was given up.",
+            Metric::ProbeNode,
+        ),
+        (
+            "exchange_duration_seconds",
+            "Time of a comparison of all members with another agent.",
+            Metric::PushPullNode,
+        ),
+    ] {
+        let total = cx.telemetry.total(metric, cx.node);
+        let (seconds, count) = (total.sum / 1000.0, total.count);
+        let lines = format!(
+            "# HELP villein_{name} {help}\n# TYPE villein_{name} summary\n\
+             villein_{name}_sum {seconds}\nvillein_{name}_count {count}\n"
+        );
+        page.text.push_str(&lines);
+    }
+}

@@ -1,0 +1,394 @@
+//! HTTP for people and programs: members, events, queries, metrics, and a page to look at.
+//!
+//! This file holds all connections and passes each event to the right one. [`routes`] says what a path answers, and
+//! [`access`] who may ask. Bytes come in and bytes go out, as on the RPC port. Invariant: a client costs only its own
+//! connection, and a bounded amount.
+
+mod access;
+mod event_log;
+mod member_list;
+mod metrics;
+mod query;
+pub(crate) mod records;
+mod request;
+mod response;
+mod routes;
+mod session;
+
+use self::event_log::Journal;
+use self::request::{Method, Request};
+use self::response::{Answer, JSON, begin_stream, refuse};
+use self::routes::Next;
+use self::session::{Doing, Session};
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, Waiter};
+use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
+use crate::limits::{
+    HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
+};
+use crate::model::contact::Standing;
+use crate::ops::status::{self, StatusErrand, Viewer};
+use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::{Command, Reply};
+use villein_core::member::{Event, QueryKey};
+use villein_core::note::Level;
+use villein_core::time::Instant;
+use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
+
+/// All connections of HTTP clients.
+#[derive(Debug, Default)]
+pub(crate) struct Http {
+    sessions: BTreeMap<u64, Session>,
+    journal: Option<Journal>,
+    state: member_list::State,
+    queries: BTreeMap<QueryKey, u64>,
+    /// Time at which idle connections are looked for.
+    sweep: Option<Instant>,
+}
+
+impl Http {
+    /// Handles an event of a connection.
+    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, standing: Standing, cx: &mut Cx<'_>) {
+        if let ConnEvent::Accepted { from } = event {
+            return self.accept(conn, from, cx);
+        }
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        match event {
+            ConnEvent::Data(bytes) => {
+                session.active_at = cx.clock.now;
+                // Bytes behind the request for a stream are never read.
+                if !session.is_streaming() {
+                    session.began_at.get_or_insert(cx.clock.now);
+                    session.input.extend_from_slice(bytes);
+                }
+                if session.input.len() > HTTP_HEAD + HTTP_BODY {
+                    return self.close(conn, cx);
+                }
+            }
+            ConnEvent::Drained => {
+                if session.on_drained(cx) {
+                    return self.close(conn, cx);
+                }
+            }
+            // A client that has sent its request may close its side and still read the answer.
+            ConnEvent::End if session.is_streaming() || session.input.is_empty() && session.is_free() => {
+                return self.close(conn, cx);
+            }
+            ConnEvent::End => session.is_last = true,
+            ConnEvent::Failed(_) => return self.forget(conn, cx),
+            ConnEvent::Accepted { .. }
+            | ConnEvent::Client { .. }
+            | ConnEvent::Identified { .. }
+            | ConnEvent::Connected => return,
+        }
+        self.run(conn, standing, cx);
+    }
+
+    fn accept(&mut self, conn: u64, from: SocketAddr, cx: &mut Cx<'_>) {
+        if self.sessions.len() >= HTTP_CONNECTIONS {
+            // The one that was silent for the longest time has the least to lose.
+            let silent =
+                self.sessions.values().min_by_key(|session| (session.is_streaming(), session.active_at));
+            if let Some(conn) = silent.map(|session| session.conn) {
+                cx.counters.rpc += 1;
+                cx.log_sparingly(
+                    "http full",
+                    (Level::Warn, "agent"),
+                    "closed an HTTP connection to make room for another",
+                );
+                self.close(conn, cx);
+            }
+        }
+        self.sessions.insert(conn, Session::new(conn, from, cx.clock.now));
+        self.sweep.get_or_insert(cx.clock.now + HTTP_SWEEP);
+    }
+
+    /// Handles the waiting requests, until one has to wait or none is whole.
+    fn run(&mut self, conn: u64, standing: Standing, cx: &mut Cx<'_>) {
+        while let Some(session) = self.sessions.get_mut(&conn)
+            && session.is_free()
+        {
+            let (request, head) = match Request::read(&session.input) {
+                Ok(Some(read)) => read,
+                Ok(None) if session.is_last => return self.close(conn, cx),
+                Ok(None) => return,
+                Err(refusal) => {
+                    session.is_last = true;
+                    return self.answer(conn, &refusal, true, cx);
+                }
+            };
+            let end = head + request.length;
+            if session.input.len() < end {
+                if session.is_last {
+                    return self.close(conn, cx);
+                }
+                if request.asks_first && !session.is_permitted {
+                    session.is_permitted = true;
+                    session.write(b"HTTP/1.1 100 Continue\r\n\r\n", cx);
+                }
+                return;
+            }
+            let body: Vec<u8> = session.input.drain(..end).skip(head).collect();
+            session.is_permitted = false;
+            session.began_at = (!session.input.is_empty()).then_some(cx.clock.now);
+            session.is_last |= request.is_last;
+            session.in_chunks = request.takes_chunks;
+            if access::has_wrong_token(&request, session.peer, cx.config) {
+                cx.count_wrong_token(session.peer);
+                session.wrong_tokens += 1;
+                session.is_last |= session.wrong_tokens >= WRONG_TOKENS;
+            }
+            let next = routes::next(&request, &body, (session.peer, standing), cx);
+            self.begin(conn, &request, next, cx);
+        }
+    }
+
+    fn begin(&mut self, conn: u64, request: &Request, next: Next, cx: &mut Cx<'_>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        match next {
+            Next::Answer(answer) => self.answer(conn, &answer, request.method != Method::Head, cx),
+            Next::Events { for_browser, since } => {
+                let kind = if for_browser { "text/event-stream" } else { "application/x-ndjson" };
+                let mut head = Vec::new();
+                begin_stream(kind, session.in_chunks, session.is_last, cx.clock, &mut head);
+                session.write(&head, cx);
+                if request.method != Method::Head {
+                    session.doing = Doing::Resuming { for_browser, since };
+                    self.catch_up(conn, cx);
+                } else if session.is_last {
+                    self.close(conn, cx);
+                }
+            }
+            Next::Status(node) => {
+                session.doing = Doing::Looking { has_body: request.method != Method::Head };
+                cx.errand(Errand::Status(StatusErrand::of(
+                    Viewer::Http(conn),
+                    StatusOf { node, gone: false },
+                )));
+            }
+            Next::Fire(command) => {
+                session.doing = Doing::Firing;
+                cx.command(Waiter::Http(conn), command);
+            }
+            Next::Ask(asking, params) => {
+                session.doing = Doing::Asking(asking);
+                cx.command(Waiter::Http(conn), Command::Query(params));
+            }
+        }
+    }
+
+    /// Sends a new stream the events that it has not seen. The state comes first, unless these are all that followed.
+    fn catch_up(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let Some(session) = self.sessions.get_mut(&conn).filter(|_| journal.reading().is_none()) else {
+            return;
+        };
+        let Doing::Resuming { for_browser, since } = &session.doing else { return };
+        let sequel = since.as_deref().and_then(|id| journal.since(id));
+        let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
+            let id = sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after);
+            let recent = if sequel.is_some() { Vec::new() } else { journal.recent() };
+            self.state.record(id, since.is_some(), &recent, cx)
+        });
+        session.doing = Doing::Streaming { for_browser: *for_browser };
+        for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
+            self.send(conn, &record, cx);
+        }
+    }
+
+    /// Handles the end of an operation on a file, which may be the journal of the last agent.
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(journal) = self.journal.as_mut().filter(|journal| journal.reading() == Some(id)) else {
+            return;
+        };
+        let file = if let Ok(Some(FileContents(file))) = result { &file[..] } else { &[] };
+        journal.resume(file, cx.clock.unix_seconds);
+        for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
+            self.catch_up(conn, cx);
+        }
+    }
+
+    /// Sends a record to a stream, which is closed if its client does not read.
+    fn send(&mut self, conn: u64, record: &[u8], cx: &mut Cx<'_>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let is_sent = match session.doing {
+            Doing::Streaming { for_browser: true } => session.stream(&for_browser(record), cx),
+            Doing::Resuming { .. } => return,
+            _ => session.stream(record, cx),
+        };
+        if !is_sent {
+            cx.counters.records += 1;
+            let text = "closed a stream of events over HTTP: its client does not read";
+            cx.log_sparingly("slow http", (Level::Warn, "agent"), text);
+            self.forget(conn, cx);
+            cx.out.on(Conn::Http(conn), ConnOp::Abort);
+        }
+    }
+
+    fn answer(&mut self, conn: u64, answer: &Answer, has_body: bool, cx: &mut Cx<'_>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let mut bytes = Vec::with_capacity(answer.body.len() + 256);
+        answer.write(session.is_last, has_body, cx.clock, &mut bytes);
+        session.write(&bytes, cx);
+        session.doing = Doing::Reading;
+        if session.is_last {
+            self.close(conn, cx);
+        }
+    }
+
+    /// Answers a client that has asked for the status.
+    pub(crate) fn on_status(
+        &mut self,
+        conn: u64,
+        status: Result<&Status, &String>,
+        standing: Standing,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) else {
+            return;
+        };
+        let answer = status.map_or_else(
+            |why| refuse(404, why),
+            |status| Answer::new(JSON, status::json(status).into_bytes()),
+        );
+        self.answer(conn, &answer, *has_body, cx);
+        self.run(conn, standing, cx);
+    }
+
+    /// Handles the node's reply to the command of a client.
+    pub(crate) fn on_reply(&mut self, conn: u64, reply: &Reply, standing: Standing, cx: &mut Cx<'_>) {
+        match reply {
+            Reply::Failed(why) => self.answer(conn, &refuse(400, &why.to_string()), true, cx),
+            Reply::QueryStarted { key } => {
+                let Some(session) = self.sessions.get_mut(&conn) else {
+                    return cx.command(Waiter::Nobody, Command::EndQuery(*key));
+                };
+                self.queries.insert(*key, conn);
+                let mut head = Vec::new();
+                begin_stream("application/x-ndjson", session.in_chunks, session.is_last, cx.clock, &mut head);
+                session.write(&head, cx);
+                return;
+            }
+            _ => self.answer(conn, &Answer::new(JSON, b"{}\n".to_vec()), true, cx),
+        }
+        self.run(conn, standing, cx);
+    }
+
+    /// Sends an event to all streams, and answers to the client that asked.
+    pub(crate) fn on_event(&mut self, event: &Event, standing: Standing, cx: &mut Cx<'_>) {
+        let (Event::QueryAck { key, .. }
+        | Event::QueryResponse { key, .. }
+        | Event::QueryFailed { key, .. }
+        | Event::QueryDone { key }) = event
+        else {
+            return self.publish(|cx| records::event(event, cx.clock, cx.node), cx);
+        };
+        let Some(&conn) = self.queries.get(key) else { return };
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Doing::Asking(asking) = &mut session.doing else { return };
+        let Some((record, is_last)) = asking.record(event) else { return };
+        self.send(conn, &record, cx);
+        if is_last {
+            self.queries.remove(key);
+            if self.sessions.get_mut(&conn).is_some_and(|session| session.end_stream(cx)) {
+                return self.close(conn, cx);
+            }
+            self.run(conn, standing, cx);
+        }
+    }
+
+    /// Sends the record with these fields to all streams, and keeps it for those that come back.
+    pub(crate) fn publish(
+        &mut self,
+        fields: impl FnOnce(&Cx<'_>) -> Option<Map<String, Value>>,
+        cx: &mut Cx<'_>,
+    ) {
+        if !cx.config.answers_http && self.journal.is_none() {
+            return;
+        }
+        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let Some(fields) = fields(cx) else { return };
+        let record = journal.push(fields);
+        let streams = self.sessions.values().filter(|session| session.is_streaming());
+        for conn in streams.map(|session| session.conn).collect::<Vec<_>>() {
+            self.send(conn, &record, cx);
+        }
+    }
+
+    /// Closes idle connections, and sends streams a sign of life.
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if self.sweep.take_if(|at| *at <= cx.clock.now).is_none() {
+            return;
+        }
+        self.state.tend(cx);
+        let silent = |session: &Session| cx.clock.now.since(session.active_at);
+        // A request that comes byte by byte has no more time than none at all.
+        let since =
+            |session: &Session| session.began_at.filter(|_| session.is_free()).unwrap_or(session.active_at);
+        let is_idle = |session: &&Session| {
+            matches!(session.doing, Doing::Reading) && cx.clock.now.since(since(session)) >= HTTP_IDLE
+        };
+        let idle: Vec<u64> = self.sessions.values().filter(is_idle).map(|session| session.conn).collect();
+        let quiet = self
+            .sessions
+            .values()
+            .filter(|session| session.is_streaming() && silent(session) >= HTTP_SIGN_OF_LIFE);
+        let quiet: Vec<u64> = quiet.map(|session| session.conn).collect();
+        for conn in idle {
+            self.close(conn, cx);
+        }
+        for conn in quiet {
+            self.send(conn, b"\n", cx);
+        }
+        self.sweep = (!self.sessions.is_empty()).then_some(cx.clock.now + HTTP_SWEEP);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.sweep
+    }
+
+    /// Closes all connections and keeps the journal, before the process ends.
+    pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        if let Some(journal) = &self.journal {
+            journal.close(cx);
+        }
+        for conn in std::mem::take(&mut self.sessions).into_keys() {
+            cx.out.on(Conn::Http(conn), ConnOp::Close);
+        }
+    }
+
+    fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        self.forget(conn, cx);
+        cx.out.on(Conn::Http(conn), ConnOp::Close);
+    }
+
+    /// Forgets a connection, and ends its query.
+    fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        self.sessions.remove(&conn);
+        let asked: Vec<QueryKey> =
+            self.queries.iter().filter(|(_, asker)| **asker == conn).map(|(key, _)| *key).collect();
+        for key in asked {
+            self.queries.remove(&key);
+            cx.command(Waiter::Nobody, Command::EndQuery(key));
+        }
+    }
+}
+
+/// A record as an `EventSource` reads it: with its identifier, so that the browser can go on after a pause.
+fn for_browser(record: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(record);
+    let text = text.trim_end();
+    if text.is_empty() {
+        return b":\n\n".to_vec();
+    }
+    let id = text.strip_prefix("{\"id\":\"").and_then(|rest| rest.split('"').next()).unwrap_or_default();
+    format!("id: {id}\ndata: {text}\n\n").into_bytes()
+}

@@ -1,0 +1,62 @@
+//! Records that clients read as JSON: members, events, and answers to queries.
+//!
+//! Invariant: a record is one line, whatever names and payloads hold.
+
+use crate::io::Clock;
+use crate::model::records;
+use crate::model::service::changes::EVENT;
+use crate::model::service::instance::Instance;
+use crate::render::members;
+use crate::text::gojson::text;
+use crate::text::time::time;
+use serde_json::{Map, Value, json};
+use villein_core::Node;
+use villein_core::member::{Event, Member};
+
+/// A member with its round trip from this node.
+pub(super) fn member(member: &Member, node: &Node, from: &[u8]) -> Value {
+    let distance = || Some(node.coordinate(from)?.distance(node.coordinate(&member.name)?));
+    let rtt_ms = distance().map(|rtt| (rtt.as_secs_f64() * 1e6).round() / 1e3);
+    let mut object = members::object(&records::of_member(member));
+    object.insert("rtt_ms".to_owned(), json!(rtt_ms));
+    Value::Object(object)
+}
+
+/// The fields of an event; `None` for events that no client hears of.
+pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<String, Value>> {
+    let mut record = Map::new();
+    let (kind, rest) = match event {
+        Event::Members { kind, members } => {
+            let all = members.iter().map(|gone| member(gone, node, node.name())).collect();
+            (kind.name(), vec![("members", Value::Array(all))])
+        }
+        Event::User { name, payload, .. } => ("user", named(name, payload.as_deref())),
+        Event::Query { name, payload, .. } => ("query", named(name, payload.as_deref())),
+        _ => return None,
+    };
+    record.insert("type".to_owned(), kind.into());
+    record.insert("time".to_owned(), time(clock.unix_seconds).into());
+    record.extend(rest.into_iter().map(|(key, value)| (key.to_owned(), value)));
+    Some(record)
+}
+
+/// The fields of the event about these changes of services.
+pub(crate) fn services(changes: &[Instance], clock: Clock) -> Map<String, Value> {
+    let fields = [
+        ("type", EVENT.into()),
+        ("time", time(clock.unix_seconds).into()),
+        ("services", crate::model::service::instance::json(changes)),
+    ];
+    fields.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+fn named(name: &[u8], payload: Option<&[u8]>) -> Vec<(&'static str, Value)> {
+    vec![("name", text(name)), ("payload", text(payload.unwrap_or_default()))]
+}
+
+/// One line of JSON.
+pub(super) fn line(value: &Value) -> Vec<u8> {
+    let mut line = serde_json::to_vec(value).expect("keys are texts");
+    line.push(b'\n');
+    line
+}

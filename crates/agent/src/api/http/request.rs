@@ -1,0 +1,227 @@
+//! The head of an HTTP/1 request: what the routes need of it, read from bytes that come in pieces.
+//!
+//! Invariant: whatever the bytes are, reading ends with a request, a refusal, or the wish for more bytes, and no more
+//! than [`HTTP_HEAD`] bytes are looked at.
+
+use super::response::{Refusal, refuse};
+use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS};
+use villein_core::text::Text;
+
+/// Methods of requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Get,
+    /// As `Get`, but without the body of the answer.
+    Head,
+    Post,
+    Other,
+}
+
+/// A request without its body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Request {
+    pub(super) method: Method,
+    /// Parts of the path between its slashes, decoded.
+    pub(super) path: Vec<Text>,
+    /// Parameters in their order, decoded.
+    pub(super) query: Vec<(Text, Text)>,
+    /// Name and port that the client wants to reach.
+    pub(super) host: Option<String>,
+    /// The web page that sends the request, if a browser does.
+    pub(super) origin: Option<String>,
+    /// Token of the header `Authorization`.
+    pub(super) token: Option<Vec<u8>>,
+    pub(super) accept: String,
+    pub(super) last_event: Option<String>,
+    /// Length of the body.
+    pub(super) length: usize,
+    /// Whether the client waits for a permission to send the body.
+    pub(super) asks_first: bool,
+    /// Whether the connection ends with the answer.
+    pub(super) is_last: bool,
+    /// Whether the client understands an answer in chunks.
+    pub(super) takes_chunks: bool,
+}
+
+impl Request {
+    /// Reads a request from the beginning of `bytes`, and returns it with the length of its head. `None` if more bytes
+    /// are needed.
+    pub(super) fn read(bytes: &[u8]) -> Result<Option<(Request, usize)>, Refusal> {
+        let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS];
+        let mut parsed = httparse::Request::new(&mut headers);
+        let length = match parsed.parse(&bytes[..bytes.len().min(HTTP_HEAD)]) {
+            Ok(httparse::Status::Complete(length)) => length,
+            Ok(httparse::Status::Partial) if bytes.len() < HTTP_HEAD => return Ok(None),
+            Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
+                return Err(refuse(431, "the head of the request is too long"));
+            }
+            Err(error) => return Err(refuse(400, &format!("this is no HTTP request: {error}"))),
+        };
+        Request::of(&parsed).map(|request| Some((request, length)))
+    }
+
+    fn of(parsed: &httparse::Request<'_, '_>) -> Result<Request, Refusal> {
+        let is_1_1 = parsed.version == Some(1);
+        let (path, query) = target(parsed.path.unwrap_or_default());
+        let mut request = Request {
+            method: match parsed.method {
+                Some("GET") => Method::Get,
+                Some("HEAD") => Method::Head,
+                Some("POST") => Method::Post,
+                _ => Method::Other,
+            },
+            path,
+            query,
+            host: None,
+            origin: None,
+            token: None,
+            accept: String::new(),
+            last_event: None,
+            length: 0,
+            asks_first: false,
+            is_last: !is_1_1,
+            takes_chunks: is_1_1,
+        };
+        let mut has_length = false;
+        for header in parsed.headers.iter() {
+            let value = || String::from_utf8_lossy(header.value).trim().to_owned();
+            match header.name.to_ascii_lowercase().as_str() {
+                "host" if request.host.is_some() => return Err(refuse(400, "there are two Host headers")),
+                "host" => request.host = Some(value()),
+                "origin" => request.origin = Some(value()),
+                "authorization" => request.token = token(header.value),
+                "accept" => request.accept = value(),
+                "last-event-id" => request.last_event = Some(value()).filter(|id| !id.is_empty()),
+                "connection" => {
+                    request.is_last |=
+                        value().split(',').any(|option| option.trim().eq_ignore_ascii_case("close"));
+                }
+                "expect" => request.asks_first = is_1_1 && value().eq_ignore_ascii_case("100-continue"),
+                "transfer-encoding" => {
+                    return Err(refuse(411, "send the body with a Content-Length, not in chunks"));
+                }
+                "content-length" => {
+                    // Two lengths would let a proxy and this agent see different requests.
+                    let length = value().parse().ok().filter(|_| !has_length);
+                    request.length = length.ok_or_else(|| refuse(400, "the Content-Length is no number"))?;
+                    has_length = true;
+                }
+                _ => {}
+            }
+        }
+        if request.length > HTTP_BODY {
+            return Err(refuse(413, &format!("the body has more than {HTTP_BODY} bytes")));
+        }
+        if is_1_1 && request.host.is_none() {
+            return Err(refuse(400, "HTTP/1.1 needs a Host header: send 'Host: localhost'"));
+        }
+        Ok(request)
+    }
+
+    /// The last value of a parameter.
+    pub(super) fn parameter(&self, name: &str) -> Option<&Text> {
+        self.query.iter().rev().find(|(known, _)| *known == *name).map(|(_, value)| value)
+    }
+
+    /// All values of a parameter.
+    pub(super) fn parameters(&self, name: &str) -> impl Iterator<Item = &Text> {
+        self.query.iter().filter(move |(known, _)| *known == *name).map(|(_, value)| value)
+    }
+}
+
+/// Token behind `Bearer `.
+fn token(value: &[u8]) -> Option<Vec<u8>> {
+    let (scheme, token) = value.split_at_checked(7)?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii().to_vec())
+}
+
+/// Splits the target of a request. Browsers and proxies may send a whole address, of which only the path counts.
+fn target(target: &str) -> (Vec<Text>, Vec<(Text, Text)>) {
+    let local = target.split_once("://").and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..]));
+    let target = local.filter(|_| !target.starts_with('/')).unwrap_or(target);
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let parts = path.split('/').skip(1).map(|part| decoded(part, false));
+    let pair = |pair: &str| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (decoded(name, true), decoded(value, true))
+    };
+    (parts.collect(), query.split('&').filter(|pair| !pair.is_empty()).map(pair).collect())
+}
+
+/// Decodes `%XX`, and `+` in a query. Anything else stays as it is.
+fn decoded(text: &str, is_query: bool) -> Text {
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some((&byte, after)) = rest.split_first() {
+        rest = after;
+        let pair = if let [high, low, ..] = after { digit(*high).zip(digit(*low)) } else { None };
+        match (byte, pair) {
+            (b'%', Some((high, low))) => {
+                bytes.push(high << 4 | low);
+                rest = &after[2..];
+            }
+            (b'+', _) if is_query => bytes.push(b' '),
+            _ => bytes.push(byte),
+        }
+    }
+    bytes.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const POST: &[u8] =
+        b"POST /v1/events/a%2Fb+c?coalesce=false&tag=role%3Dweb&tag=x+y HTTP/1.1\r\nHost: localhost:7380\r\n\
+        Authorization: bearer  s e \r\ncontent-length: 5\r\nExpect: 100-continue\r\n\r\nhello";
+
+    fn read(bytes: &[u8]) -> Request {
+        Request::read(bytes).expect("it is right").expect("it is whole").0
+    }
+
+    #[test]
+    fn a_request_is_read() {
+        let (request, length) = Request::read(POST).expect("it is right").expect("it is whole");
+        assert_eq!(&POST[length..], b"hello");
+        assert_eq!(request.path, ["v1", "events", "a/b+c"].map(Text::from));
+        assert_eq!(request.parameter("coalesce"), Some(&Text::from("false")));
+        let tags: Vec<&Text> = request.parameters("tag").collect();
+        assert_eq!(tags, [&Text::from("role=web"), &Text::from("x y")]);
+        assert_eq!(request.token.as_deref(), Some(&b"s e"[..]));
+        assert!(request.length == 5 && request.asks_first && !request.is_last && request.takes_chunks);
+        let old = read(b"GET http://web1:7380/metrics HTTP/1.0\r\n\r\n");
+        assert!(old.is_last && !old.takes_chunks && old.path == ["metrics"].map(Text::from));
+    }
+
+    #[test]
+    fn what_cannot_be_served_is_refused() {
+        for (text, status) in [
+            ("GET\r\n\r\n", 400),
+            ("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 400),
+            ("POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400),
+            ("POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400),
+            ("POST / HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n", 413),
+            ("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", 411),
+        ] {
+            assert_eq!(Request::read(text.as_bytes()).map_err(|why| why.status), Err(status), "{text}");
+        }
+        let endless = [&b"GET / HTTP/1.1\r\n"[..], &vec![b'a'; HTTP_HEAD]].concat();
+        assert_eq!(Request::read(&endless).map_err(|why| why.status), Err(431));
+    }
+
+    proptest! {
+        #[test]
+        fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), cut in 0..POST.len()) {
+            let _ = Request::read(&bytes);
+            let _ = Request::read(&[&POST[..cut], &bytes[..]].concat());
+        }
+
+        /// However the bytes are cut, the request is the same.
+        #[test]
+        fn a_part_asks_for_more(cut in 0..POST.len() - 5) {
+            prop_assert_eq!(Request::read(&POST[..cut]), Ok(None));
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Answers as bytes of HTTP/1.1: whole ones with their length, and streams in chunks.
+
+use crate::io::Clock;
+use crate::text::time::civil_date;
+use serde_json::json;
+use std::sync::Arc;
+
+/// Type of answers that programs read.
+pub(super) const JSON: &str = "application/json";
+
+/// A complete answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Answer {
+    pub(super) status: u16,
+    /// Value of `Content-Type`.
+    pub(super) kind: &'static str,
+    /// Further headers, each with its line end.
+    pub(super) headers: &'static str,
+    pub(super) body: Arc<[u8]>,
+}
+
+/// An answer that says why a request is refused.
+pub(super) type Refusal = Answer;
+
+/// Refuses a request for this reason.
+pub(super) fn refuse(status: u16, why: &str) -> Refusal {
+    let body = format!("{}\n", json!({"error": why}));
+    let headers = match status {
+        401 => "WWW-Authenticate: Bearer\r\n",
+        503 => "Retry-After: 1\r\n",
+        _ => "",
+    };
+    Answer { status, kind: JSON, headers, body: body.into_bytes().into() }
+}
+
+impl Answer {
+    /// A successful answer.
+    pub(super) fn new(kind: &'static str, body: impl Into<Arc<[u8]>>) -> Answer {
+        Answer { status: 200, kind, headers: "", body: body.into() }
+    }
+
+    /// Appends the answer to `out`, without its body if only the head is wanted.
+    pub(super) fn write(&self, is_last: bool, has_body: bool, clock: Clock, out: &mut Vec<u8>) {
+        let length = format!("Content-Length: {}\r\n", self.body.len());
+        head(self.status, self.kind, &[&date(clock.unix_seconds), &length, self.headers], is_last, out);
+        if has_body {
+            out.extend_from_slice(&self.body);
+        }
+    }
+}
+
+/// Appends the head of a stream. Without chunks, the end of the connection is the end of the stream.
+pub(super) fn begin_stream(kind: &str, in_chunks: bool, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
+    let chunks = if in_chunks { "Transfer-Encoding: chunked\r\n" } else { "" };
+    // Without this header some proxies gather what they should pass on.
+    head(
+        200,
+        kind,
+        &[&date(clock.unix_seconds), chunks, "X-Accel-Buffering: no\r\n"],
+        is_last || !in_chunks,
+        out,
+    );
+}
+
+/// Appends a piece of a stream, which is not empty.
+pub(super) fn piece(bytes: &[u8], in_chunks: bool, out: &mut Vec<u8>) {
+    if in_chunks {
+        out.extend_from_slice(format!("{:x}\r\n", bytes.len()).as_bytes());
+    }
+    out.extend_from_slice(bytes);
+    if in_chunks {
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
+/// The end of a stream in chunks.
+pub(super) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
+
+/// The header `Date` (RFC 9110 5.6.7).
+fn date(unix_seconds: i64) -> String {
+    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
+    const MONTHS: [&str; 12] =
+        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+    let (days, second) = (unix_seconds.div_euclid(86_400), unix_seconds.rem_euclid(86_400));
+    let (year, month, day) = civil_date(days);
+    let (weekday, month) = (DAYS[days.rem_euclid(7) as usize], MONTHS[month as usize - 1]);
+    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    format!("Date: {weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT\r\n")
+}
+
+fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<u8>) {
+    let reason = match status {
+        200 => "OK",
+        400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "Not Found",
+        405 => "Method Not Allowed",
+        411 => "Length Required",
+        413 => "Content Too Large",
+        431 => "Request Header Fields Too Large",
+        _ => "Service Unavailable",
+    };
+    let connection = if is_last { "Connection: close\r\n" } else { "" };
+    let headers = headers.concat();
+    let text = format!(
+        "HTTP/1.1 {status} {reason}\r\nContent-Type: {kind}\r\nCache-Control: no-store\r\n\
+         X-Content-Type-Options: nosniff\r\n{headers}{connection}\r\n"
+    );
+    out.extend_from_slice(text.as_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_have_their_length_and_streams_have_chunks() {
+        let mut out = Vec::new();
+        let clock = Clock {
+            now: villein_core::time::Instant::ORIGIN,
+            unix_seconds: 784_111_777,
+            offset_seconds: 3600,
+        };
+        refuse(401, "no \"token\"").write(true, true, clock, &mut out);
+        let text = String::from_utf8(out).expect("it is text");
+        assert!(text.starts_with("HTTP/1.1 401 Unauthorized\r\n") && text.contains("Connection: close\r\n"));
+        assert!(text.contains("Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nContent-Length: 25\r\n"), "{text}");
+        assert!(text.ends_with("\r\n\r\n{\"error\":\"no \\\"token\\\"\"}\n"), "{text}");
+        let mut out = Vec::new();
+        piece(&[b'x'; 17], true, &mut out);
+        assert_eq!(out, b"11\r\nxxxxxxxxxxxxxxxxx\r\n");
+    }
+}

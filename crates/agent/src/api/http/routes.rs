@@ -1,0 +1,260 @@
+//! The routes: what each path answers.
+
+use super::query::Asking;
+use super::records::{self, line};
+use super::request::{Method, Request};
+use super::response::{Answer, JSON, refuse};
+use super::{access, metrics};
+use crate::api::access::Need;
+use crate::api::rpc::stats;
+use crate::cx::Cx;
+use crate::model::contact::Standing;
+use crate::model::filter::Filter;
+use crate::model::host::Host;
+use crate::model::service::instance::{self, state};
+use crate::render::selector::Choice;
+use crate::render::{Form, OWN_PORT};
+use crate::text::gojson::Object;
+use serde_json::{Map, Value, json};
+use std::net::SocketAddr;
+use villein_core::Node;
+use villein_core::command::{Command, QueryParams};
+use villein_core::text::Text;
+use villein_rpc::request::MemberFilter;
+
+/// The page for people.
+const PAGE: &[u8] = include_bytes!("page.html");
+
+/// Consequence of a request.
+#[derive(Debug)]
+pub(super) enum Next {
+    Answer(Answer),
+    /// Stream events, as a browser's `EventSource` reads them or as lines, after the one with this identifier.
+    Events {
+        for_browser: bool,
+        since: Option<String>,
+    },
+    /// Find out the status of this member, or of the cluster if the name is empty.
+    Status(Text),
+    /// Give the node this command, and answer when it is done.
+    Fire(Command),
+    /// Send this query, and stream the answers.
+    Ask(Asking, QueryParams),
+}
+
+/// The method of a path, the right that it needs, and its parameters.
+fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
+    Some(match path {
+        ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
+        ["metrics"] | ["v1", "info" | "coordinates"] => (Method::Get, Need::Read, &[]),
+        ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
+        ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
+        ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
+        ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state"]),
+        ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
+        ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
+        ["v1", "queries", _] => (Method::Post, Need::Change, &["timeout", "node", "tag"]),
+        _ => return None,
+    })
+}
+
+/// Refuses parameters that a path does not have: a misspelt filter would choose everybody.
+fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
+    let odd = request.query.iter().find(|(name, _)| !known.contains(&name.to_string().as_str()));
+    odd.map_or(Ok(()), |(name, _)| {
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Err(format!("the parameter '{name}' is unknown: this path takes {known}"))
+    })
+}
+
+/// Finds out what a request asks for, and whether the client may.
+pub(super) fn next(
+    request: &Request,
+    body: &[u8],
+    (peer, standing): (SocketAddr, Standing),
+    cx: &mut Cx<'_>,
+) -> Next {
+    let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
+    let path: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let Some((method, need, parameters)) = route(&path) else {
+        return Next::Answer(refuse(404, "there is nothing at this path"));
+    };
+    let asked = if request.method == Method::Head { Method::Get } else { request.method };
+    if let Err(refusal) = access::check(request, peer, need, cx.config) {
+        return Next::Answer(refusal);
+    }
+    if asked != method {
+        return Next::Answer(wrong_method(method, &path));
+    }
+    // Links to the page may carry anything.
+    if let Err(why) = check_parameters(parameters, request)
+        && path != [""]
+    {
+        return Next::Answer(refuse(400, &why));
+    }
+    let result = match path[..] {
+        [""] => Ok(Answer { headers: POLICY, ..Answer::new("text/html; charset=utf-8", PAGE.to_vec()) }),
+        ["livez"] => Ok(health(true, "the agent runs", standing)),
+        ["readyz"] if standing.is_ready => Ok(health(true, "ready", standing)),
+        ["readyz"] => Ok(health(false, "the first attempt to join is under way", standing)),
+        ["metrics"] => {
+            let is_open = request.accept.contains("application/openmetrics-text");
+            Ok(Answer::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, cx)))
+        }
+        ["v1", "members"] => {
+            let node = cx.node;
+            let body = cx.roster.chosen(&request.query, || members(request, node));
+            body.map(|body| Answer::new(JSON, body))
+        }
+        ["v1", "status"] => match request.parameter("node") {
+            Some(node) if node.is_empty() => {
+                Err("node is empty; leave it out for the whole cluster".to_owned())
+            }
+            node => return Next::Status(node.cloned().unwrap_or_default()),
+        },
+        ["v1", "targets"] => targets(request, cx),
+        ["v1", "info"] => Ok(info(access::check(request, peer, Need::Change, cx.config).is_ok(), cx)),
+        ["v1", "coordinates"] => coordinates(cx),
+        ["v1", "events"] => {
+            // An `EventSource` comes back with the URL of its first request, so the header is the newer one.
+            let since =
+                request.last_event.clone().or_else(|| request.parameter("since").map(Text::to_string));
+            return Next::Events { for_browser: request.accept.contains("text/event-stream"), since };
+        }
+        ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
+        ["v1", "services", ref name @ ..] => services(name.first().copied(), request, cx),
+        ["v1", "events", _] => return fire(request, body),
+        _ => match Asking::of(request, &request.path[2], body, cx.node) {
+            Ok((asking, params)) => return Next::Ask(asking, params),
+            Err(why) => Err(why),
+        },
+    };
+    Next::Answer(result.unwrap_or_else(|why| refuse(400, &why)))
+}
+
+fn fire(request: &Request, body: &[u8]) -> Next {
+    let coalesce = match request.parameter("coalesce").map(Text::as_bytes) {
+        None | Some(b"true") => true,
+        Some(b"false") => false,
+        Some(_) => return Next::Answer(refuse(400, "coalesce is true or false")),
+    };
+    let payload = (!body.is_empty()).then(|| body.into());
+    Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce })
+}
+
+fn wrong_method(wanted: Method, path: &[&str]) -> Answer {
+    let (why, headers) = match (wanted, path) {
+        (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
+        (_, ["v1", "events"]) => {
+            ("this path wants GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
+        }
+        _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
+    };
+    Answer { headers, ..refuse(405, why) }
+}
+
+/// Policy for the browser: nothing on the page leads elsewhere.
+const POLICY: &str = "Content-Security-Policy: default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; \
+                      style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n\
+                      Referrer-Policy: no-referrer\r\n";
+
+fn health(is_well: bool, text: &str, standing: Standing) -> Answer {
+    let doubt = standing.doubt.map(|(_, why)| format!(", but {why}")).unwrap_or_default();
+    let body = format!("{text}{doubt}\n").into_bytes();
+    Answer { status: if is_well { 200 } else { 503 }, ..Answer::new("text/plain; charset=utf-8", body) }
+}
+
+/// The expressions of a request that choose members.
+fn filter(request: &Request, status: &str) -> Result<Filter, String> {
+    let mut filter = MemberFilter { status: status.into(), ..MemberFilter::default() };
+    if let Some(status) = request.parameter("status") {
+        filter.status = status.clone();
+    }
+    filter.name = request.parameter("name").cloned().unwrap_or_default();
+    for tag in request.parameters("tag") {
+        let at = tag.iter().position(|&byte| byte == b'=').filter(|&at| at > 0);
+        let at = at.ok_or_else(|| format!("tag={tag}: write tag=NAME=EXPRESSION"))?;
+        filter.tags.insert(Text::from(&tag[..at]), Text::from(&tag[at + 1..]));
+    }
+    let filter = Filter::new(&filter)?;
+    if filter.can_match() { Ok(filter) } else { Err("status is alive, leaving, left or failed".to_owned()) }
+}
+
+fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
+    let filter = filter(request, "")?;
+    let near = request.parameter("near");
+    let from: &[u8] = match near {
+        Some(name) if node.coordinate(name).is_none() => {
+            return Err(format!("near={name}: no round trips of this member are known"));
+        }
+        Some(name) => name,
+        None => node.name(),
+    };
+    let chosen = node.members().filter(|member| filter.matches(member));
+    let mut members: Vec<Value> = chosen.map(|member| records::member(&member, node, from)).collect();
+    if near.is_some() {
+        let distance = |member: &Value| member["rtt_ms"].as_f64().unwrap_or(f64::INFINITY);
+        members.sort_by(|one, other| distance(one).total_cmp(&distance(other)));
+    }
+    Ok(line(&json!({"members": members})))
+}
+
+fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let service = request.parameter("service");
+    let port = match request.parameter("port") {
+        None if service.is_some() => Some(OWN_PORT),
+        port => port.and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0),
+    };
+    let port =
+        port.ok_or("the port that Prometheus asks is missing, or none: write port=9100, or service=NAME")?;
+    let choice =
+        Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
+    if let Some((_, why)) = cx.doubt {
+        // After an error Prometheus keeps its targets. A shorter list would end alarms.
+        return Ok(refuse(503, why));
+    }
+    let form = Form::Prometheus { port };
+    let chosen = choice.of(&form, cx.roster.records(cx.node).iter(), |_| None);
+    Ok(Answer::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
+}
+
+fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let states = [state::WELL, state::ILL, state::STARTING, state::DRAINED, state::OUT, state::FAILED];
+    let wanted = request.parameter("state");
+    if wanted.is_some_and(|wanted| !states.iter().any(|state| *wanted == **state)) {
+        return Err(format!("state is one of {}", states.join(", ")));
+    }
+    if let Some((_, why)) = cx.doubt {
+        return Ok(refuse(503, why));
+    }
+    let members = cx.roster.records(cx.node);
+    let mut all = instance::of(members.iter());
+    all.retain(|one| {
+        name.is_none_or(|name| one.service == name) && wanted.is_none_or(|state| *state == *one.state)
+    });
+    Ok(Answer::new(JSON, line(&json!({"services": instance::json(&all)}))))
+}
+
+fn info(with_commands: bool, cx: &Cx<'_>) -> Answer {
+    let sections = stats::of_agent(with_commands, cx).into_iter().map(|(name, values)| {
+        let values = serde_json::to_value(Object(&values)).expect("keys are texts");
+        (name.to_string(), values)
+    });
+    Answer::new(JSON, line(&Value::Object(sections.collect())))
+}
+
+fn coordinates(cx: &mut Cx<'_>) -> Result<Answer, String> {
+    let node = cx.node;
+    let known = node.members().filter_map(|member| {
+        let coordinate = node.coordinate(&member.name)?;
+        let place =
+            json!({"vec": coordinate.vec, "height": coordinate.height, "adjustment": coordinate.adjustment});
+        Some((member.name.to_string(), place))
+    });
+    // Every page asks for them when it opens. No list of members has such a parameter.
+    let key = [("coordinates".into(), Text::default())];
+    let body = cx
+        .roster
+        .chosen(&key, || Ok(line(&json!({"coordinates": known.collect::<Map<String, Value>>()}))))?;
+    Ok(Answer::new(JSON, body))
+}

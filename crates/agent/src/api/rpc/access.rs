@@ -1,0 +1,128 @@
+//! Permissions of RPC clients.
+//!
+//! Where a token is set, every client on TCP has to show it. Otherwise the user counts whom the kernel names at the other
+//! end of the connection; the databases of users are asked only if the answer depends on them, because they may be slow.
+//! Over a Unix socket the mode of its file has decided. [`access`](crate::api::access) says who may do what.
+
+use super::keys;
+use super::session::{Outcome, Session};
+use crate::api::access::{Need, Who};
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::cx::effect::RequestKind;
+use crate::io::conn::is_on_socket;
+use crate::io::{Caller, Conn, ConnOp};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_rpc::response::Joined;
+use villein_rpc::{Reply, Request, ResponseHeader};
+
+/// Refusal for a user of this host.
+const USER: &str = "this needs more rights: run it with sudo, or join the group villein";
+
+/// Refusal for a client whose user the kernel does not know.
+const STRANGER: &str =
+    "this needs the token of this agent (rpc_auth): its host does not know you as one of its users";
+
+/// What the databases of this host say about a user. The default is that of a user whom they do not know.
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    pub(super) name: Text,
+    pub(super) in_group: bool,
+}
+
+/// User of a client.
+#[derive(Debug)]
+pub(super) struct User {
+    caller: Caller,
+    /// What the databases say; `None` until they have answered, or had their time.
+    account: Option<Account>,
+    /// Request that waits for them, with its number.
+    held: Option<Box<(u64, Request)>>,
+}
+
+impl User {
+    pub(super) fn new(caller: Caller) -> User {
+        User { caller, account: None, held: None }
+    }
+}
+
+impl Session {
+    /// Whether the client has shown the token, or needs none.
+    pub(super) fn is_admitted(&self, config: &Config) -> bool {
+        self.authenticated || config.rpc_auth.is_empty() || is_on_socket(self.peer)
+    }
+
+    /// Who the client is. `Err` is the number of a user who has to be looked up first.
+    fn who(&self, config: &Config) -> Result<Who, u32> {
+        if self.authenticated || is_on_socket(self.peer) {
+            return Ok(Who::Trusted);
+        }
+        let account = match (self.user.caller, &self.user.account) {
+            (Caller::Owner, _) => return Ok(Who::Trusted),
+            (Caller::Unknown, _) => return Ok(Who::Anybody),
+            (Caller::User(user), None) => return Err(user),
+            (Caller::User(_), Some(account)) => account,
+        };
+        let is_runner = !account.name.is_empty() && config.exec.user.as_ref() == Some(&account.name);
+        Ok(match () {
+            () if account.in_group => Who::Trusted,
+            () if is_runner => Who::Runner,
+            () => Who::Anybody,
+        })
+    }
+
+    /// Whether the client has this permission, as far as its user is known.
+    pub(super) fn may(&self, need: Need, config: &Config) -> bool {
+        self.who(config).unwrap_or(Who::Anybody).may(need, config.rpc_changes)
+    }
+
+    /// Carries out a request if this client may make it.
+    pub(super) fn decide(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
+        let need = Need::of(&request);
+        // Everybody gets an answer to `stats` and `doctor`, but some of it is not for everybody.
+        let wanted = if matches!(request, Request::Stats | Request::Doctor(_)) { Need::Change } else { need };
+        if !Who::Anybody.may(wanted, cx.config.rpc_changes)
+            && let Err(user) = self.who(cx.config)
+        {
+            self.user.held = Some(Box::new((seq, request)));
+            self.wait(seq);
+            cx.out.on(Conn::Rpc(self.conn), ConnOp::Identify { user });
+            return Outcome::Held;
+        }
+        if self.may(need, cx.config) {
+            self.carry_out(seq, request, cx)
+        } else {
+            self.refuse_permission(seq, &request, cx)
+        }
+    }
+
+    /// Takes what the databases say of the user, or that they say nothing, and goes on with the request that waited.
+    pub(super) fn identify(&mut self, account: Account, cx: &mut Cx<'_>) -> Option<Outcome> {
+        self.user.account = Some(account);
+        let (seq, request) = *self.user.held.take()?;
+        self.waiting = false;
+        Some(self.decide(seq, request, cx))
+    }
+
+    fn refuse_permission(&mut self, seq: u64, request: &Request, cx: &mut Cx<'_>) -> Outcome {
+        let (why, user) = match self.user.caller {
+            Caller::User(user) => (USER, format!("user {user}")),
+            Caller::Owner | Caller::Unknown => (STRANGER, "no user of this host".to_owned()),
+        };
+        let text =
+            format!("Refused '{}' to {} ({user})", String::from_utf8_lossy(request.command()), self.peer);
+        cx.log_sparingly("refused requests", (Level::Warn, "agent.ipc"), &text);
+        // Clients always read a body of these.
+        let body = match request {
+            Request::Join(_) => Some(Reply::Joined(Joined { num: 0 })),
+            Request::ListKeys => keys::body_without_answers(RequestKind::KeyList),
+            Request::InstallKey(_) | Request::UseKey(_) | Request::RemoveKey(_) => {
+                keys::body_without_answers(RequestKind::KeyChange)
+            }
+            _ => None,
+        };
+        self.respond(&ResponseHeader::error(seq, why), body.as_ref(), cx);
+        Outcome::Answered
+    }
+}

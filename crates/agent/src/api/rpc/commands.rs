@@ -1,0 +1,418 @@
+//! Carries out the requests of clients (rpc.md 4 and 6).
+//!
+//! A request is answered at once, or it is handed to the node and answered when the node is done. Error texts are those
+//! that client libraries know.
+
+use super::session::{Outcome, Session};
+use super::stats;
+use super::streams::{Monitor, Stream};
+use crate::api::access::Need;
+use crate::config::entry::handler::EventFilter;
+use crate::cx::Cx;
+use crate::cx::effect::{EndErrand, Errand, LeaseErrand, Purpose, RequestKind, Ticket, Waiter, WorkErrand};
+use crate::cx::log::level_named;
+use crate::cx::throttle::Throttle;
+use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
+use crate::model::drain::Drained;
+use crate::model::filter::Filter;
+use crate::model::records;
+use crate::model::service::{self, SERVICES};
+use crate::model::tags::OUT;
+use crate::ops::doctor::Examination;
+use crate::ops::status::{StatusErrand, Viewer};
+use crate::text::escape;
+use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
+use villein_core::member::Status;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::request::{self, Query, Request, Respond, TagChange, UserEvent, VERSION};
+use villein_rpc::response::{Listing, incomplete, refusal};
+use villein_rpc::{Reply as Body, ResponseHeader};
+
+/// Refusal of an agent that can ask nobody for a lease.
+const NO_VOTERS: &str =
+    "this agent knows no voters: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
+
+impl Session {
+    /// Handles one request.
+    pub(super) fn evaluate(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
+        cx.telemetry.count("agent.ipc.command", cx.clock);
+        if !self.greeted && !matches!(request, Request::Handshake(_)) {
+            self.refuse(seq, refusal::HANDSHAKE_REQUIRED, cx);
+            return Outcome::Refused("Failed to evaluate request: Handshake required".to_owned());
+        }
+        if !self.is_admitted(cx.config) && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
+            let text = "Client sending commands before auth";
+            cx.log_sparingly("commands before auth", (Level::Warn, "agent.ipc"), text);
+            return self.refuse(seq, refusal::AUTHENTICATION_REQUIRED, cx);
+        }
+        self.decide(seq, request, cx)
+    }
+
+    /// Carries out a request that this client may make.
+    pub(super) fn carry_out(&mut self, seq: u64, request: Request, cx: &mut Cx<'_>) -> Outcome {
+        match request {
+            Request::Handshake(body) => self.handshake(seq, &body, cx),
+            Request::Auth(body) => self.auth(seq, &body.auth_key, cx),
+            Request::Event(body) => self.event(seq, body, cx),
+            Request::Members => self.members(seq, cx),
+            Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
+            Request::Join(body) => {
+                let purpose = Purpose::Rpc(self.wait(seq));
+                cx.errand(Errand::Join { purpose, texts: body.existing, replay: body.replay });
+                Outcome::Answered
+            }
+            Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
+            Request::Leave => self.pass_on(seq, |ticket| Errand::End(EndErrand::LeaveFor(ticket)), cx),
+            Request::Tags(body) => self.tags(seq, body, cx),
+            Request::Drain(body) => {
+                let drained = drained(body.off, body.seconds, cx);
+                self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Drain(ticket, drained)), cx)
+            }
+            Request::DrainService(body) => {
+                let drained = drained(body.off, body.seconds, cx);
+                self.pass_on(
+                    seq,
+                    |ticket| Errand::Work(WorkErrand::DrainService(ticket, body.name, drained)),
+                    cx,
+                )
+            }
+            Request::Heed(body) => {
+                self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Heed(ticket, body)), cx)
+            }
+            Request::Retire => self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Retire(ticket)), cx),
+            Request::Exec(body) => self.exec(seq, body, cx),
+            Request::Doctor(body) => self.doctor(seq, body.nodes, cx),
+            Request::Status(body) => {
+                self.pass_on(seq, |ticket| Errand::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
+            }
+            Request::Lock(body) => self.lock(seq, body, cx),
+            Request::LockState(body) => self.lock_state(seq, body, cx),
+            Request::Ended(body) => {
+                self.pass_on(seq, |ticket| Errand::Lease(LeaseErrand::Ended(ticket, body.name)), cx)
+            }
+            Request::Duties => self.duties(seq, cx),
+            Request::Why(body) => self.pass_on(seq, |ticket| Errand::Why(ticket, body.node), cx),
+            Request::Stream(body) => self.stream(seq, &body.filter, cx),
+            Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),
+            Request::Stop(body) => self.stop(seq, body.stop, cx),
+            Request::InstallKey(key) => {
+                self.change_keys(seq, &key, ("key installation", KeyRequest::Install), cx)
+            }
+            Request::UseKey(key) => self.change_keys(seq, &key, ("primary key change", KeyRequest::Use), cx),
+            Request::RemoveKey(key) => self.change_keys(seq, &key, ("key removal", KeyRequest::Remove), cx),
+            Request::ListKeys => self.list_keys(seq, cx),
+            Request::Query(body) => self.query(seq, body, cx),
+            Request::Respond(body) => self.answer_query(seq, body, cx),
+            Request::Stats => {
+                let body = Body::Stats(stats::of_agent(self.may(Need::Change, cx.config), cx));
+                self.accept(seq, Some(&body), cx)
+            }
+            Request::GetCoordinate(body) => {
+                let body = Body::Coordinate(records::of_coordinate(cx.node.coordinate(&body.node)));
+                self.accept(seq, Some(&body), cx)
+            }
+            Request::Unknown(name) => {
+                self.refuse(seq, refusal::UNSUPPORTED_COMMAND, cx);
+                Outcome::Refused(format!("Failed to evaluate request: command '{name}' not recognized"))
+            }
+        }
+    }
+
+    fn doctor(&mut self, seq: u64, names: Vec<Text>, cx: &mut Cx<'_>) -> Outcome {
+        let may_change = self.may(Need::Change, cx.config);
+        let request = |client| Examination { client, names, may_change };
+        self.pass_on(seq, |client| Errand::Status(StatusErrand::Doctor(request(client))), cx)
+    }
+
+    /// Leaves a request to the part of the agent that answers it later.
+    fn pass_on(&mut self, seq: u64, errand: impl FnOnce(Ticket) -> Errand, cx: &mut Cx<'_>) -> Outcome {
+        let ticket = self.wait(seq);
+        cx.errand(errand(ticket));
+        Outcome::Answered
+    }
+
+    fn accept(&mut self, seq: u64, body: Option<&Body>, cx: &mut Cx<'_>) -> Outcome {
+        self.respond(&ResponseHeader::ok(seq), body, cx);
+        Outcome::Answered
+    }
+
+    fn refuse(&mut self, seq: u64, why: &str, cx: &mut Cx<'_>) -> Outcome {
+        self.respond(&ResponseHeader::error(seq, why), None, cx);
+        Outcome::Answered
+    }
+
+    fn handshake(&mut self, seq: u64, body: &request::Handshake, cx: &mut Cx<'_>) -> Outcome {
+        if self.greeted {
+            return self.refuse(seq, refusal::HANDSHAKE_ALREADY_PERFORMED, cx);
+        }
+        if body.version != VERSION {
+            return self.refuse(seq, refusal::UNSUPPORTED_VERSION, cx);
+        }
+        self.greeted = true;
+        self.accept(seq, None, cx)
+    }
+
+    fn auth(&mut self, seq: u64, token: &[u8], cx: &mut Cx<'_>) -> Outcome {
+        if !equal_in_constant_time(token, cx.config.rpc_auth.reveal()) {
+            cx.count_wrong_token(self.peer);
+            self.refuse(seq, refusal::INVALID_TOKEN, cx);
+            self.wrong_tokens += 1;
+            return if self.wrong_tokens < WRONG_TOKENS { Outcome::Answered } else { Outcome::Finished };
+        }
+        self.authenticated = true;
+        self.accept(seq, None, cx)
+    }
+
+    fn event(&mut self, seq: u64, body: UserEvent, cx: &mut Cx<'_>) -> Outcome {
+        let (name, payload) =
+            (escape::line(&body.name), escape::quoted(body.payload.as_deref().unwrap_or_default()));
+        let coalesced = body.coalesce;
+        cx.log(
+            Level::Debug,
+            "agent",
+            &format!("Requesting user event send: {name}. Coalesced: {coalesced}. Payload: {payload}"),
+        );
+        let command =
+            Command::UserEvent { name: body.name, payload: if_any(body.payload), coalesce: body.coalesce };
+        self.hand_over(seq, RequestKind::Event, command, cx)
+    }
+
+    pub(super) fn hand_over(
+        &mut self,
+        seq: u64,
+        awaited: RequestKind,
+        command: Command,
+        cx: &mut Cx<'_>,
+    ) -> Outcome {
+        let ticket = self.wait(seq);
+        cx.command(Waiter::Rpc(ticket, awaited), command);
+        Outcome::Answered
+    }
+
+    fn members(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
+        let mut bytes = Vec::new();
+        ResponseHeader::ok(seq).encode(&mut bytes);
+        bytes.extend_from_slice(cx.roster.of(cx.node));
+        self.write(&bytes, cx);
+        Outcome::Answered
+    }
+
+    fn members_filtered(&mut self, seq: u64, body: &request::MemberFilter, cx: &mut Cx<'_>) -> Outcome {
+        match Filter::new(body) {
+            Ok(filter) => {
+                let wanted = cx.node.members().filter(|member| filter.matches(member));
+                let members = wanted.map(|member| records::of_member(&member)).collect();
+                let listing = Listing { members, incomplete: why_incomplete(cx).into() };
+                self.accept(seq, Some(&Body::Listing(listing)), cx)
+            }
+            Err(why) => {
+                self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new())), cx);
+                Outcome::Answered
+            }
+        }
+    }
+
+    fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
+        let prune = if body.prune { " (prune)" } else { "" };
+        cx.log(Level::Info, "agent", &format!("Force leaving node{prune}: {}", escape::line(&body.node)));
+        let command = Command::ForceLeave { name: body.node.clone(), prune: body.prune };
+        self.hand_over(seq, RequestKind::Plain, command, cx)
+    }
+
+    fn tags(&mut self, seq: u64, body: TagChange, cx: &mut Cx<'_>) -> Outcome {
+        let out = Text::from(OUT);
+        if body.tags.contains_key(&out) || body.delete_tags.contains(&out) {
+            return self.refuse(
+                seq,
+                &format!("only 'drain' and the checks of this host change the tag {OUT}"),
+                cx,
+            );
+        }
+        if body.tags.keys().chain(&body.delete_tags).any(|name| *name == *SERVICES) {
+            return self.refuse(
+                seq,
+                &format!("only 'services' in the configuration changes the tag {SERVICES}"),
+                cx,
+            );
+        }
+        let change = crate::model::tags::TagChange { delete: body.delete_tags, set: body.tags };
+        let tags = change.applied_to(cx.node.local_member().tags);
+        let services = service::of(&tags);
+        let excess = crate::model::tags::excess(&tags, &services, cx.config.node.protocol);
+        if !services.is_empty() && excess > 0 {
+            return self.refuse(
+                seq,
+                &format!("these tags and the services of this host are {excess} bytes too long together"),
+                cx,
+            );
+        }
+        let waiter = Waiter::Rpc(self.wait(seq), RequestKind::Plain);
+        cx.errand(Errand::ChangeTags(waiter, change));
+        Outcome::Answered
+    }
+
+    fn exec(&mut self, seq: u64, body: request::Exec, cx: &mut Cx<'_>) -> Outcome {
+        self.has_commands = true;
+        let outcome = self.accept(seq, None, cx);
+        cx.errand(Errand::Exec(Ticket { conn: self.conn, seq }, body));
+        outcome
+    }
+
+    fn lock(&mut self, seq: u64, body: request::Lock, cx: &mut Cx<'_>) -> Outcome {
+        if cx.config.lease_voters.is_empty() {
+            return self.refuse(seq, NO_VOTERS, cx);
+        }
+        self.has_commands = true;
+        let outcome = self.accept(seq, None, cx);
+        cx.errand(Errand::Lease(LeaseErrand::Lock(Ticket { conn: self.conn, seq }, body)));
+        outcome
+    }
+
+    fn lock_state(&mut self, seq: u64, body: request::LockState, cx: &mut Cx<'_>) -> Outcome {
+        self.has_commands = true;
+        let outcome = self.accept(seq, None, cx);
+        cx.errand(Errand::Lease(LeaseErrand::State(Ticket { conn: self.conn, seq }, body)));
+        outcome
+    }
+
+    fn duties(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
+        if cx.config.lease_voters.is_empty() {
+            return self.refuse(seq, NO_VOTERS, cx);
+        }
+        let ticket = self.wait(seq);
+        cx.errand(Errand::Lease(LeaseErrand::List(ticket)));
+        Outcome::Answered
+    }
+
+    fn stream(&mut self, seq: u64, filter: &[u8], cx: &mut Cx<'_>) -> Outcome {
+        let Some(filter) = EventFilter::parse(filter) else {
+            return self.refuse(seq, refusal::INVALID_EVENT_FILTER, cx);
+        };
+        if self.streams.contains_key(&seq) {
+            return self.refuse(seq, refusal::STREAM_EXISTS, cx);
+        }
+        if self.streams.len() >= RPC_STREAMS {
+            return self.refuse(seq, "Too many streams on this connection", cx);
+        }
+        self.streams.insert(seq, Stream::new(filter));
+        self.accept(seq, None, cx)
+    }
+
+    fn monitor(&mut self, seq: u64, level: &[u8], cx: &mut Cx<'_>) -> Outcome {
+        let name = String::from_utf8_lossy(level).to_uppercase();
+        let Some(level) = level_named(&name) else {
+            return self.refuse(seq, &format!("Unknown log level: {name}"), cx);
+        };
+        if self.monitor.is_some() {
+            return self.refuse(seq, refusal::MONITOR_EXISTS, cx);
+        }
+        let outcome = self.accept(seq, None, cx);
+        self.monitor = Some(Monitor { seq, level, next: cx.log.recent(), missed: Throttle::default() });
+        self.pump_monitor(cx);
+        outcome
+    }
+
+    fn stop(&mut self, seq: u64, stopped: u64, cx: &mut Cx<'_>) -> Outcome {
+        self.streams.remove(&stopped);
+        if self.has_commands {
+            cx.errand(Errand::Stop(Ticket { conn: self.conn, seq: stopped }));
+        }
+        self.monitor.take_if(|monitor| monitor.seq == stopped);
+        self.accept(seq, None, cx)
+    }
+
+    fn query(&mut self, seq: u64, body: Query, cx: &mut Cx<'_>) -> Outcome {
+        let (name, payload) =
+            (escape::line(&body.name), escape::quoted(body.payload.as_deref().unwrap_or_default()));
+        cx.log(Level::Debug, "agent", &format!("Requesting query send: {name}. Payload: {payload}"));
+        let Ok(nanoseconds) = u64::try_from(body.timeout) else {
+            return self.refuse(seq, "The timeout of a query cannot be negative", cx);
+        };
+        let params = QueryParams {
+            name: body.name,
+            payload: if_any(body.payload),
+            nodes: body.filter_nodes,
+            tags: body.filter_tags.into_iter().collect(),
+            ack: body.request_ack,
+            relay_factor: body.relay_factor,
+            timeout: (nanoseconds > 0).then(|| Duration::from_nanos(nanoseconds).min(RPC_QUERY_TIMEOUT)),
+            linger: if body.in_order { Duration::ZERO } else { QUERY_LINGER },
+            failures: body.failures,
+        };
+        self.hand_over(seq, RequestKind::Query, Command::Query(params), cx)
+    }
+
+    fn answer_query(&mut self, seq: u64, body: Respond, cx: &mut Cx<'_>) -> Outcome {
+        let Some(key) = self.open_query(body.id, cx.clock.now) else {
+            return self.refuse(seq, &CommandError::UnknownQuery.to_string(), cx);
+        };
+        let payload = body.payload.unwrap_or_default().into_boxed_slice();
+        self.hand_over(seq, RequestKind::Respond, Command::Respond { key, payload }, cx)
+    }
+}
+
+/// Error text for the client if the node refused its command, and the log line about it (agent.md 17.1).
+pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>) -> String {
+    // Both texts may contain names from outside: that of a member, or the client's own input.
+    let quoted = |what: &str| escape::line(format!("failed to {what}: {why}").as_bytes()).into_owned();
+    match awaited {
+        RequestKind::Event => cx.log(Level::Warn, "agent", &quoted("send user event")),
+        RequestKind::Query => cx.log(Level::Warn, "agent", &quoted("start user query")),
+        RequestKind::Respond if *why != CommandError::UnknownQuery => {
+            return format!("failed to respond to key query: {why}");
+        }
+        RequestKind::Respond | RequestKind::Plain | RequestKind::KeyChange | RequestKind::KeyList => {}
+    }
+    why.to_string()
+}
+
+fn drained(off: bool, seconds: u64, cx: &Cx<'_>) -> Option<Drained> {
+    (!off).then(|| Drained {
+        until: (seconds > 0).then(|| cx.clock.unix_seconds.saturating_add_unsigned(seconds)),
+    })
+}
+
+/// Reason why this agent cannot know all members; empty if it can.
+fn why_incomplete(cx: &Cx<'_>) -> &'static str {
+    let config = cx.config;
+    let seeks = !config.start_join.is_empty() || !config.retry_join.is_empty() || config.discover.is_some();
+    let is_alone = cx.node.members().nth(1).is_none();
+    if matches!(cx.node.local_member().status, Status::Leaving | Status::Left) {
+        incomplete::LEAVING
+    } else if cx.node.awaited() > 0 {
+        incomplete::AWAITING
+    } else if cx.doubt.is_some() {
+        if is_alone { incomplete::ALONE } else { incomplete::CUT_OFF }
+    } else if seeks && is_alone {
+        incomplete::FIRST
+    } else {
+        ""
+    }
+}
+
+/// Turns an empty payload into none, because nodes do not distinguish the two, and Serf does not either.
+fn if_any(payload: Option<Vec<u8>>) -> Option<Box<[u8]>> {
+    payload.filter(|payload| !payload.is_empty()).map(Vec::into_boxed_slice)
+}
+
+/// Compares tokens in a time that does not depend on how many bytes are right. The length is not secret.
+pub(crate) fn equal_in_constant_time(given: &[u8], wanted: &[u8]) -> bool {
+    let difference = given.iter().zip(wanted).fold(0, |bits, (left, right)| bits | (left ^ right));
+    given.len() == wanted.len() && std::hint::black_box(difference) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_equal_when_all_bytes_are() {
+        assert!(equal_in_constant_time(b"", b""));
+        assert!(equal_in_constant_time(b"sekret", b"sekret"));
+        for wrong in [&b"sekre"[..], b"sekret1", b"sekres", b""] {
+            assert!(!equal_in_constant_time(wrong, b"sekret"));
+        }
+    }
+}

@@ -1,0 +1,368 @@
+//! The RPC port: client connections, their requests and subscriptions (rpc.md).
+//!
+//! This file holds all connections and passes each event to the right one; a [`Session`] is one connection.
+//! `villein-rpc` defines the messages and their encoding.
+//!
+//! Invariant: input from a client, and records that it does not read, cost only its own connection, and a bounded
+//! amount.
+
+mod access;
+mod commands;
+mod keys;
+mod session;
+pub(crate) mod stats;
+mod streams;
+
+use self::access::Account;
+pub(crate) use self::commands::equal_in_constant_time;
+use self::session::{Outcome, Session};
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, RequestKind, Ticket, Waiter};
+use crate::io::{Caller, Conn, ConnEvent, ConnOp};
+use crate::limits::{
+    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP,
+    RPC_QUERIES,
+};
+use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use villein_core::command::{Command, Reply};
+use villein_core::io::StreamId;
+use villein_core::member::{Event, QueryKey};
+use villein_core::note::Level;
+use villein_core::time::Instant;
+use villein_rpc::response::{ExecRecord, Joined, LeaseRecord, QueryAnswer, QueryRecord};
+use villein_rpc::{Record, Reply as Body};
+
+/// All RPC connections.
+#[derive(Debug, Default)]
+pub(crate) struct Rpc {
+    sessions: BTreeMap<u64, Session>,
+    /// Connections without a completed handshake and authentication, with their deadlines, in the order of these.
+    greeting: VecDeque<(Instant, u64)>,
+    /// Connections whose users are being looked up, with the ends of their time, in the order of these.
+    unknown: VecDeque<(Instant, u64)>,
+    /// Client request to which each running query belongs. Queries of clients that have disconnected go on.
+    queries: BTreeMap<QueryKey, Ticket>,
+    /// Number of the log line up to which all monitors are up to date.
+    lines_seen: u64,
+}
+
+impl Rpc {
+    /// Handles an event of a connection.
+    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, cx: &mut Cx<'_>) {
+        match event {
+            ConnEvent::Accepted { from } => return self.accept(conn, (from, Caller::Unknown), cx),
+            ConnEvent::Client { from, caller } => return self.accept(conn, (from, caller), cx),
+            ConnEvent::Identified { name, in_group } => {
+                return self.on_identified(conn, Account { name: name.into(), in_group }, cx);
+            }
+            _ => {}
+        }
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        match event {
+            ConnEvent::Data(bytes) => session.receive(bytes, cx.clock.now),
+            ConnEvent::End => session.end_input(),
+            ConnEvent::Drained => session.on_drained(cx),
+            ConnEvent::Failed(_) => {
+                self.forget(conn, cx);
+                return;
+            }
+            ConnEvent::Accepted { .. }
+            | ConnEvent::Client { .. }
+            | ConnEvent::Identified { .. }
+            | ConnEvent::Connected => return,
+        }
+        self.run(conn, cx);
+    }
+
+    fn accept(&mut self, conn: u64, (from, caller): (SocketAddr, Caller), cx: &mut Cx<'_>) {
+        if self.sessions.len() >= RPC_CONNECTIONS {
+            self.make_room(cx);
+        }
+        if cx.log.admits_ordinary("accepted clients", (Level::Info, "agent.ipc"), cx.clock.now) {
+            cx.log(Level::Info, "agent.ipc", &format!("Accepted client: {from}"));
+        }
+        cx.telemetry.count("agent.ipc.accept", cx.clock);
+        self.sessions.insert(conn, Session::new(conn, (from, caller), cx.clock.now));
+        self.greeting.push_back((cx.clock.now + RPC_HANDSHAKE, conn));
+    }
+
+    /// Closes a connection to make room for a new one, so that a client with many connections cannot lock others out.
+    fn make_room(&mut self, cx: &mut Cx<'_>) {
+        let Some((session, what)) = self.least_needed(cx.config) else { return };
+        let (conn, peer) = (session.conn, session.peer);
+        let why = format!("Closed the {what} connection of {peer}: a new client takes its place");
+        self.close_with_reason(conn, &why, cx);
+    }
+
+    /// Selects the connection that is closed for a new client, with a word for the log. The first choice is a
+    /// connection without a completed handshake and authentication, the second an idle one; in each group, the one that
+    /// has been silent for the longest time. If all are busy, the choice falls on the address with the most
+    /// connections, and there on the connection of middle age. So connections that were there before a flood survive,
+    /// and so do new ones if a client has left many old ones open.
+    fn least_needed(&self, config: &Config) -> Option<(&Session, &'static str)> {
+        let asking: BTreeSet<u64> = self.queries.values().map(|ticket| ticket.conn).collect();
+        let sessions = || self.sessions.values();
+        let silence = |session: &&Session| (session.active_at, session.conn);
+        if let Some(silent) = sessions().filter(|session| session.is_greeting(config)).min_by_key(silence) {
+            return Some((silent, "silent"));
+        }
+        let is_idle = |session: &&Session| session.is_idle() && !asking.contains(&session.conn);
+        if let Some(idle) = sessions().filter(is_idle).min_by_key(silence) {
+            return Some((idle, "idle"));
+        }
+        let mut held: BTreeMap<IpAddr, Vec<&Session>> = BTreeMap::new();
+        for session in sessions() {
+            held.entry(session.peer.ip()).or_default().push(session);
+        }
+        let most = held.into_values().max_by_key(Vec::len)?;
+        Some((most[most.len() / 2], "busy"))
+    }
+
+    /// Closes the connection of a client that made a mistake or must make room.
+    fn close_with_reason(&mut self, conn: u64, why: &str, cx: &mut Cx<'_>) {
+        cx.counters.rpc += 1;
+        cx.log_sparingly("refused clients", (Level::Err, "agent.ipc"), &escape::line(why.as_bytes()));
+        self.close(conn, cx);
+    }
+
+    /// Carries out the waiting requests one after the other, until one has to wait.
+    fn run(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        while let Some(session) = self.sessions.get_mut(&conn)
+            && let Some(outcome) = session.step(cx)
+        {
+            self.settle(conn, outcome, cx);
+        }
+        if let Some(session) = self.sessions.get(&conn) {
+            if session.buffered() > RPC_INPUT_BYTES {
+                self.close_with_reason(conn, "Closed a connection: too many requests wait on it", cx);
+            } else if session.is_greeting(cx.config) && session.buffered() > RPC_GREETING_BYTES {
+                self.close_with_reason(
+                    conn,
+                    "Closed a connection: a long request before it introduced itself",
+                    cx,
+                );
+            }
+        }
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.pace(cx);
+            if !session.is_greeting(cx.config) {
+                self.greeting.retain(|&(_, greeting)| greeting != conn);
+            }
+        }
+    }
+
+    fn settle(&mut self, conn: u64, outcome: Outcome, cx: &mut Cx<'_>) {
+        match outcome {
+            Outcome::Answered => {}
+            Outcome::Held => self.unknown.push_back((cx.clock.now + RPC_LOOK_UP, conn)),
+            Outcome::Finished => self.close(conn, cx),
+            Outcome::Refused(why) => self.close_with_reason(conn, &why, cx),
+        }
+    }
+
+    /// Handles what this host knows of the user of a client.
+    fn on_identified(&mut self, conn: u64, account: Account, cx: &mut Cx<'_>) {
+        self.unknown.retain(|&(_, unknown)| unknown != conn);
+        if let Some(session) = self.sessions.get_mut(&conn)
+            && let Some(outcome) = session.identify(account, cx)
+        {
+            self.settle(conn, outcome, cx);
+            self.run(conn, cx);
+        }
+    }
+
+    fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        if self.forget(conn, cx) {
+            cx.out.on(Conn::Rpc(conn), ConnOp::Close);
+        }
+    }
+
+    fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) -> bool {
+        self.greeting.retain(|&(_, greeting)| greeting != conn);
+        self.unknown.retain(|&(_, unknown)| unknown != conn);
+        let session = self.sessions.remove(&conn);
+        if session.as_ref().is_some_and(|session| session.has_commands) {
+            cx.errand(Errand::Forget(conn));
+        }
+        session.is_some()
+    }
+
+    /// Closes all connections before the process ends.
+    pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        for conn in std::mem::take(&mut self.sessions).into_keys() {
+            cx.out.on(Conn::Rpc(conn), ConnOp::Close);
+        }
+    }
+
+    /// Answers a request that waited for the node.
+    pub(crate) fn on_reply(
+        &mut self,
+        (ticket, awaited): (Ticket, RequestKind),
+        reply: &Reply,
+        cx: &mut Cx<'_>,
+    ) {
+        match reply {
+            Reply::Failed(why) => {
+                let text = commands::refusal(awaited, why, cx);
+                self.answer(ticket, Err(text), keys::body_without_answers(awaited).as_ref(), cx);
+            }
+            Reply::Keys(report) => {
+                let (outcome, body) = keys::answer(awaited, report);
+                self.answer(ticket, outcome, Some(&body), cx);
+            }
+            Reply::QueryStarted { key } => {
+                self.queries.insert(*key, ticket);
+                if self.queries.len() > RPC_QUERIES {
+                    self.end_a_query(cx);
+                }
+                self.answer(ticket, Ok(()), None, cx);
+            }
+            Reply::Done
+            | Reply::Cut { .. }
+            | Reply::Joined { .. }
+            | Reply::Calling { .. }
+            | Reply::Sealed(_) => {
+                self.answer(ticket, Ok(()), None, cx);
+            }
+        }
+    }
+
+    /// Ends a running query to make room: a query of a client that has disconnected, or else the oldest one of the
+    /// client with the most queries. So no client can block the others.
+    fn end_a_query(&self, cx: &mut Cx<'_>) {
+        let mut running = BTreeMap::new();
+        for ticket in self.queries.values() {
+            *running.entry(ticket.conn).or_insert(0_usize) += 1;
+        }
+        let weight = |&(conn, count): &(&u64, &usize)| (!self.sessions.contains_key(conn), *count);
+        let heaviest = running.iter().max_by_key(weight).map(|(&conn, _)| conn);
+        if let Some((&key, _)) = self.queries.iter().find(|(_, ticket)| Some(ticket.conn) == heaviest) {
+            cx.command(Waiter::Nobody, Command::EndQuery(key));
+        }
+    }
+
+    /// Sends a client what its command on another host has printed, or how it ended.
+    pub(crate) fn on_exec(
+        &mut self,
+        client: Ticket,
+        records: &[ExecRecord],
+        more: Option<StreamId>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(session) = self.sessions.get_mut(&client.conn) {
+            session.put_exec(client.seq, records, more, cx);
+        }
+    }
+
+    /// Sends a client what has become of the lease that it wants.
+    pub(crate) fn on_lease(&mut self, client: Ticket, record: LeaseRecord, cx: &mut Cx<'_>) {
+        if let Some(session) = self.sessions.get_mut(&client.conn) {
+            session.put_lease(client.seq, record, cx);
+        }
+    }
+
+    /// Answers `status`, `doctor`, `duties` and `why`.
+    pub(crate) fn on_found(&mut self, client: Ticket, found: &Body, cx: &mut Cx<'_>) {
+        self.answer(client, Ok(()), Some(found), cx);
+    }
+
+    /// Answers `join`.
+    pub(crate) fn on_joined(&mut self, ticket: Ticket, result: Result<usize, String>, cx: &mut Cx<'_>) {
+        let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
+        self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
+    }
+
+    /// Answers `leave` and `ended`.
+    pub(crate) fn on_left(&mut self, ticket: Ticket, result: Result<(), String>, cx: &mut Cx<'_>) {
+        self.answer(ticket, result, None, cx);
+    }
+
+    fn answer(&mut self, ticket: Ticket, result: Result<(), String>, body: Option<&Body>, cx: &mut Cx<'_>) {
+        if let Some(session) = self.sessions.get_mut(&ticket.conn) {
+            session.answer_waiting(ticket.seq, result, body, cx);
+            self.run(ticket.conn, cx);
+        }
+    }
+
+    /// Sends an event to the streams whose filters match, and results of a query to the client that sent the query.
+    pub(crate) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
+        let (key, record) = match event {
+            Event::QueryAck { key, from } => {
+                (key, QueryRecord::Answer(QueryAnswer::Ack { from: from.clone() }))
+            }
+            Event::QueryResponse { key, from, payload, is_cut } => {
+                let (from, payload) = (from.clone(), payload.as_deref().map(<[u8]>::to_vec));
+                (key, QueryRecord::Answer(QueryAnswer::Response { from, payload, is_cut: *is_cut }))
+            }
+            Event::QueryFailed { key, from, why } => {
+                (key, QueryRecord::Answer(QueryAnswer::Failure { from: from.clone(), why: why.clone() }))
+            }
+            Event::QueryDone { key } => (key, QueryRecord::Done),
+            event => {
+                let mut room = self.room();
+                for session in self.sessions.values_mut() {
+                    session.on_event(event, &mut room, cx);
+                }
+                return;
+            }
+        };
+        let Some(ticket) = self.queries.get(key).copied() else { return };
+        if record == QueryRecord::Done {
+            self.queries.remove(key);
+        }
+        let room = self.room();
+        if let Some(session) = self.sessions.get_mut(&ticket.conn) {
+            session.put_answer(ticket.seq, &Record::Answer(record), room, cx);
+        }
+    }
+
+    /// Bytes of records that may still wait on all connections.
+    fn room(&self) -> usize {
+        RPC_BACKLOG_TOTAL.saturating_sub(self.sessions.values().map(Session::backlog_bytes).sum())
+    }
+
+    /// Sends new log lines to all monitors.
+    pub(crate) fn pump_monitors(&mut self, cx: &mut Cx<'_>) {
+        if self.lines_seen == cx.log.end() {
+            return;
+        }
+        for session in self.sessions.values_mut() {
+            session.report_missed_lines(cx);
+        }
+        self.lines_seen = cx.log.end();
+        for session in self.sessions.values_mut() {
+            session.pump_monitor(cx);
+        }
+    }
+
+    /// Number of the first log line that some monitor has not read.
+    pub(crate) fn unread(&self) -> u64 {
+        let monitors = self.sessions.values().filter_map(|session| session.monitor.as_ref());
+        monitors.map(|monitor| monitor.next).min().unwrap_or(u64::MAX)
+    }
+
+    /// Closes connections whose handshake or authentication has not come in time. Users who are not found in time count as
+    /// strangers.
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        while let Some(&(until, conn)) = self.greeting.front()
+            && until <= cx.clock.now
+        {
+            self.close_with_reason(conn, "Closed a connection: no handshake or token in time", cx);
+        }
+        while let Some(&(until, conn)) = self.unknown.front()
+            && until <= cx.clock.now
+        {
+            let text = "This host does not say in time who a client is and to which groups it belongs";
+            cx.log_sparingly("unknown users", (Level::Warn, "agent.ipc"), text);
+            self.on_identified(conn, Account::default(), cx);
+        }
+    }
+
+    /// Time at which the next of them is due.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        [&self.greeting, &self.unknown].into_iter().filter_map(|waiting| Some(waiting.front()?.0)).min()
+    }
+}

@@ -1,0 +1,258 @@
+//! The ways in which a check finds out: a command, a request over HTTP, a connection, or a look at the kernel's sockets.
+//!
+//! The driver only carries a [`Probe`] out; what is sent, and what the answer means, is decided here.
+
+use crate::config::table::CheckSpec;
+use crate::cx::Cx;
+use crate::cx::child::Command;
+use crate::cx::ids::ChildOwner;
+use crate::features::health::probe::Run;
+use crate::io::{ChildStatus, Probe};
+use crate::limits::CHECK_PAUSE;
+use crate::model::problem::kind;
+use crate::text::escape;
+use std::net::IpAddr;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+
+/// The method of a check.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Test {
+    /// Runs this command line, which must end with 0.
+    Command(Text),
+    /// Connects. If there is a request, it is sent, and the answer must have a status of 2xx.
+    Connect {
+        /// Name or address.
+        host: String,
+        /// Port.
+        port: u16,
+        /// Request of HTTP; may be empty.
+        request: String,
+    },
+    /// Looks whether something listens at this port where other hosts can reach it.
+    Listens(u16),
+}
+
+impl Test {
+    /// Reads the `check` of a service at this port. `Err` says what is wrong with it.
+    pub fn of_service(check: &[u8], port: u16) -> Result<Test, String> {
+        let text = String::from_utf8_lossy(check.trim_ascii());
+        let url = text
+            .split_once("://")
+            .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()));
+        let Some((scheme, rest)) = url else {
+            return Ok(if text.is_empty() { Test::Listens(port) } else { Test::Command(check.into()) });
+        };
+        let is_http = scheme.eq_ignore_ascii_case("http");
+        if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
+            return Err(format!(
+                "cannot be asked over {scheme}: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
+            ));
+        }
+        if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(
+                "has a space or a letter that no URL has: write its bytes as %20 and so on".to_owned()
+            );
+        }
+        let rest = rest.split('#').next().unwrap_or_default();
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        if authority.contains('@') {
+            return Err("has a user: write a command such as \"curl -fsS -u USER:PASSWORD URL\"".to_owned());
+        }
+        if !is_http && path.len() > 1 {
+            return Err("has a path, which only http:// asks for".to_owned());
+        }
+        let (host, port) = host_and_port(authority, if is_http { 80 } else { port })
+            .ok_or_else(|| format!("names no host and port: write {scheme}://127.0.0.1:{port}"))?;
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        let head = format!(
+            "GET {slash}{path} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: villein\r\nConnection: close\r\n\r\n"
+        );
+        Ok(Test::Connect { host: host.to_owned(), port, request: if is_http { head } else { String::new() } })
+    }
+
+    pub(crate) fn start(&self, longest: Duration, cx: &mut Cx<'_>) -> Run {
+        let probe = match self.clone() {
+            Test::Command(line) => {
+                return Run::Command(Command::start(ChildOwner::Checks, &line, longest, cx));
+            }
+            Test::Connect { host, port, request } => Probe::Connect { host, port, request, longest },
+            Test::Listens(port) => Probe::Listeners { port },
+        };
+        let id = cx.owners.new_child(ChildOwner::Checks);
+        cx.out.probe(id, probe);
+        Run::Probe { id, until: cx.clock.now + longest, longest }
+    }
+
+    /// Judges the end of a run on the host that others know by the address `own`.
+    pub(crate) fn judge(
+        &self,
+        run: &Run,
+        status: &ChildStatus,
+        output: &[u8],
+        own: IpAddr,
+    ) -> Result<(), String> {
+        match (run, status) {
+            (Run::Command(command), _) => command.ended(status, output),
+            (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
+            (_, ChildStatus::Exited(0)) => self.judge_finding(output, own),
+            _ => Err(escape::line(output).into_owned()),
+        }
+    }
+
+    /// Judges what a probe has found. `Err` is one line.
+    pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
+        match self {
+            Test::Connect { request, .. } if !request.is_empty() => http_status(found),
+            Test::Listens(port) => {
+                let all: Vec<IpAddr> =
+                    String::from_utf8_lossy(found).lines().filter_map(|ip| ip.parse().ok()).collect();
+                match all.first() {
+                    _ if all.iter().any(|ip| *ip == own || !ip.to_canonical().is_loopback()) => Ok(()),
+                    Some(ip) => {
+                        Err(format!("port {port} is open only at {ip}, where no other host reaches it"))
+                    }
+                    None => Err(format!("nothing listens at port {port}")),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
+    let (host, rest) = match authority.strip_prefix('[') {
+        Some(rest) => rest.split_once(']')?,
+        None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
+    };
+    let port = if rest.is_empty() { usual } else { rest.strip_prefix(':')?.parse().ok()? };
+    (!host.is_empty() && port > 0).then_some((host, port))
+}
+
+/// Judges the beginning of an answer of HTTP.
+fn http_status(answer: &[u8]) -> Result<(), String> {
+    let line = answer.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
+    let status = line.strip_prefix(b"HTTP/").and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
+    match status {
+        Some([b'2', b'0'..=b'9', b'0'..=b'9'] | [b'2', b'0'..=b'9', b'0'..=b'9', b' ', ..]) => Ok(()),
+        Some(status) => Err(escape::line(status).into_owned()),
+        None if answer.is_empty() => Err("the connection was closed without an answer".to_owned()),
+        None => Err("the answer is not HTTP".to_owned()),
+    }
+}
+
+/// Finds everything that is wrong with the entries of `checks`: the place of each fault, and the reason.
+pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
+    let (mut found, mut names) = (Vec::new(), std::collections::BTreeSet::new());
+    for (index, spec) in specs.iter().enumerate() {
+        if let Err((key, why)) = rule(spec) {
+            found.push((format!("checks[{index}].{key}"), why));
+        }
+        if spec.name.as_ref().is_some_and(|name| !names.insert(name)) {
+            found.push((format!("checks[{index}].name"), "stands in an earlier entry too".to_owned()));
+        }
+    }
+    found
+}
+
+pub(crate) fn rule(spec: &CheckSpec) -> Result<Rule, (&'static str, String)> {
+    let given = |key, text: &Option<Text>| {
+        text.clone().filter(|text| !text.is_empty()).ok_or((key, "is missing".to_owned()))
+    };
+    let what = (
+        kind::CHECK,
+        given("name", &spec.name)?.to_string(),
+        Test::Command(given("command", &spec.command)?),
+    );
+    Rule::new(what, [spec.every_ns, spec.timeout_ns, spec.failures])
+}
+
+/// A check, with defaults for what was not given.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Rule {
+    /// Kind of its findings: [`crate::model::problem::kind::CHECK`] or [`crate::model::problem::kind::SERVICE`].
+    pub(crate) kind: &'static str,
+    pub(crate) name: String,
+    pub(crate) test: Test,
+    pub(crate) every: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) failures: u32,
+}
+
+impl Rule {
+    /// Takes the keys `every`, `timeout` and `failures`. `Err` names the one that is wrong.
+    pub(crate) fn new(
+        (kind, name, test): (&'static str, String, Test),
+        [every_ns, timeout_ns, failures]: [Option<i64>; 3],
+    ) -> Result<Rule, (&'static str, String)> {
+        let time = |key, nanos: Option<i64>| {
+            let time = u64::try_from(nanos.unwrap_or(10_000_000_000)).ok().map(Duration::from_nanos);
+            time.filter(|time| *time >= CHECK_PAUSE).ok_or((key, "must be at least 100ms".to_owned()))
+        };
+        let (every, timeout) = (time("every", every_ns)?, time("timeout", timeout_ns)?);
+        let failures = match failures.unwrap_or(3) {
+            ..1 => return Err(("failures", "must be at least 1".to_owned())),
+            failures => u32::try_from(failures).unwrap_or(u32::MAX),
+        };
+        Ok(Rule { kind, name, test, every, timeout, failures })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_check_is_a_url_or_a_command() {
+        let told = |text: &str| match Test::of_service(text.as_bytes(), 81) {
+            Ok(Test::Connect { host, port, request }) => {
+                format!("{host} {port} {}", request.replace("\r\n", "|"))
+            }
+            other => format!("{other:?}"),
+        };
+        for (text, expected) in [
+            ("", "Ok(Listens(81))"),
+            ("curl http://x", "Ok(Command("),
+            ("http://127.0.0.1:8080/health#x", "127.0.0.1 8080 GET /health HTTP/1.1|Host: 127.0.0.1:8080|"),
+            (" HTTP://[::1]?a=b\n", "::1 80 GET /?a=b HTTP/1.1|Host: [::1]|"),
+            ("tcp://localhost", "localhost 81 "),
+            ("https://x/", "Err(\"cannot be asked over https"),
+            ("http://x/a b", "Err(\"has a space"),
+            ("http://x/\r\nHost: y", "Err(\"has a space"),
+            ("http://a:b@x/", "Err(\"has a user"),
+            ("http://:80/", "Err(\"names no host"),
+            ("tcp://x:65536", "Err(\"names no host"),
+            ("tcp://x:1/health", "Err(\"has a path"),
+        ] {
+            assert!(told(text).starts_with(expected), "{text}: {}", told(text));
+        }
+    }
+
+    #[test]
+    fn findings_are_judged() {
+        let (http, listens) = (Test::of_service(b"http://x", 1).expect("it is a URL"), Test::Listens(1));
+        for (test, found, expected) in [
+            (&http, "HTTP/1.0 204\r\n", ""),
+            (&http, "HTTP/1.1 503 Service Unavailable\r\nA: b", "503 Service Unavailable"),
+            (&http, "HTTP/1.1 2000 OK", "2000 OK"),
+            (&http, "SSH-2.0 200 OK", "the answer is not HTTP"),
+            (&listens, "::1\n::\n", ""),
+            (&listens, "127.0.0.2\n", ""),
+            (&listens, "127.0.0.1\n", "port 1 is open only at 127.0.0.1, where no other host reaches it"),
+            (&listens, "", "nothing listens at port 1"),
+        ] {
+            let why = test.judge_finding(found.as_bytes(), [127, 0, 0, 2].into()).err();
+            assert_eq!(why.unwrap_or_default(), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_url_adds_a_line_to_its_request(rest in "[a-z:/?#\\[\\]@ \r\n0-9é]{0,20}") {
+            if let Ok(Test::Connect { request, .. }) = Test::of_service(format!("http://{rest}").as_bytes(), 1) {
+                prop_assert_eq!((request.matches('\n').count(), request.matches(' ').count()), (5, 5));
+            }
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! An entry of `files`, checked: which file holds which members, and how it is replaced.
+
+use crate::config::table::FileSpec;
+use crate::model::filter::Filter;
+use crate::render::hosts::is_host_name;
+use crate::render::selector::Choice;
+use crate::render::template::Template;
+use crate::render::{Form, OWN_PORT};
+use crate::text::suggest::nearest;
+use std::collections::BTreeSet;
+use std::path::Component;
+use std::path::PathBuf;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::request::MemberFilter;
+
+/// Names of the formats.
+pub const FORMATS: [&str; 4] = ["hosts", "prometheus", "ansible", "json"];
+
+/// Mode of a new file: everybody may read it.
+pub const MODE: u32 = 0o644;
+
+/// Status that chooses every member.
+pub const ANY: &str = "any";
+
+/// A file that follows the cluster.
+#[derive(Debug)]
+pub struct FileRule {
+    pub(crate) spec: FileSpec,
+    pub(crate) plan: Plan,
+    /// Command that has a service read the file.
+    pub(crate) reload: Option<Text>,
+    pub(crate) source: Source,
+    pub(crate) choice: Choice,
+    pub(crate) at_least: usize,
+    pub(crate) settle: Duration,
+}
+
+/// Origin of the form of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A known format.
+    Format(Form),
+    /// The template in this file, which is read when the agent starts and when it reads its configuration again.
+    Template(PathBuf),
+}
+
+/// A fault of an entry, with its key.
+pub type Fault = (&'static str, String);
+
+impl FileRule {
+    /// Checks an entry.
+    pub fn new(spec: &FileSpec) -> Result<FileRule, Fault> {
+        let path = spec.path.clone().filter(|path| path.file_name().is_some());
+        let path = path.ok_or(("path", "names no file".to_owned()))?;
+        let mode = spec
+            .mode
+            .as_ref()
+            .map_or(Ok(MODE), |text| mode(&text.to_string()))
+            .map_err(|why| ("mode", why))?;
+        let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
+        let source = source(spec)?;
+        let at_least = usize::try_from(spec.at_least.unwrap_or(1));
+        let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
+        let filter = Filter::new(&chosen(spec, &source)).map_err(|why| ("tags", why))?;
+        if !filter.can_match() {
+            return Err(("status", "matches none: alive, leaving, left, failed, or any".to_owned()));
+        }
+        Ok(FileRule {
+            choice: Choice::with(filter, spec.service.as_ref()).map_err(|why| ("service", why.to_owned()))?,
+            plan: Plan { path, mode, check: given(&spec.check), is_strange: false },
+            reload: given(&spec.reload),
+            at_least: at_least.map_err(|_| ("at_least", "must not be negative".to_owned()))?,
+            settle: Duration::from_nanos(settle.map_err(|_| ("settle", "must not be negative".to_owned()))?),
+            source,
+            spec: spec.clone(),
+        })
+    }
+
+    /// Whether members that have left for good are omitted: the default of the hosts format, which no expression for the
+    /// status can say.
+    pub(crate) fn omits_departed(&self) -> bool {
+        matches!(self.source, Source::Format(Form::Hosts { .. }))
+            && self.spec.status.as_ref().is_none_or(|status| status.is_empty())
+    }
+}
+
+fn source(spec: &FileSpec) -> Result<Source, Fault> {
+    let format = spec.format.as_ref().map(Text::to_string);
+    let form = match (format.as_deref(), &spec.template) {
+        (None, Some(template)) => {
+            refuse_others(spec, &[("port", spec.port.is_some()), ("domain", spec.domain.is_some())])?;
+            return Ok(Source::Template(template.clone()));
+        }
+        (Some(_), Some(_)) => {
+            return Err(("format", "stands beside 'template': one of them makes the file".to_owned()));
+        }
+        (None, None) => {
+            return Err(("format", format!("is missing: {} or a 'template'", FORMATS.join(", "))));
+        }
+        (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
+            Form::Prometheus { port: OWN_PORT }
+        }
+        (Some(name), None) => form(name, spec.port, spec.domain.as_ref())?,
+    };
+    refuse_others(
+        spec,
+        &[
+            ("port", spec.port.is_some() && !matches!(form, Form::Prometheus { .. })),
+            ("domain", spec.domain.is_some() && !matches!(form, Form::Hosts { .. })),
+        ],
+    )?;
+    Ok(Source::Format(form))
+}
+
+/// The format with this name.
+pub fn form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Fault> {
+    match name {
+        "hosts" => {
+            let domain = domain.map(|domain| domain.to_string().trim_matches('.').to_lowercase());
+            match domain {
+                Some(domain) if !is_host_name(&domain) => Err(("domain", format!("'{domain}' is no domain"))),
+                domain => Ok(Form::Hosts { domain }),
+            }
+        }
+        "prometheus" => {
+            let port = port.ok_or((
+                "port",
+                "is missing: the port that Prometheus asks, such as 9100; or name a service".to_owned(),
+            ))?;
+            let port = u16::try_from(port).ok().filter(|port| *port > 0);
+            Ok(Form::Prometheus { port: port.ok_or(("port", "is no port: 1 to 65535".to_owned()))? })
+        }
+        "ansible" => Ok(Form::Ansible),
+        "json" => Ok(Form::Json),
+        other => {
+            let meant = nearest(other, &FORMATS).map(|meant| format!("; did you mean {meant}?"));
+            let all = FORMATS.join(", ");
+            Err((
+                "format",
+                format!("'{other}' is unknown{}", meant.unwrap_or_else(|| format!(": there are {all}"))),
+            ))
+        }
+    }
+}
+
+fn refuse_others(spec: &FileSpec, odd: &[(&'static str, bool)]) -> Result<(), Fault> {
+    let odd = odd.iter().find(|(_, is_there)| *is_there);
+    let what = spec.format.as_ref().map_or_else(|| "a template".to_owned(), Text::to_string);
+    odd.map_or(Ok(()), |(key, _)| Err((key, format!("means nothing for {what}"))))
+}
+
+/// Expressions that choose the members.
+fn chosen(spec: &FileSpec, source: &Source) -> MemberFilter {
+    let status = match spec.status.as_deref() {
+        None | Some(b"") => match source {
+            Source::Format(form) => form.usual_status().into(),
+            Source::Template(_) => Form::Template(Template::default()).usual_status().into(),
+        },
+        Some(status) if status == ANY.as_bytes() => Text::default(),
+        Some(status) => status.into(),
+    };
+    MemberFilter {
+        tags: spec.tags.iter().cloned().collect(),
+        status,
+        name: spec.name.clone().unwrap_or_default(),
+    }
+}
+
+fn mode(text: &str) -> Result<u32, String> {
+    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
+    mode.ok_or_else(|| format!("'{text}' is no mode: write octal digits, like \"0644\""))
+}
+
+/// How one file is replaced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The file.
+    pub path: PathBuf,
+    /// Mode of a new file.
+    pub mode: u32,
+    /// Command that must accept the new contents; `{}` stands for the path of a file that holds them.
+    pub check: Option<Text>,
+    /// Whether the file may be somebody else's. Then its contents are kept in a file beside it, once.
+    pub is_strange: bool,
+}
+
+/// Finds everything that is wrong with the entries of `files`, whatever the machine is: the place of each fault, and the
+/// reason.
+pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
+    let (mut found, mut paths) = (Vec::new(), BTreeSet::<PathBuf>::new());
+    for (index, spec) in specs.iter().enumerate() {
+        if let Err((key, why)) = FileRule::new(spec) {
+            found.push((format!("files[{index}].{key}"), why));
+        }
+        let plain = |path: &PathBuf| path.components().filter(|part| *part != Component::CurDir).collect();
+        if spec.path.as_ref().is_some_and(|path| !paths.insert(plain(path))) {
+            found.push((format!("files[{index}].path"), "stands in an earlier entry too".to_owned()));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hosts() -> FileSpec {
+        FileSpec { path: Some("/etc/hosts".into()), format: Some("hosts".into()), ..FileSpec::default() }
+    }
+
+    #[test]
+    fn an_entry_has_defaults() {
+        let rule = FileRule::new(&hosts()).expect("it is right");
+        assert_eq!((rule.plan.mode, rule.at_least, rule.settle), (0o644, 1, Duration::from_secs(1)));
+        assert_eq!(rule.source, Source::Format(Form::Hosts { domain: None }));
+    }
+
+    #[test]
+    fn faults_are_named_with_their_key() {
+        let template = FileSpec { format: None, template: Some("/t".into()), ..hosts() };
+        for (spec, key, told) in [
+            (FileSpec::default(), "path", "names no file"),
+            (FileSpec { path: Some("/".into()), ..hosts() }, "path", "names no file"),
+            (FileSpec { format: None, ..hosts() }, "format", "is missing"),
+            (FileSpec { format: Some("host".into()), ..hosts() }, "format", "did you mean hosts?"),
+            (FileSpec { format: Some("yaml".into()), ..hosts() }, "format", "there are hosts"),
+            (FileSpec { template: Some("/t".into()), ..hosts() }, "format", "stands beside"),
+            (FileSpec { format: Some("prometheus".into()), ..hosts() }, "port", "is missing"),
+            (FileSpec { port: Some(1), ..hosts() }, "port", "means nothing for hosts"),
+            (
+                FileSpec { domain: Some("lan".into()), ..template.clone() },
+                "domain",
+                "means nothing for a template",
+            ),
+            (FileSpec { domain: Some("a b".into()), ..hosts() }, "domain", "is no domain"),
+            (FileSpec { mode: Some("rw".into()), ..hosts() }, "mode", "octal"),
+            (FileSpec { mode: Some("4755".into()), ..hosts() }, "mode", "octal"),
+            (FileSpec { name: Some("(".into()), ..hosts() }, "tags", "compile"),
+            (FileSpec { at_least: Some(-1), ..hosts() }, "at_least", "negative"),
+            (FileSpec { status: Some("aliv".into()), ..hosts() }, "status", "matches none"),
+            (FileSpec { settle_ns: Some(-1), ..hosts() }, "settle", "negative"),
+        ] {
+            let (found, why) = FileRule::new(&spec).expect_err(told);
+            assert_eq!(found, key, "{why}");
+            assert!(why.contains(told), "{why}");
+        }
+        assert!(FileRule::new(&template).is_ok());
+    }
+}

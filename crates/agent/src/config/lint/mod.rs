@@ -1,0 +1,273 @@
+//! Judges values by their kind, wherever they stand: commands, names of members, addresses, expressions, paths.
+//!
+//! A *remark* is a mistake with which an agent runs. `validate`, `doctor` and the log show it, and only
+//! `validate -strict` fails for it. This module sees the text alone; the host adds what only the machine knows.
+//! A remark may quote a command, so only those who may read the log get its text. Invariant: no remark changes the meaning
+//! of a setting, and none shows a key or a token of the agent.
+
+pub(crate) mod address;
+pub(crate) mod command;
+pub(crate) mod expression;
+pub(crate) mod name;
+pub(crate) mod shebang;
+pub(crate) mod suspicious;
+pub(crate) mod type_hints;
+pub(crate) mod unknown_key;
+
+use self::address::Purpose;
+use self::suspicious::blank_end;
+use crate::config::File;
+use crate::config::decode::Problem;
+use crate::config::entry::check::Test;
+use crate::config::entry::handler::Handler;
+use crate::config::entry::service;
+use crate::config::table::{Record, Slot};
+use crate::model::tags;
+use villein_core::gotext::duration;
+use villein_core::time::Duration;
+
+/// Remedy that `doctor` gives for each remark: the agent looks at its settings only when it reads them.
+pub const REMEDY: &str = "correct that, and reload the agent";
+
+/// Meaning of a text in the settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Command line for a shell.
+    Command,
+    /// Command line that no shell reads.
+    Words,
+    /// Name of this node.
+    OwnName,
+    /// Name of any member.
+    Member,
+    /// Address, perhaps with a port.
+    Address(Purpose),
+    /// Regular expression for names or statuses.
+    Choice,
+    /// Regular expression for a tag, whose value may hold commas and spaces.
+    TagChoice,
+    /// Value of a tag.
+    Tag,
+    /// Path of a file.
+    Path,
+}
+
+impl Kind {
+    /// Kind of a key such as `checks[2].command`; `None` for a key whose own reader says all about it.
+    pub fn of(key: &str) -> Option<Kind> {
+        Some(match general(key).as_str() {
+            "event_handlers" | "event_handlers.command" | "checks.command" => Kind::Command,
+            "files.check" | "files.reload" | "services.check" => Kind::Command,
+            "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence" => Kind::Command,
+            "exec.allow" => Kind::Words,
+            "node_name" => Kind::OwnName,
+            "lease_voters" => Kind::Member,
+            "bind" => Kind::Address(Purpose::Bind),
+            "advertise" => Kind::Address(Purpose::Advertise),
+            "start_join" | "retry_join" => Kind::Address(Purpose::Join),
+            "rpc_addr" => Kind::Address(Purpose::Rpc),
+            "http_addr" => Kind::Address(Purpose::Http),
+            "dns_addr" => Kind::Address(Purpose::Dns),
+            "statsd_addr" | "statsite_addr" => Kind::Address(Purpose::Metrics),
+            "files.name" | "files.status" => Kind::Choice,
+            "files.tags" => Kind::TagChoice,
+            "tags" | "role" | "services.tags" => Kind::Tag,
+            "files.path" | "files.template" | "tags_file" | "keyring_file" | "snapshot_path" => Kind::Path,
+            "events_file" | "rpc_socket" | "run_dir" | "record" => Kind::Path,
+            _ => return None,
+        })
+    }
+}
+
+/// Text of one setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Value {
+    /// Key, such as `checks[2].command`.
+    pub key: String,
+    /// Meaning of the text.
+    pub kind: Kind,
+    /// The text. Of an event handler it is the command alone.
+    pub text: String,
+}
+
+/// Mistake in a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flaw {
+    /// The mistake.
+    pub reason: String,
+    /// The remedy; empty if the reason says it.
+    pub remedy: String,
+}
+
+impl Flaw {
+    /// Makes a flaw of its two parts.
+    pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Flaw {
+        Flaw { reason: reason.into(), remedy: remedy.into() }
+    }
+
+    /// The flaw as a problem of this key.
+    pub fn at(self, key: &str) -> Problem {
+        Problem { line: None, key: key.to_owned(), reason: self.reason, remedy: self.remedy }
+    }
+}
+
+/// All texts of these settings that have a kind and are UTF-8.
+pub fn values(file: &File) -> Vec<Value> {
+    let mut found = Vec::new();
+    walk(&mut file.clone(), "", &mut |key, slot| {
+        let Some(kind) = Kind::of(key) else { return };
+        let mut add = |key: String, text: &[u8]| {
+            found.extend(str::from_utf8(text).map(|text| Value { key, kind, text: text.to_owned() }));
+        };
+        match slot {
+            Slot::Text(Some(text))
+                if key.starts_with("services[")
+                    && !matches!(Test::of_service(text, 1), Ok(Test::Command(_))) => {}
+            Slot::Text(Some(text)) => add(key.to_owned(), text),
+            Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),
+            Slot::Texts(texts) => (0..).zip(texts).for_each(|(at, text)| add(format!("{key}[{at}]"), text)),
+            Slot::Tags(tags) => tags.iter().for_each(|(tag, text)| add(format!("{key}[{tag}]"), text)),
+            Slot::Handlers(specs) => {
+                for (at, spec) in specs.iter().enumerate() {
+                    if let Ok(handler) = Handler::from_spec(spec) {
+                        add(format!("{key}[{at}]"), &handler.command);
+                    }
+                }
+            }
+            _ => {}
+        }
+    });
+    found
+}
+
+/// Remarks about merged settings that hold on every machine. Line numbers are not known here.
+pub fn remarks(file: &File) -> Vec<Problem> {
+    let judged = |value: Value| Some(flaw(&value, file)?.at(&value.key));
+    let mut found: Vec<Problem> = values(file).into_iter().filter_map(judged).collect();
+    walk(&mut file.clone(), "", &mut |key, slot| {
+        found.extend(match (general(key).as_str(), slot) {
+            (_, Slot::Duration(Some(nanos @ ..0))) => {
+                let meant = duration(Duration::from_nanos(nanos.unsigned_abs()));
+                Some(Flaw::new("is negative", format!("write {meant}")).at(key))
+            }
+            ("duties.at_most", Slot::Positive(Some(..1))) => {
+                Some(Flaw::new("is below 1, so no host gets the duty", "write 1 to 64").at(key))
+            }
+            ("duties.run", Slot::Text(Some(line))) => {
+                command::in_background(&line.to_string()).map(|flaw| flaw.at(key))
+            }
+            // The other tokens and paths get this warning when their file is read.
+            ("http_read_token", Slot::Secret(Some(token))) => blank_end(key, "it", token.reveal()),
+            (
+                "files.path" | "files.template" | "events_file" | "rpc_socket" | "run_dir",
+                Slot::Path(Some(path)),
+            ) => blank_end(key, "it", path.as_os_str().as_encoded_bytes()),
+            _ => None,
+        });
+    });
+    found.extend(file.files.iter().enumerate().filter_map(|(at, spec)| {
+        let flaw = command::without_draft(&spec.check.as_ref()?.to_string(), spec.path.as_ref()?.to_str()?)?;
+        Some(flaw.at(&format!("files[{at}].check")))
+    }));
+    found.extend(of_services(file).map(|flaw| flaw.at("services")));
+    found
+}
+
+/// Judges whether the services can travel in the tags.
+fn of_services(file: &File) -> Option<Flaw> {
+    let services = Some(service::services(&file.services)).filter(|all| !all.is_empty())?;
+    if file.protocol == Some(2) {
+        return Some(Flaw::new("cannot be told with protocol 2, which has no tags", "leave protocol out"));
+    }
+    let excess = tags::excess(&crate::config::settings::tags(file).ok()?, &services, 5);
+    (excess > 0).then(|| {
+        Flaw::new(
+            format!("and tags are {excess} bytes too long together, so not all are offered"),
+            tags::ROOM,
+        )
+    })
+}
+
+fn flaw(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
+    let unfilled = |remedy: &str| {
+        has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not filled in"), remedy))
+    };
+    match kind {
+        Kind::Command => command::Line::read(text).flaw,
+        Kind::Words => command::without_shell(text),
+        Kind::OwnName => unfilled("leave node_name out to get the host name, or write the name itself"),
+        Kind::Member => unfilled("write the name itself").or_else(|| name::of_voter(text, file)),
+        Kind::Address(purpose) => {
+            unfilled("write the address itself").or_else(|| address::flaw(text, *purpose))
+        }
+        Kind::Choice => expression::meant(text).map(|meant| expression::flaw(text, &meant)),
+        Kind::TagChoice => expression::glob(text).map(|meant| expression::flaw(text, &meant)),
+        Kind::Tag => unfilled("write the value itself"),
+        Kind::Path => unfilled("write the whole path").or_else(|| tilde(text)),
+    }
+}
+
+/// Whether the text holds a variable of a shell, of a template or of systemd.
+fn has_variable(text: &str) -> bool {
+    let is_of_shell =
+        |rest: &str| rest.starts_with(|next: char| next.is_ascii_uppercase() || "{(".contains(next));
+    let is_of_template = text.contains("{{") && text.contains("}}");
+    text.split('$').skip(1).any(is_of_shell) || is_of_template || text.starts_with('`') || text == "%H"
+}
+
+fn tilde(path: &str) -> Option<Flaw> {
+    let reason = || format!("only a shell takes the ~ in '{path}' for a home directory");
+    (path.starts_with('~') && path.contains('/')).then(|| Flaw::new(reason(), "write the whole path"))
+}
+
+/// A key without its indices: `checks.command` for `checks[2].command`.
+pub(crate) fn general(key: &str) -> String {
+    key.split(['[', ']']).step_by(2).collect()
+}
+
+/// Visits each setting with its whole key, also those within lists of objects.
+fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
+    fn walk_all(records: &mut [impl Record], key: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
+        for (at, record) in records.iter_mut().enumerate() {
+            walk(record, &format!("{key}[{at}]."), visit);
+        }
+    }
+    for (setting, slot) in record.places() {
+        let key = format!("{prefix}{}", setting.key);
+        match slot {
+            Slot::Files(files) => walk_all(files, &key, visit),
+            Slot::Checks(checks) => walk_all(checks, &key, visit),
+            Slot::Duties(duties) => walk_all(duties, &key, visit),
+            Slot::Services(services) => walk_all(services, &key, visit),
+            slot => visit(&key, slot),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{CheckSpec, DutySpec, FileSpec, ServiceSpec};
+
+    #[test]
+    fn every_command_address_and_path_of_the_table_has_a_kind() {
+        let tables = [
+            ("", File::KEYS),
+            ("files.", FileSpec::KEYS),
+            ("checks.", CheckSpec::KEYS),
+            ("duties.", DutySpec::KEYS),
+            ("services.", ServiceSpec::KEYS),
+        ];
+        let mut seen = 0;
+        for (prefix, settings) in tables {
+            for setting in settings {
+                let first = setting.help.split_whitespace().next();
+                if matches!(first, Some("Command" | "Address" | "File" | "Folder")) {
+                    assert!(Kind::of(&format!("{prefix}{}", setting.key)).is_some(), "{}", setting.key);
+                    seen += 1;
+                }
+            }
+        }
+        assert!(seen >= 20, "{seen}");
+    }
+}

@@ -1,0 +1,114 @@
+//! Context that every part of an agent works with: the clock, the node (read-only), the log, and two ways to act.
+//!
+//! A part never calls another part. It leaves an [`Errand`], and the agent carries out all errands in order before the
+//! next input. So each part borrows only itself, and the effects have one order.
+
+pub(crate) mod child;
+pub(crate) mod counters;
+pub(crate) mod effect;
+pub(crate) mod fanout;
+mod faults;
+pub(crate) mod ids;
+pub(crate) mod log;
+pub(crate) mod member_cache;
+pub(crate) mod telemetry;
+pub(crate) mod throttle;
+
+use self::counters::Counters;
+use self::effect::{Errand, Waiter};
+use self::ids::Owners;
+use self::log::Log;
+use self::member_cache::Roster;
+use self::telemetry::Telemetry;
+use crate::config::{Config, LogFormat};
+use crate::io::conn::is_on_socket;
+use crate::io::{Clock, Outbox};
+use crate::limits::ORDINARY_INTERVAL;
+use crate::model::contact::Doubt;
+use crate::ops::why::journal::Journal;
+use crate::text::escape;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use villein_core::Node;
+use villein_core::command::Command;
+use villein_core::note::Level;
+
+/// Context of a part while it handles something.
+pub(crate) struct Cx<'a> {
+    pub(crate) clock: Clock,
+    pub(crate) config: &'a Config,
+    pub(crate) node: &'a Node,
+    /// Reason why this agent cannot know its members.
+    pub(crate) doubt: Option<Doubt>,
+    /// Observations of this agent about failures.
+    pub(crate) journal: &'a Journal,
+    pub(crate) roster: &'a mut Roster,
+    pub(crate) counters: &'a mut Counters,
+    pub(crate) owners: &'a mut Owners,
+    pub(crate) log: &'a mut Log,
+    pub(crate) telemetry: &'a mut Telemetry,
+    pub(crate) errands: &'a mut VecDeque<Errand>,
+    pub(crate) out: &'a mut Outbox,
+}
+
+impl Cx<'_> {
+    /// Appends a line to the log. The caller escapes the parts of `text` that come from outside.
+    pub(crate) fn log(&mut self, level: Level, component: &'static str, text: &str) {
+        self.log.write(self.clock, (level, component), text, None, self.out);
+    }
+
+    /// Appends a line that clients can cause at will, unless there were many of the same kind lately.
+    pub(crate) fn log_sparingly(
+        &mut self,
+        kind: &'static str,
+        (level, component): (Level, &'static str),
+        text: &str,
+    ) {
+        if self.log.admits(kind, (level, component), self.clock.now) {
+            self.log(level, component, text);
+        }
+    }
+
+    /// Appends a line that the monitor on connection `conn` does not get.
+    pub(crate) fn log_hidden(&mut self, conn: u64, level: Level, component: &'static str, text: &str) {
+        self.log.write(self.clock, (level, component), text, Some(conn), self.out);
+    }
+
+    /// Counts a wrong token. The log tells the number once a minute, with the address of the client that has shown the
+    /// last one.
+    pub(crate) fn count_wrong_token(&mut self, peer: SocketAddr) {
+        if let Some(total) = self.counters.tokens.add_within(ORDINARY_INTERVAL, self.clock.now, 1) {
+            let from = if is_on_socket(peer) { "the Unix socket".to_owned() } else { peer.to_string() };
+            let text = format!("A client has shown a wrong token, from {from} ({total} wrong ones so far)");
+            self.log(Level::Warn, "agent.ipc", &text);
+        }
+    }
+
+    /// Prints a state or an error: `==> text` (agent.md 1.1), with control characters escaped.
+    pub(crate) fn announce(&mut self, text: &str) {
+        self.print(&format!("==> {}\n", escape::block(text.as_bytes())));
+    }
+
+    /// Prints text that is not a log line. With JSON logs it goes to standard error, to keep it out of the log.
+    pub(crate) fn print(&mut self, text: &str) {
+        match self.config.log_format {
+            LogFormat::Text => self.out.print(text.as_bytes()),
+            LogFormat::Json => self.out.print_error(text.as_bytes()),
+        }
+    }
+
+    pub(crate) fn errand(&mut self, errand: Errand) {
+        self.errands.push_back(errand);
+    }
+
+    /// Sends a command to the node.
+    pub(crate) fn command(&mut self, waiter: Waiter, command: Command) {
+        self.errand(Errand::Command(waiter, command));
+    }
+
+    /// Sends a command to the node before all waiting errands, because the decision for it depends on the node's
+    /// present state.
+    pub(crate) fn command_now(&mut self, waiter: Waiter, command: Command) {
+        self.errands.push_front(Errand::Command(waiter, command));
+    }
+}

@@ -1,0 +1,205 @@
+//! Whether this agent sees its cluster, so that what it knows of the members can be trusted.
+//!
+//! An agent that has not yet found the members that it is to join knows only itself, and one that is cut off takes all
+//! others for failed. In both cases a file or a name made of its members would be wrong. One that was restarted
+//! knows the members of before, and uses them for files and names as soon as any member has answered. An agent that is cut off hears
+//! nothing before the first member counts as failed, because a suspicion lasts longer than [`SILENT_PROBES`] probes. If
+//! there was only one other member, its failure looks the same, and is believed. An agent whose packets are all refused
+//! by its own host hears the others, and takes them for failed because they cannot hear it. An agent on the smaller side of
+//! a split network hears some others; its node asks all of them as soon as one is silent.
+//!
+//! The log and the handlers are told when the agent is cut off, and when it knows its cluster again.
+//!
+//! Invariant: while this agent hears two or more others, it is not cut off.
+
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
+use crate::model::contact::{Contact, Doubt, Standing};
+use villein_core::note::Level;
+use villein_core::snapshot::Restored;
+use villein_core::time::{Duration, Instant};
+
+/// Observations of an agent about its cluster.
+#[derive(Debug)]
+pub(crate) struct Certainty {
+    /// Whether there are members to find, and none was found yet.
+    seeks: bool,
+    /// Time after which an agent that finds nobody is the first of its cluster; `None` if there must be others.
+    first_after: Option<Duration>,
+    /// Whether the agent runs, and whether its first attempt to join in the background is still to end.
+    is_running: bool,
+    has_to_try: bool,
+    /// Number of other members that were there before the restart.
+    remembered: usize,
+    /// Whether some of them have neither answered nor failed yet.
+    awaits: bool,
+    /// Whether their tags are known meanwhile. The snapshots of earlier releases have none.
+    recalls_tags: bool,
+    /// Whether a file would lose them, because the snapshot has no tags and this cluster uses some.
+    lacks_tags: bool,
+    /// State of the member table at which that was last checked; `None` if the snapshot has tags.
+    tags_checked: Option<u64>,
+    /// Time for which silence means that this agent is cut off.
+    patience: Duration,
+    began: Option<Instant>,
+    /// Number of live others when this agent last heard of any.
+    others: usize,
+    is_cut_off: bool,
+    /// Whether only a minority of the others is heard.
+    hears_few: bool,
+    /// Whether handlers know that the agent is cut off.
+    is_told: bool,
+    /// Whether nothing can be sent from this host.
+    is_mute: bool,
+    /// End of the time in which the members of a cluster that was cut off find each other again.
+    reunion: Option<Instant>,
+}
+
+impl Certainty {
+    pub(crate) fn new(config: &Config, restored: &Restored) -> Certainty {
+        let remembered = restored.alive.iter().filter(|(name, _)| *name != config.node.name).count();
+        let joins = !config.start_join.is_empty() || !config.retry_join.is_empty() || remembered > 0;
+        Certainty {
+            seeks: joins || config.discover.is_some(),
+            recalls_tags: !restored.details.is_empty() || config.node.tags.is_empty(),
+            lacks_tags: false,
+            tags_checked: restored.details.is_empty().then_some(0),
+            first_after: (!joins).then_some(LONELY_DISCOVERY),
+            remembered,
+            awaits: remembered > 0,
+            is_running: false,
+            has_to_try: !config.retry_join.is_empty(),
+            patience: config.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
+            began: None,
+            others: 0,
+            is_cut_off: false,
+            hears_few: false,
+            is_told: false,
+            is_mute: false,
+            reunion: None,
+        }
+    }
+
+    /// Records that an address that was to be joined has answered, and whether there were `others` that did not. It may
+    /// be this agent's own: the first host of a cluster is often among the addresses. That is no answer for an agent that
+    /// remembers others, and with silent addresses only after a while: the network of a host that boots may need minutes.
+    pub(crate) fn on_joined(&mut self, others: bool) {
+        let remembers = self.remembered > 0;
+        if others && !remembers {
+            self.first_after = Some(LONELY_JOIN);
+        } else {
+            self.seeks &= remembers;
+        }
+    }
+
+    /// Looks at the members. Call this with every input. `is_mute` says that nothing can be sent from this host. Returns
+    /// the event if the agent has just been cut off, or knows its cluster again; the log is told here.
+    pub(crate) fn look(&mut self, is_mute: bool, cx: &mut Cx<'_>) -> Option<Contact> {
+        self.judge(is_mute, cx);
+        if !self.is_told
+            && (self.is_cut_off || self.hears_few)
+            && let Some((level, why)) = self.doubt()
+        {
+            self.is_told = true;
+            cx.counters.cut_off_since = Some(cx.clock.now);
+            cx.log(level, "agent", why);
+            return Some(Contact::CutOff);
+        }
+        if self.is_told && self.doubt().is_none() {
+            self.is_told = false;
+            cx.counters.cut_off_since = None;
+            cx.log(Level::Info, "agent", "this agent knows its cluster again");
+            return Some(Contact::Reconnected);
+        }
+        None
+    }
+
+    fn judge(&mut self, is_mute: bool, cx: &Cx<'_>) {
+        let now = cx.clock.now;
+        let began = *self.began.get_or_insert(now);
+        self.awaits = cx.node.awaited() > 0;
+        if let Some(checked) = self.tags_checked.as_mut().filter(|_| self.awaits)
+            && std::mem::replace(checked, cx.node.changes()) != cx.node.changes()
+        {
+            self.lacks_tags = cx.node.members().any(|member| !member.tags.is_empty());
+        }
+        // Of a single other member the failure is believed.
+        let has_lost_one = self.remembered == 1 && !self.awaits;
+        if cx.node.others_live() || has_lost_one || self.first_after.is_some_and(|after| now >= began + after)
+        {
+            self.seeks = false;
+        }
+        self.reunion.take_if(|end| *end <= now);
+        let silence = cx.node.last_heard().map(|heard| now.since(heard));
+        // An operator may have said of all others that they left.
+        let misses_any = cx.node.live_nodes() > 1 || cx.node.stats().failed > 0;
+        if silence.is_some_and(|silence| silence >= self.patience) {
+            self.is_cut_off = self.others > 1 && misses_any;
+            return;
+        }
+        let hears_few = cx.node.hears_few();
+        let hears_more = std::mem::replace(&mut self.hears_few, hears_few) && !hears_few;
+        if std::mem::take(&mut self.is_cut_off) || hears_more || self.is_mute && !is_mute {
+            self.reunion = Some(now + REUNION);
+        }
+        self.is_mute = is_mute && misses_any;
+        self.others = cx.node.live_nodes().saturating_sub(1);
+    }
+
+    /// Reason why the members that this agent knows are not all, and how much it matters; `None` if they are.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        if self.seeks {
+            Some((Level::Info, "this agent has not reached its cluster yet"))
+        } else if self.is_cut_off {
+            Some((Level::Warn, "this agent seems to be cut off: all other members fell silent at once"))
+        } else if self.hears_few {
+            Some((
+                Level::Warn,
+                "this agent seems to be cut off from most members: less than half of them answer",
+            ))
+        } else if self.is_mute {
+            Some((Level::Warn, "this agent cannot send anything, so others may seem to have failed"))
+        } else if self.awaits {
+            Some((Level::Info, "members that were there before the restart have not answered yet"))
+        } else if self.reunion.is_some() {
+            Some((Level::Info, "this agent was cut off, and finds its cluster again"))
+        } else {
+            None
+        }
+    }
+
+    /// Whether no member is missing. Those of before the restart count until they fail, so one that has died meanwhile does
+    /// not take the names of all others away.
+    pub(crate) fn misses_nobody(&self) -> bool {
+        let is_in_contact = !(self.seeks || self.is_cut_off || self.hears_few || self.is_mute);
+        is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
+    }
+
+    /// Reason why generated files must stay as they are. An awaited member is none: it keeps its place in them, while
+    /// other members come and go.
+    pub(crate) fn doubt_for_files(&self) -> Option<Doubt> {
+        self.doubt().filter(|_| self.lacks_tags || !self.misses_nobody())
+    }
+
+    /// Records that the start is complete.
+    pub(crate) fn begin(&mut self) {
+        self.is_running = true;
+    }
+
+    /// Records that an attempt to join has ended.
+    pub(crate) fn on_tried(&mut self) {
+        self.has_to_try = false;
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        Standing { is_ready: self.is_running && !self.has_to_try, doubt: self.doubt() }
+    }
+
+    /// Time at which a doubt ends by itself.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let first =
+            self.began.filter(|_| self.seeks).zip(self.first_after).map(|(began, after)| began + after);
+        [first, self.reunion].into_iter().flatten().min()
+    }
+}

@@ -1,0 +1,362 @@
+//! Life cycle from the start to the exit: banner, start join, signals, leave, exit status (agent.md 1, 8.1 and 10).
+//!
+//! Decides when the agent ends and with which status; the node performs the leave itself. Before that the duties of this
+//! host end, or are left to the next agent ([`ending`]), and an agent that is to come back tells the members so.
+//! Invariant: after [`Phase::Done`] the agent prints and does nothing more.
+
+use crate::config::entry::join;
+use crate::cx::Cx;
+use crate::cx::effect::{EndErrand, Errand, Purpose, Ticket, Waiter};
+use crate::cx::ids::ChildOwner;
+use crate::features::cluster::banner;
+use crate::io::{ChildId, Kill, Printed, Signal};
+use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE};
+use crate::model::shutdown::{self, Departure, Ending};
+use crate::model::tags;
+use crate::text::escape;
+use villein_core::command::{Command, Outage, Reply};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Exit status for a start that would fail again until the settings are corrected: `EX_CONFIG` of `sysexits.h`. The
+/// package's systemd unit names it, so that the service is not restarted.
+pub const EXIT_MISCONFIGURED: u8 = 78;
+
+/// Log line for a shutdown that other nodes will take for a failure.
+const WITHOUT_LEAVE: &str = "Shutdown without a Leave";
+
+/// Phase of an agent's life.
+#[derive(Debug)]
+enum Phase {
+    /// The start join may be running; log lines are only collected.
+    Starting,
+    Running,
+    /// systemd is asked what this signal means.
+    Asking {
+        signal: Signal,
+        leaves: bool,
+        question: ChildId,
+        until: Instant,
+    },
+    /// The duties of this host end. Then the agent announces its `outage`, if there is one.
+    Clearing {
+        outage: Option<Outage>,
+        leaves: bool,
+        clients: Vec<Ticket>,
+    },
+    /// The members are told that this agent comes back. Then it leaves its cluster, if it `leaves`, and ends.
+    Announcing {
+        leaves: bool,
+        clients: Vec<Ticket>,
+    },
+    /// The node is leaving. All clients that asked for the leave wait for its end.
+    Leaving {
+        until: Instant,
+        clients: Vec<Ticket>,
+    },
+    Done,
+}
+
+/// The life of one agent.
+#[derive(Debug)]
+pub(crate) struct Lifecycle {
+    phase: Phase,
+}
+
+impl Lifecycle {
+    pub(crate) fn new() -> Lifecycle {
+        Lifecycle { phase: Phase::Starting }
+    }
+
+    /// Whether the process ends with the actions that were already returned.
+    pub(crate) fn is_done(&self) -> bool {
+        matches!(self.phase, Phase::Done)
+    }
+
+    /// Whether the start is over, and the end has not begun.
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    /// Prints the banner and logs remarks about the settings.
+    pub(crate) fn start(cx: &mut Cx<'_>) {
+        cx.print(&banner::text(cx.config));
+        for (level, text) in &cx.config.start_lines {
+            cx.log(*level, "agent", &escape::line(text.as_bytes()));
+        }
+        cx.log(Level::Info, "agent", "Serf agent starting");
+        if cx.config.node.keyring.is_none() && join::is_public(cx.config.advertised().ip()) {
+            cx.log(Level::Warn, "memberlist", "Binding to public address without encryption!");
+        }
+        for name in tags::hidden_tags(&cx.config.node.tags) {
+            let text = format!(
+                "handlers do not see tag '{}': another tag makes the same variable",
+                escape::line(name)
+            );
+            cx.log(Level::Warn, "agent", &text);
+        }
+    }
+
+    /// Begins the start join. Without one, it goes on with what follows.
+    pub(crate) fn begin_start_join(&mut self, cx: &mut Cx<'_>) {
+        if cx.config.start_join.is_empty() {
+            self.run(cx);
+            return;
+        }
+        let replay = cx.config.replay_on_join;
+        cx.announce(&format!("Joining cluster...(replay: {replay})"));
+        let texts = cx.config.start_join.iter().map(|text| Text::from(text.as_str())).collect();
+        cx.errand(Errand::Join { purpose: Purpose::Start, texts, replay });
+    }
+
+    /// Handles the outcome of the start join, which no longer matters after a signal.
+    pub(crate) fn on_start_join(&mut self, result: Result<usize, String>, cx: &mut Cx<'_>) {
+        if !matches!(self.phase, Phase::Starting) {
+            return;
+        }
+        match result {
+            Ok(count) => {
+                cx.print(&format!("    Join completed. Synced with {count} initial agents\n"));
+                self.run(cx);
+            }
+            Err(why) => {
+                cx.log.open_console(cx.out);
+                cx.announce(&why);
+                self.end(1, cx);
+            }
+        }
+    }
+
+    fn run(&mut self, cx: &mut Cx<'_>) {
+        self.phase = Phase::Running;
+        cx.print("\n==> Log data will now stream in as it occurs:\n\n");
+        cx.log.open_console(cx.out);
+        cx.errand(Errand::Running);
+    }
+
+    /// Acts on a signal (agent.md 10). When the end has begun, SIGHUP is ignored; the others end the process at once.
+    pub(crate) fn on_signal(&mut self, signal: Signal, cx: &mut Cx<'_>) {
+        if !matches!(self.phase, Phase::Starting | Phase::Running) {
+            if signal != Signal::Hangup {
+                self.shut_down(1, false, cx);
+            }
+            return;
+        }
+        let (name, graceful) = match signal {
+            Signal::Interrupt => ("interrupt", !cx.config.skip_leave_on_interrupt),
+            Signal::Terminate => ("terminated", cx.config.leave_on_terminate),
+            Signal::User1 => return,
+            Signal::Hangup => {
+                cx.announce("Caught signal: hangup");
+                cx.announce("Reloading configuration...");
+                cx.errand(Errand::Reload);
+                return;
+            }
+        };
+        cx.announce(&format!("Caught signal: {name}"));
+        if graceful {
+            cx.announce("Gracefully shutting down agent...");
+        }
+        cx.errand(Errand::End(EndErrand::Extend));
+        let Some(service) = &cx.config.surroundings.service else {
+            return self.decide(signal, graceful, "", cx);
+        };
+        let (question, program) = (cx.owners.new_child(ChildOwner::Lifecycle), shutdown::question(service));
+        cx.out.run(question, program);
+        let until = cx.clock.now + ENDING_QUESTION;
+        self.phase = Phase::Asking { signal, leaves: graceful, question, until };
+    }
+
+    /// Handles the end of a program, which may be the question to systemd.
+    pub(crate) fn on_program(&mut self, id: ChildId, output: &Printed<'_>, cx: &mut Cx<'_>) {
+        if let Phase::Asking { signal, leaves, question, .. } = self.phase
+            && question == id
+        {
+            let answer = [output.first, output.last].concat();
+            self.decide(signal, leaves, &String::from_utf8_lossy(&answer), cx);
+        }
+    }
+
+    fn decide(&mut self, signal: Signal, leaves: bool, answer: &str, cx: &mut Cx<'_>) {
+        let departure = shutdown::decide(signal, leaves, &cx.config.surroundings, answer);
+        self.depart(departure, leaves, None, cx);
+    }
+
+    /// Begins the end.
+    fn depart(&mut self, departure: Departure, leaves: bool, client: Option<Ticket>, cx: &mut Cx<'_>) {
+        let outage = match departure.ending {
+            Ending::Restart => Some(Outage::Restart),
+            Ending::Shutdown if !cx.config.away_time.is_zero() => Some(Outage::Shutdown(cx.config.away_time)),
+            Ending::Shutdown | Ending::Stop => None,
+        };
+        self.phase = Phase::Clearing { outage, leaves, clients: client.into_iter().collect() };
+        cx.errand(Errand::End(EndErrand::Depart(departure)));
+    }
+
+    /// Whether the agent waits for the end of its duties.
+    pub(crate) fn is_clearing(&self) -> bool {
+        matches!(self.phase, Phase::Clearing { .. })
+    }
+
+    /// Goes on when the duties of this host have ended, or are left to the next agent.
+    pub(crate) fn on_cleared(&mut self, cx: &mut Cx<'_>) {
+        let Phase::Clearing { outage, leaves, clients } = &mut self.phase else { return };
+        let outage = *outage;
+        self.phase = Phase::Announcing { leaves: *leaves, clients: std::mem::take(clients) };
+        cx.errand(Errand::End(EndErrand::Withdraw));
+        match outage {
+            Some(outage) => cx.command(Waiter::Absence, Command::AnnounceAbsence(outage)),
+            None => self.on_announced(cx),
+        }
+    }
+
+    /// Goes on when the members know that this agent comes back.
+    pub(crate) fn on_announced(&mut self, cx: &mut Cx<'_>) {
+        match &mut self.phase {
+            Phase::Announcing { leaves: true, clients } => {
+                let clients = std::mem::take(clients);
+                self.leave(clients, cx);
+            }
+            Phase::Announcing { .. } => self.shut_down(1, false, cx),
+            _ => {}
+        }
+    }
+
+    /// Begins to end the agent for a client, or adds the client to those that wait for its end.
+    pub(crate) fn on_leave_wanted(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+        match &mut self.phase {
+            Phase::Leaving { clients, .. } => clients.push(client),
+            Phase::Clearing { outage, leaves, clients } => {
+                (*outage, *leaves) = (None, true);
+                clients.push(client);
+            }
+            Phase::Announcing { leaves, clients } => {
+                *leaves = true;
+                clients.push(client);
+            }
+            Phase::Done => {}
+            Phase::Starting | Phase::Running | Phase::Asking { .. } => {
+                let stop = Departure { ending: Ending::Stop, spares_others: true };
+                self.depart(stop, true, Some(client), cx);
+            }
+        }
+    }
+
+    /// Has the node leave, and these clients wait for that.
+    fn leave(&mut self, clients: Vec<Ticket>, cx: &mut Cx<'_>) {
+        cx.log.open_console(cx.out);
+        if !clients.is_empty() {
+            cx.log(Level::Info, "agent.ipc", "Graceful leave triggered");
+        }
+        cx.log(Level::Info, "agent", "requesting graceful leave from Serf");
+        let until = cx.clock.now + allowance(!clients.is_empty(), cx);
+        self.phase = Phase::Leaving { until, clients };
+        cx.command(Waiter::Leave, Command::Leave);
+    }
+
+    /// Handles the node's reply to the leave.
+    pub(crate) fn on_left(&mut self, reply: &Reply, cx: &mut Cx<'_>) {
+        let result = match reply {
+            Reply::Failed(why) => Err(why.to_string()),
+            _ => Ok(()),
+        };
+        self.end_leave(result, cx);
+    }
+
+    /// Gives up a question or a leave that takes too long.
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if let Phase::Asking { signal, leaves, question, until } = self.phase
+            && until <= cx.clock.now
+        {
+            cx.out.kill(question, Kill::AtOnce);
+            self.decide(signal, leaves, "", cx);
+        }
+        if let Phase::Leaving { until, clients } = &mut self.phase
+            && *until <= cx.clock.now
+        {
+            let why = "timeout while waiting for graceful leave";
+            for client in clients.drain(..) {
+                cx.errand(Errand::End(EndErrand::Left(client, Err(why.to_owned()))));
+            }
+            self.shut_down(1, false, cx);
+        }
+    }
+
+    /// Time at which a question or a leave is given up.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Asking { until, .. } => Some(until),
+            _ => self.leaves_until(),
+        }
+    }
+
+    /// Time at which a leave that has begun is given up.
+    pub(crate) fn leaves_until(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Leaving { until, .. } => Some(until),
+            _ => None,
+        }
+    }
+
+    /// Ends the agent without a leave, because another node has the same name and won the cluster's vote.
+    pub(crate) fn on_name_lost(&mut self, (matching, responses): (usize, usize), cx: &mut Cx<'_>) {
+        cx.log.open_console(cx.out);
+        cx.log(Level::Warn, "serf", WITHOUT_LEAVE);
+        cx.log(Level::Warn, "agent", "Serf shutdown detected, quitting");
+        let name = escape::line(&cx.config.node.name);
+        cx.announce(&format!(
+            "Error: another node has the name '{name}', and {matching} of {responses} members voted for this one. \
+             Names must be unique: give this one another name (-node, or node_name in the configuration) and start it \
+             again."
+        ));
+        self.shut_down(EXIT_MISCONFIGURED, true, cx);
+    }
+
+    /// Ends the process without a leave, as a failure.
+    pub(crate) fn fail(&mut self, cx: &mut Cx<'_>) {
+        self.shut_down(1, false, cx);
+    }
+
+    fn end_leave(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) {
+        let Phase::Leaving { clients, .. } = &mut self.phase else { return };
+        let from_signal = clients.is_empty();
+        for client in clients.drain(..) {
+            cx.errand(Errand::End(EndErrand::Left(client, result.clone())));
+        }
+        match result {
+            Ok(()) => self.shut_down(0, true, cx),
+            Err(why) => {
+                if from_signal {
+                    cx.announce(&format!("Error: {why}"));
+                }
+                self.shut_down(1, false, cx);
+            }
+        }
+    }
+
+    fn shut_down(&mut self, status: u8, left: bool, cx: &mut Cx<'_>) {
+        cx.log.open_console(cx.out);
+        cx.log(Level::Info, "agent", "requesting serf shutdown");
+        if !left {
+            cx.log(Level::Warn, "serf", WITHOUT_LEAVE);
+        }
+        cx.log(Level::Info, "agent", "shutdown complete");
+        self.end(status, cx);
+    }
+
+    /// Ends the process, after the node has written its last records to the snapshot.
+    fn end(&mut self, status: u8, cx: &mut Cx<'_>) {
+        self.phase = Phase::Done;
+        cx.errand(Errand::End(EndErrand::Close(status)));
+    }
+}
+
+/// Time that a leave may take. After a signal it is as long as init systems expect, except where gossip is so slow that
+/// a normal leave needs longer (agent.md 20.4). For a client it is as long as the node can need.
+fn allowance(for_client: bool, cx: &Cx<'_>) -> Duration {
+    let node = &cx.config.node;
+    let needed = node.broadcast_timeout * 2 + node.leave_propagate_delay + Duration::from_secs(1);
+    let slow = cx.config.profile_name == "wan";
+    if for_client || slow { needed.max(LEAVE_ALLOWANCE) } else { LEAVE_ALLOWANCE }
+}

@@ -1,0 +1,156 @@
+//! Files that the agent keeps up to date: tags and keys (agent.md 13 and 14).
+//!
+//! A change takes effect only once it is written: a change of tags waits for its file, and so does the answer to a key
+//! query. Each change starts from the result of the one before it, so that none is lost. Invariant: one file is written
+//! at a time, in the order of the changes.
+
+use crate::config::kept::keys_text;
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, Waiter};
+use crate::io::SaveId;
+use crate::limits::KEPT_CHANGES;
+use crate::model::tags::TagChange;
+use crate::text::escape;
+use crate::text::gojson::{self, Object};
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use villein_core::command::{Command, CommandError, Reply};
+use villein_core::crypto::Key;
+use villein_core::member::Tags;
+use villein_core::note::Level;
+
+/// Changes that are to be written to files.
+#[derive(Debug, Default)]
+pub(crate) struct Keeping {
+    /// Waiting changes in order, each with the path of its file.
+    changes: VecDeque<(PathBuf, Change)>,
+    /// The change that is being written.
+    saving: Option<(SaveId, Saving)>,
+    next_save: u64,
+}
+
+#[derive(Debug)]
+enum Change {
+    Tags(Waiter, TagChange),
+    Keys { token: u64, keys: Vec<Key> },
+}
+
+/// Next step after a file is written.
+#[derive(Debug)]
+enum Saving {
+    Tags(Waiter, Tags),
+    Keys { token: u64 },
+}
+
+impl Keeping {
+    /// Changes the tags, after writing them to the tags file if there is one.
+    pub(crate) fn change_tags(&mut self, waiter: Waiter, change: TagChange, cx: &mut Cx<'_>) {
+        let Some(path) = cx.config.tags_file.clone() else {
+            let tags = change.applied_to(cx.node.local_member().tags);
+            cx.command_now(waiter, Command::SetTags(tags));
+            return;
+        };
+        if self.changes.len() >= KEPT_CHANGES {
+            cx.errand(Errand::Reply(waiter, Reply::Failed(CommandError::Busy)));
+            return;
+        }
+        self.changes.push_back((path, Change::Tags(waiter, change)));
+        self.go_on(cx);
+    }
+
+    /// Writes changed keys to the keyring file.
+    pub(crate) fn keep_keyring(&mut self, token: u64, keys: &[Key], cx: &mut Cx<'_>) {
+        let Some(path) = cx.config.keyring_file.clone() else {
+            cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Ok(()) });
+            return;
+        };
+        if self.changes.len() >= KEPT_CHANGES {
+            keys_not_kept(token, "too many changes wait to be written", cx);
+            return;
+        }
+        self.changes.push_back((path, Change::Keys { token, keys: keys.to_vec() }));
+        self.go_on(cx);
+    }
+
+    /// Writes the file of the next change, unless one is being written. Tags that the node would not accept are refused
+    /// before they are written.
+    pub(crate) fn go_on(&mut self, cx: &mut Cx<'_>) {
+        while self.saving.is_none()
+            && let Some((path, change)) = self.changes.pop_front()
+        {
+            match change {
+                Change::Tags(waiter, change) => {
+                    let tags = change.applied_to(cx.node.local_member().tags);
+                    match cx.node.check_tags(&tags) {
+                        Ok(()) => {
+                            self.save(path, &gojson::pretty(&Object(&tags)), Saving::Tags(waiter, tags), cx);
+                        }
+                        Err(why) => cx.errand(Errand::Reply(waiter, Reply::Failed(why))),
+                    }
+                }
+                Change::Keys { token, keys } => {
+                    self.save(path, &keys_text(&keys), Saving::Keys { token }, cx);
+                }
+            }
+        }
+    }
+
+    fn save(&mut self, path: PathBuf, text: &str, saving: Saving, cx: &mut Cx<'_>) {
+        let id = SaveId(self.next_save);
+        self.next_save += 1;
+        self.saving = Some((id, saving));
+        cx.out.save(id, path, text.as_bytes());
+    }
+
+    /// Handles the outcome of a write.
+    pub(crate) fn on_saved(&mut self, id: SaveId, result: Result<(), &str>, cx: &mut Cx<'_>) {
+        let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
+        // The next change starts from the result of this one, once the node has it.
+        cx.errand(Errand::KeepNext);
+        let file = if matches!(saved, Saving::Tags(..)) { "the tags file" } else { "the keyring file" };
+        match result {
+            Ok(()) => cx.counters.troubles.clear(crate::model::problem::kind::WRITE, file),
+            Err(why) => cx.counters.troubles.not_written(file, why, cx.clock.now),
+        }
+        match (saved, result) {
+            (Saving::Tags(waiter, tags), Ok(())) => cx.command_now(waiter, Command::SetTags(tags)),
+            (Saving::Tags(waiter, _), Err(why)) => {
+                let text = format!("Failed to write tags file: {}", escape::line(why.as_bytes()));
+                cx.log(Level::Err, "agent", &text);
+                cx.errand(Errand::Reply(waiter, Reply::Failed(CommandError::TagsNotKept(text))));
+            }
+            (Saving::Keys { token }, Ok(())) => {
+                cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Ok(()) });
+            }
+            (Saving::Keys { token }, Err(why)) => keys_not_kept(token, why, cx),
+        }
+    }
+}
+
+impl TagChange {
+    pub(crate) fn applied_to(&self, mut tags: Tags) -> Tags {
+        for name in &self.delete {
+            tags.remove(name);
+        }
+        tags.extend(self.set.clone());
+        tags
+    }
+}
+
+/// Reports to the node that the keys were not written. The node uses them all the same, and tells the node that asked.
+fn keys_not_kept(token: u64, why: &str, cx: &mut Cx<'_>) {
+    let why = format!("Failed to write keyring file: {}", escape::line(why.as_bytes()));
+    cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Err(why) });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_written_with_the_primary_one_first() {
+        let keys = [2, 1].map(|byte| Key::from_bytes(&[byte; 16]).expect("16 bytes are a key"));
+        let wanted = "[\n  \"AgICAgICAgICAgICAgICAg==\",\n  \"AQEBAQEBAQEBAQEBAQEBAQ==\"\n]";
+        assert_eq!(keys_text(&keys), wanted);
+    }
+}

@@ -1,0 +1,156 @@
+//! Answers DNS from the member table (`dns_addr` in the configuration).
+//!
+//! This part keeps the index of the members and the connections of resolvers. [`answer`] decides what a name means, and
+//! [`message`] how it is said. The index is made anew only when a question comes and the members have changed, or the
+//! distances to them may have.
+//!
+//! Invariant: while the agent cannot know its members, no member is said to exist or not to exist.
+
+mod answer;
+mod index;
+pub(crate) mod message;
+mod stream;
+
+pub(crate) use crate::model::domain::Domain;
+
+use self::answer::Zone;
+use self::index::Index;
+use self::message::Question;
+use self::stream::Stream;
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::io::{ConnEvent, Socket};
+use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_INDEX_PAUSE};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::Node;
+use villein_core::note::Level;
+use villein_core::time::Instant;
+
+/// Everything that answers questions for names; it does nothing without a domain.
+#[derive(Debug)]
+pub(crate) struct Names {
+    zone: Option<Zone>,
+    index: Index,
+    /// Number of changes of the members, and the time, when the index was made.
+    made: Option<(u64, Instant)>,
+    streams: BTreeMap<u64, Stream>,
+}
+
+impl Names {
+    pub(crate) fn new(config: &Config) -> Names {
+        let domain = config.dns_domain.as_deref().and_then(|domain| Domain::parse(domain).ok());
+        let zone = domain.map(|domain| Zone::new(domain, &config.node.name));
+        Names { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
+    }
+
+    /// Answers a question that came as a datagram. `is_sure` says whether the agent knows its members.
+    pub(crate) fn on_datagram(&mut self, (from, bytes): (SocketAddr, &[u8]), is_sure: bool, cx: &mut Cx<'_>) {
+        self.refresh(cx.node, cx.clock.now);
+        let index = is_sure.then_some(&self.index);
+        let Some(zone) = &self.zone else { return };
+        if let Some(question) = Question::read(bytes) {
+            cx.out.send(Socket::Dns, from, &zone.answer(&question, index, true));
+        }
+    }
+
+    pub(crate) fn on_send_failed(to: SocketAddr, why: &str, cx: &mut Cx<'_>) {
+        let text = format!("Failed to answer the DNS question of {to}: {}", escape::line(why.as_bytes()));
+        cx.log_sparingly("dns answer", (Level::Warn, "agent.dns"), &text);
+    }
+
+    /// Handles an event of a connection.
+    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, is_sure: bool, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if let ConnEvent::Accepted { from } = event {
+            self.make_room(cx);
+            self.streams.insert(conn, Stream::new(conn, from, now));
+            return;
+        }
+        let Some(stream) = self.streams.get_mut(&conn) else { return };
+        stream.active_at = now;
+        match event {
+            ConnEvent::Data(bytes) => stream.receive(bytes),
+            ConnEvent::End => stream.end_input(),
+            ConnEvent::Drained => stream.on_drained(cx.out),
+            ConnEvent::Failed(_) => {
+                self.streams.remove(&conn);
+                return;
+            }
+            ConnEvent::Accepted { .. }
+            | ConnEvent::Client { .. }
+            | ConnEvent::Identified { .. }
+            | ConnEvent::Connected => return,
+        }
+        self.serve(conn, is_sure, cx);
+    }
+
+    fn serve(&mut self, conn: u64, is_sure: bool, cx: &mut Cx<'_>) {
+        self.refresh(cx.node, cx.clock.now);
+        let index = is_sure.then_some(&self.index);
+        let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
+        let answer =
+            |bytes: &[u8]| Question::read(bytes).map(|question| zone.answer(&question, index, false));
+        if !stream.serve(answer, cx.out) {
+            self.close(conn, cx);
+        }
+    }
+
+    /// Closes the connection that has been silent for the longest time, if there is no room for another one.
+    fn make_room(&mut self, cx: &mut Cx<'_>) {
+        if self.streams.len() < DNS_CONNECTIONS {
+            return;
+        }
+        let silent = self.streams.iter().min_by_key(|(_, stream)| stream.active_at);
+        if let Some((&conn, stream)) = silent {
+            let text = format!("Closed the DNS connection of {}: a new one takes its place", stream.peer);
+            cx.log_sparingly("dns connections", (Level::Warn, "agent.dns"), &text);
+            self.close(conn, cx);
+        }
+    }
+
+    fn close(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        if let Some(stream) = self.streams.remove(&conn) {
+            stream.close(cx.out);
+        }
+    }
+
+    /// Closes connections that nobody uses.
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        while let Some((&conn, _)) =
+            self.streams.iter().find(|(_, stream)| stream.active_at + DNS_IDLE <= now)
+        {
+            self.close(conn, cx);
+        }
+    }
+
+    /// Time at which the next connection is closed.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.streams.values().map(|stream| stream.active_at + DNS_IDLE).min()
+    }
+
+    /// Answers by the members of now from here on.
+    pub(crate) fn renew(&mut self, cx: &Cx<'_>) {
+        // Before the first question there is nothing to renew.
+        if self.made.is_some() {
+            (self.index, self.made) = (Index::of(cx.node), Some((cx.node.changes(), cx.clock.now)));
+        }
+    }
+
+    fn refresh(&mut self, node: &Node, now: Instant) {
+        let changes = node.changes();
+        let is_fresh = |(then, at): (u64, Instant)| {
+            let lasts = if then == changes { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
+            now < at + lasts
+        };
+        if !self.made.is_some_and(is_fresh) {
+            self.index = Index::of(node);
+            self.made = Some((changes, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

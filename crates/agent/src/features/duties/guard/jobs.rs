@@ -1,0 +1,322 @@
+//! What a guard runs under its lease, and what the end of each command means.
+
+use super::eligibility::{Checked, PROOF};
+use super::state::{Course, Phase, Then};
+use super::termination::{Ending, Rules, Stopped};
+use super::{Action, Job, LOST, NOT_NOW, Nanos, SECOND};
+use villein_core::gotext::duration;
+use villein_core::time::Duration;
+use villein_rpc::request::Ability;
+
+/// Time for which a guard waits for the reason why its lease was not extended.
+const REASON: Nanos = SECOND / 5;
+/// Time for which a command that waits for its lease waits for the next agent too.
+pub(super) const NO_AGENT: Nanos = 60 * SECOND;
+/// Time in which the agent confirms that it has the lease back.
+pub(super) const PATIENCE: Nanos = 2 * SECOND;
+/// A command of a duty that ends sooner, and well, has probably started something.
+const AT_ONCE: Nanos = SECOND;
+/// Time for which `villein lock` tries `-stop`.
+const STOP_PATIENCE: Nanos = 60 * SECOND;
+
+/// A time for people.
+fn told(time: Nanos) -> String {
+    let unit = if time < SECOND { 1_000_000 } else { SECOND / 10 };
+    duration(Duration::from_nanos(time / unit * unit))
+}
+
+impl Course {
+    /// Begins to end what earlier guards have left. Nothing interrupts that.
+    pub(super) fn clear(&mut self, out: &mut Vec<Action>) {
+        self.phase = Phase::Clearing(if self.wishes.only_clears { Then::Exit(0) } else { Then::Again(0) });
+        out.push(Action::Clear);
+        if self.wishes.is_duty {
+            out.push(Action::State(Ability::Able, String::new()));
+        }
+    }
+
+    /// Takes note that no earlier guard has left a process.
+    pub(super) fn on_cleared(&mut self, may_run: bool, out: &mut Vec<Action>) {
+        let Phase::Clearing(then) = self.phase else { return };
+        self.has_run = may_run && self.wishes.has_stop;
+        self.is_prepared = may_run;
+        self.wishes.at_least = if self.wishes.only_clears { 0 } else { self.wishes.at_least };
+        self.end(then, out);
+    }
+
+    pub(super) fn on_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if self.is_held() && !self.has_time(now) {
+            self.unexplained = Some(now + REASON);
+            self.lose(out);
+        }
+        if self.unexplained.is_some_and(|until| now >= until) {
+            self.explain();
+        }
+    }
+
+    /// Ends everything, and then the guard.
+    pub(super) fn on_told(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
+        self.wishes.at_least = 0;
+        let then = Then::Exit(status);
+        match &mut self.phase {
+            Phase::Over => {}
+            Phase::Keeping(_, after) => {
+                let after = *after;
+                self.give_back(now, after, out);
+            }
+            Phase::Clearing(after) | Phase::Ending(after) | Phase::Returning(_, after) => {
+                if matches!(after, Then::Again(_)) {
+                    *after = then;
+                }
+            }
+            _ => self.end(then, out),
+        }
+    }
+
+    /// Ends everything because the lease ends.
+    pub(super) fn lose(&mut self, out: &mut Vec<Action>) {
+        self.wishes.at_least = 0;
+        let then = if self.wishes.is_duty { Then::Again(0) } else { Then::Exit(LOST) };
+        self.end(then, out);
+    }
+
+    /// The lease is asked for again after this pause, unless the user does not want to wait.
+    pub(super) fn again_or(&self, pause: Nanos) -> Then {
+        if self.wishes.waits { Then::Again(pause) } else { Then::Exit(NOT_NOW) }
+    }
+
+    /// Begins to end all that runs.
+    pub(super) fn end(&mut self, then: Then, out: &mut Vec<Action>) {
+        self.fitness.call_off(out);
+        let rules = Rules {
+            // A `start` that still runs is ended first, or it could bring the service up behind `stop`.
+            stop_first: self.wishes.serves && self.phase != Phase::Working || self.phase == Phase::Idle,
+            grace: self.wishes.grace,
+            patience: (!self.wishes.is_duty).then_some(STOP_PATIENCE.max(self.wishes.ends_in)),
+        };
+        self.ending = Ending::new(rules, self.has_run);
+        self.is_late = self.held.is_none();
+        self.phase = Phase::Ending(then);
+    }
+
+    fn run(&mut self, job: Job, out: &mut Vec<Action>) {
+        self.is_busy = true;
+        out.push(Action::Run(job));
+    }
+
+    /// Begins what is done under a lease, if there is time for it. If not, the lease is about to end, which is noticed
+    /// elsewhere.
+    pub(super) fn begin(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if !self.has_time(now) {
+            return;
+        }
+        if self.wishes.has_fence && self.phase != Phase::Fencing {
+            self.phase = Phase::Fencing;
+            return self.run(Job::Fence, out);
+        }
+        self.began = now;
+        self.has_run = self.wishes.has_stop;
+        if self.is_idle {
+            self.phase = Phase::Idle;
+        } else {
+            self.phase = Phase::Working;
+            self.run(Job::Main, out);
+        }
+    }
+
+    pub(super) fn on_ended(&mut self, now: Nanos, job: Job, status: u8, out: &mut Vec<Action>) {
+        if job == Job::Main && !self.wishes.serves && !self.wishes.is_duty {
+            self.status = Some(status);
+        }
+        match (job, self.phase) {
+            (Job::Check, _) => self.on_checked(now, status, out),
+            (Job::Stop, _) => self.on_stopped(now, status),
+            (Job::Fence, Phase::Fencing) if status == 0 => self.begin(now, out),
+            (Job::Main, Phase::Working) if status == 0 && self.wishes.serves => self.phase = Phase::Serving,
+            (Job::Main, Phase::Working) if self.wishes.is_duty && !self.wishes.serves => {
+                self.on_run_ended(now, status, out);
+            }
+            (Job::Main, Phase::Working) if !self.wishes.serves => self.end(Then::Exit(status), out),
+            (Job::Fence | Job::Main, Phase::Fencing | Phase::Working) => {
+                let name = self.named(job);
+                self.say(format!("The command of {name} has failed with status {status}."));
+                let pause = self.fitness.fail(format!("its {name} fails with status {status}"));
+                let then = if job == Job::Main { Then::Again(pause) } else { self.again_or(pause) };
+                self.end(then, out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Decides what follows the command of a duty: another host's turn, unless it has probably started something.
+    fn on_run_ended(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
+        let ran = now.saturating_sub(self.began);
+        if status == 0 && ran < AT_ONCE {
+            (self.is_idle, self.phase) = (true, Phase::Idle);
+            self.say(
+                "The command of 'run' has ended at once, with success. If it has started something, use 'start' and \
+                 'stop'. This host keeps the lease, and runs the command again when the configuration is read anew.",
+            );
+            return;
+        }
+        let how = format!("with status {status} after {}", told(ran));
+        let pause = if ran >= PROOF {
+            SECOND
+        } else {
+            self.fitness.fail(format!("its command ends with status {status}"))
+        };
+        self.say(format!(
+            "The command has ended {how}. This host asks for the lease again in {}.",
+            told(pause)
+        ));
+        self.end(Then::Again(pause), out);
+    }
+
+    fn on_checked(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
+        let Some(checked) = self.fitness.on_checked(now, status, self.is_held()) else { return };
+        if checked == Checked::Good {
+            // From now on the lease can be had from a host that has it, too.
+            if self.phase == Phase::Asking && !self.takes_back && self.fitness.takes_back() {
+                self.end(Then::Again(0), out);
+            }
+            return;
+        }
+        if checked == Checked::Bad {
+            let (name, why) = (self.named(Job::Check), self.fitness.hindrance());
+            let does = if why.ends_with("too long") { "takes too long" } else { "fails" };
+            self.say(format!("The command of {name} {does}: this host does not take the lease."));
+        }
+        if self.is_held() || self.phase == Phase::Asking || !self.wishes.waits && self.is_checked() {
+            let then = self.again_or(0);
+            self.end(then, out);
+        }
+    }
+
+    fn on_stopped(&mut self, now: Nanos, status: u8) {
+        // It may have left something.
+        self.is_busy = true;
+        let name = self.named(Job::Stop);
+        let how = match self.ending.on_stopped(now, status) {
+            None => return,
+            Some(Stopped::Well(taken)) => return self.advise(taken),
+            Some(Stopped::Badly(status)) => format!("has failed with status {status}"),
+            Some(Stopped::Slowly(taken)) => format!("has not ended within {}", told(taken)),
+        };
+        let failed = self.ending.failed();
+        self.stop_fails = match failed {
+            1 => format!("its {name} {how}"),
+            _ => format!("its {name} {how}, and {} times before", failed - 1),
+        };
+        // A failure that goes on for days is told ever more rarely.
+        if failed.is_power_of_two() {
+            self.say(format!("The command of {name} {how}. It is tried again."));
+        }
+    }
+
+    /// Says how long the lease must be for a `-stop` that takes so long.
+    fn advise(&mut self, taken: Nanos) {
+        let Some((stop, until)) = self.span() else { return };
+        let (time, share) = (until.saturating_sub(stop), if self.wishes.serves { 1 } else { 2 });
+        if taken * share <= time || taken <= self.longest {
+            return;
+        }
+        self.longest = taken;
+        let needed = (taken * share * 5 / 4 + self.wishes.ends_in).saturating_sub(time).div_ceil(SECOND);
+        let remedy = if self.wishes.is_duty {
+            format!("\"ends_in\": \"{needed}s\"")
+        } else {
+            format!("-ends-in={needed}s")
+        };
+        let name = self.named(Job::Stop);
+        self.say(format!(
+            "The command of {name} has taken {}. A host that is cut off has {} for it, and then the next one begins. \
+             {remedy} gives it enough time.",
+            told(taken),
+            told(time / share)
+        ));
+    }
+
+    /// Does what is due by the clock, or possible now.
+    pub(super) fn pass_time(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        if self.is_proving() && now >= self.began + PROOF {
+            self.fitness.prove();
+        }
+        match self.phase {
+            Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
+                self.say("No other agent has come.");
+                self.end(Then::Exit(LOST), out);
+                self.pass_ending(now, Then::Exit(LOST), out);
+            }
+            Phase::Resting(until) if now >= until && self.may_ask() => {
+                self.phase = Phase::Asking;
+                (self.is_asked, self.status) = (true, None);
+                self.told.clear();
+                self.takes_back = self.fitness.takes_back();
+                out.push(Action::Ask { takes_back: self.takes_back });
+            }
+            Phase::Ending(then) => self.pass_ending(now, then, out),
+            Phase::Keeping(until, then) if now >= until.min(self.span().map_or(0, |(_, end)| end)) => {
+                self.give_back(now, then, out);
+            }
+            Phase::Returning(since, then) if now >= since + PATIENCE => self.finish(now, then, out),
+            _ => {}
+        }
+        if self.is_checked() && self.fitness.pass(now, out) {
+            self.is_busy = true;
+        }
+    }
+
+    fn pass_ending(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+        let span = self.span();
+        let is_done = self.ending.pass(now, self.is_busy, span, out);
+        if !self.is_late && span.is_some_and(|(_, until)| now >= until) {
+            self.is_late = true;
+            if !is_done {
+                self.say("The lease is over, and what ran under it has not ended yet. The next host may have begun.");
+            }
+        }
+        // The agent may be about to say why the lease ends.
+        if !is_done || self.unexplained.is_some() && self.alone_since.is_none() {
+            return;
+        }
+        if self.ending.has_given_up() {
+            // The lease is not given back: it runs out.
+            let name = self.named(Job::Stop);
+            self.say(format!(
+                "The command of {name} has not succeeded. What it ends may still run here, and the lease runs out."
+            ));
+            self.status = None;
+            return self.exit(LOST, out);
+        }
+        self.has_run = false;
+        if std::mem::take(&mut self.is_prepared) {
+            out.push(Action::Settle);
+        }
+        let keeps = self.began + self.wishes.at_least;
+        match span {
+            Some((_, until)) if now < keeps.min(until) && matches!(then, Then::Exit(_)) => {
+                self.phase = Phase::Keeping(keeps, then);
+            }
+            _ => self.give_back(now, then, out),
+        }
+    }
+
+    /// What this host can do, and why not.
+    pub(super) fn state(&self, now: Nanos) -> (Ability, String) {
+        match self.phase {
+            Phase::Ending(_) if self.ending.failed() > 0 => (Ability::Stuck, self.stop_fails.clone()),
+            Phase::Ending(_) if self.ending.is_stuck(now) => {
+                (Ability::Stuck, "something that it has started cannot be killed".to_owned())
+            }
+            Phase::Idle => (
+                Ability::Idle,
+                "its command has ended at once; if that has started something, use 'start' and 'stop'"
+                    .to_owned(),
+            ),
+            _ => match self.fitness.hindrance() {
+                "" => (Ability::Able, String::new()),
+                why => (Ability::Unable, why.to_owned()),
+            },
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! What the words of the agent mean for a guard, and its absence.
+
+use super::state::{Course, Phase, Then};
+use super::{Action, LOST, NOT_NOW, Nanos, SECOND};
+use villein_core::text::Text;
+use villein_rpc::request::Ability;
+use villein_rpc::response::{Held, LeaseRecord};
+
+impl Course {
+    /// Keeps the lease of a dead guard until everything that ran under it has ended. Nothing starts under it.
+    pub(super) fn on_inherited(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
+        if matches!(self.phase, Phase::Clearing(_)) && now < held.until {
+            (self.held, self.is_asked) = (Some(held), true);
+            if self.alone_since.is_none() {
+                out.push(Action::Resume);
+            }
+        }
+    }
+
+    pub(super) fn on_held(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
+        let is_other = self.held.as_ref().is_some_and(|known| known.number != held.number);
+        if is_other {
+            if self.is_held() {
+                self.say("The lease was lost, and got again with another number.");
+                self.lose(out);
+            }
+            // It is given back, unused, when what ran under the one before has ended.
+            return;
+        }
+        if self.is_asked {
+            self.is_known = true;
+            self.held = Some(held);
+        }
+        if self.phase == Phase::Asking && self.has_time(now) {
+            self.phase = Phase::Preparing;
+            self.is_prepared = true;
+            out.push(Action::Prepare);
+        }
+    }
+
+    pub(super) fn on_record(&mut self, now: Nanos, record: LeaseRecord, out: &mut Vec<Action>) {
+        match record {
+            LeaseRecord::Held(_) => {}
+            LeaseRecord::Waiting(why) => self.on_waiting(&why),
+            LeaseRecord::Taken { waits: true, why } if !self.wishes.is_quiet => self.on_waiting(&why),
+            LeaseRecord::Taken { waits: true, .. } => {}
+            LeaseRecord::Taken { waits: false, why } => {
+                self.on_refused(&why, self.wishes.is_quiet, out);
+            }
+            LeaseRecord::Refused(why) => self.on_refused(&why, false, out),
+            LeaseRecord::End(why) => self.on_end(now, &why, out),
+            LeaseRecord::Quit(why) => {
+                if self.phase == Phase::Asking {
+                    self.say(format!("The lease cannot be had: {why}"));
+                } else {
+                    self.on_end(now, &why, out);
+                }
+                self.on_told(now, LOST, out);
+            }
+            LeaseRecord::Ended => self.on_all_ended(now, out),
+        }
+    }
+
+    fn on_waiting(&mut self, why: &Text) {
+        let why = why.to_string();
+        if self.phase == Phase::Asking && self.told != why {
+            self.say(format!("Waiting for the lease: {why}"));
+            self.told = why;
+        }
+    }
+
+    fn on_refused(&mut self, why: &Text, is_quiet: bool, out: &mut Vec<Action>) {
+        (self.is_asked, self.is_known) = (false, false);
+        if self.is_held() {
+            self.say(format!("The lease ends: {why}"));
+            self.lose(out);
+        } else if self.phase == Phase::Asking {
+            if !is_quiet {
+                self.say(format!("The lease cannot be had: {why}"));
+            }
+            let then = match (self.wishes.is_duty, self.wishes.waits) {
+                (true, _) => Then::Again(self.fitness.fail(why.to_string())),
+                (false, true) => Then::Exit(LOST),
+                (false, false) => Then::Exit(NOT_NOW),
+            };
+            self.end(then, out);
+        }
+    }
+
+    fn on_end(&mut self, now: Nanos, why: &Text, out: &mut Vec<Action>) {
+        if self.unexplained.take().is_some() || self.is_held() {
+            self.say(format!("The lease ends: {why}"));
+        }
+        match self.phase {
+            _ if self.is_held() => self.lose(out),
+            Phase::Keeping(_, then) => self.give_back(now, then, out),
+            Phase::Asking => {
+                self.say(format!("The lease ended before anything was started: {why}"));
+                let then = self.again_or(SECOND);
+                self.end(then, out);
+            }
+            _ => {}
+        }
+    }
+
+    /// An operator says that nothing runs any more.
+    fn on_all_ended(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        self.has_run = false;
+        match self.phase {
+            Phase::Idle => self.end(Then::Again(SECOND), out),
+            Phase::Ending(_) => {
+                self.ending.forgive(out);
+                // What cannot be killed stays, but nobody waits for it.
+                self.is_busy &= !self.ending.is_stuck(now);
+            }
+            _ => {}
+        }
+    }
+
+    /// `outlives` says whether the work may go on without an agent. Then the next one is asked to extend the lease.
+    pub(super) fn on_gone(&mut self, now: Nanos, why: String, outlives: bool, out: &mut Vec<Action>) {
+        self.alone_since = Some(now);
+        match self.phase {
+            Phase::Over | Phase::Clearing(_) | Phase::Ending(_) => {}
+            Phase::Returning(_, then) => self.finish(now, then, out),
+            // The lease runs out, which is what the user wants.
+            Phase::Keeping(..) if !outlives => self.exit(LOST, out),
+            Phase::Keeping(..) => {}
+            _ if self.is_held() && outlives => {}
+            // The next agent starts a guard of its own.
+            _ if self.wishes.is_duty && !self.is_held() => self.on_told(now, LOST, out),
+            _ if self.is_held() || !self.wishes.waits => {
+                self.say(why);
+                self.on_told(now, LOST, out);
+            }
+            _ => {
+                self.say(format!("{why} The next one is waited for."));
+                self.is_asked = false;
+                self.phase = Phase::Resting(now);
+            }
+        }
+    }
+
+    pub(super) fn on_connected(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        self.alone_since = None;
+        self.is_known = false;
+        if self.is_asked && self.held.as_ref().is_some_and(|held| now < held.until) {
+            out.push(Action::Resume);
+        } else {
+            self.is_asked = false;
+        }
+        // The new agent knows nothing of this guard.
+        self.state = (Ability::Able, String::new());
+        if self.wishes.is_duty {
+            out.push(Action::State(Ability::Able, String::new()));
+        }
+    }
+
+    /// Gives the lease back, under which nothing runs any more.
+    pub(super) fn give_back(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+        if self.is_asked && self.alone_since.is_none() {
+            self.phase = Phase::Returning(now, then);
+            out.push(Action::GiveBack);
+        } else {
+            self.finish(now, then, out);
+        }
+    }
+
+    /// Ends the story of a lease. If no agent has told the voters that it is free, the guard does.
+    pub(super) fn finish(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+        if let Some(held) = self.held.take()
+            && (self.is_asked || !self.is_known)
+            && now < held.until
+        {
+            out.push(Action::Farewell(held.farewell));
+        }
+        self.is_asked = false;
+        match then {
+            Then::Again(_) if self.wishes.is_duty && self.alone_since.is_some() => self.exit(LOST, out),
+            Then::Again(pause) => self.phase = Phase::Resting(now + pause),
+            Then::Exit(status) => self.exit(self.status.unwrap_or(status), out),
+        }
+    }
+
+    pub(super) fn exit(&mut self, status: u8, out: &mut Vec<Action>) {
+        if self.unexplained.is_some() {
+            self.explain();
+        }
+        self.phase = Phase::Over;
+        out.push(Action::Exit(status));
+    }
+
+    /// Says that a lease was not extended, because nobody has said why.
+    pub(super) fn explain(&mut self) {
+        self.unexplained = None;
+        self.say(match self.alone_since {
+            Some(_) => "The agent of this host is gone, and the next one did not extend the lease in time.",
+            None => "The lease was not extended in time.",
+        });
+    }
+}

@@ -1,0 +1,245 @@
+//! The story of a guard from one lease to the next.
+
+use super::eligibility::{Fitness, PROOF};
+use super::jobs::{NO_AGENT, PATIENCE};
+use super::termination::{Ending, Span};
+use super::{Action, Input, Job, Nanos, Wishes};
+use villein_rpc::request::Ability;
+use villein_rpc::response::{Held, LeaseRecord};
+
+/// Next step when everything has ended and the lease is given back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Then {
+    /// The guard ends, with the status of the command if it has one, and otherwise with this one.
+    Exit(u8),
+    /// The lease is asked for again after this pause.
+    Again(Nanos),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    New,
+    /// Processes that earlier guards have left are being ended.
+    Clearing(Then),
+    /// The lease is asked for at this time, if this host can do the work.
+    Resting(Nanos),
+    Asking,
+    /// The lease is there, and the start is being noted.
+    Preparing,
+    Fencing,
+    /// The command runs.
+    Working,
+    /// The command of `-start` has succeeded.
+    Serving,
+    /// The command of a duty has ended at once. It probably runs on elsewhere.
+    Idle,
+    /// All that runs is being ended.
+    Ending(Then),
+    /// Nothing runs any more, but the lease is kept until this time.
+    Keeping(Nanos, Then),
+    /// The agent was told at this time that nothing runs any more.
+    Returning(Nanos, Then),
+    Over,
+}
+
+/// Everything that a guard knows.
+#[derive(Debug)]
+pub struct Course {
+    pub(super) wishes: Wishes,
+    pub(super) phase: Phase,
+    /// The lease, with the last times that were told.
+    pub(super) held: Option<Held>,
+    /// Time at which the agent has gone, if there is none.
+    pub(super) alone_since: Option<Nanos>,
+    /// Whether the lease is wanted, as far as this agent or the voters know.
+    pub(super) is_asked: bool,
+    /// Whether this agent has told of the lease, and so can give it back.
+    pub(super) is_known: bool,
+    /// Whether a process may be left of what was run, beside `-stop`.
+    pub(super) is_busy: bool,
+    /// Whether `-stop` must run before nothing is left of this lease.
+    pub(super) has_run: bool,
+    /// Whether the command of a duty has started something and ended. It does not run again.
+    pub(super) is_idle: bool,
+    /// Whether it is noted that something runs.
+    pub(super) is_prepared: bool,
+    /// Time at which the command began.
+    pub(super) began: Nanos,
+    pub(super) ending: Ending,
+    pub(super) fitness: Fitness,
+    /// Whether the lease was asked for from holders of lower priority too.
+    pub(super) takes_back: bool,
+    /// Exit status of the command.
+    pub(super) status: Option<u8>,
+    /// Last reason for waiting.
+    pub(super) told: String,
+    /// Time at which the user is told that the lease was not extended, if the agent has not said why.
+    pub(super) unexplained: Option<Nanos>,
+    /// Whether the user knows that something may run after the end of the lease.
+    pub(super) is_late: bool,
+    /// What was last told of `-stop`: why it fails, and the longest time that it took.
+    pub(super) stop_fails: String,
+    pub(super) longest: Nanos,
+    /// What the agent was told last.
+    pub(super) state: (Ability, String),
+    pub(super) said: Vec<String>,
+}
+
+impl Course {
+    /// A guard that has done nothing yet. It begins with the first input.
+    pub fn new(wishes: Wishes) -> Course {
+        Course {
+            phase: Phase::New,
+            held: None,
+            alone_since: None,
+            is_asked: false,
+            is_known: false,
+            is_busy: false,
+            has_run: false,
+            is_idle: false,
+            is_prepared: false,
+            began: 0,
+            ending: Ending::default(),
+            fitness: Fitness::new(wishes.takes_back, wishes.check),
+            takes_back: false,
+            status: None,
+            told: String::new(),
+            unexplained: None,
+            is_late: false,
+            stop_fails: String::new(),
+            longest: 0,
+            state: (Ability::Able, String::new()),
+            said: Vec::new(),
+            wishes,
+        }
+    }
+
+    /// The last lease, until it is given back.
+    pub fn held(&self) -> Option<&Held> {
+        self.held.as_ref()
+    }
+
+    /// Whether [`Input::Alone`] is awaited.
+    pub fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Whether there is no agent, and one would be of use.
+    pub fn wants_agent(&self) -> bool {
+        self.alone_since.is_some() && self.phase != Phase::Over
+    }
+
+    /// Takes in what has happened. Only [`Input::Time`] tells that a lease was not extended: a guard that stood still must
+    /// first hear what the agent has said meanwhile.
+    pub fn handle(&mut self, now: Nanos, input: Input, out: &mut Vec<Action>) {
+        if self.phase == Phase::New {
+            self.clear(out);
+        }
+        // More records may have come meanwhile, which extend the lease further.
+        let (is_whole, was_held) = (!matches!(input, Input::Lease(LeaseRecord::Held(_))), self.is_held());
+        match input {
+            Input::Time => self.on_time(now, out),
+            Input::Inherited(held) => self.on_inherited(now, held, out),
+            Input::Cleared(may_run) => self.on_cleared(may_run, out),
+            Input::Ready if self.phase == Phase::Preparing => self.begin(now, out),
+            Input::Ready => {}
+            Input::Lease(LeaseRecord::Held(held)) => self.on_held(now, held, out),
+            Input::Lease(record) => self.on_record(now, record, out),
+            Input::Returned => {
+                if let Phase::Returning(_, then) = self.phase {
+                    self.is_asked = false;
+                    self.finish(now, then, out);
+                }
+            }
+            Input::Gone(why, outlives) => self.on_gone(now, why, outlives, out),
+            Input::Connected => self.on_connected(now, out),
+            Input::Ended(job, status) => self.on_ended(now, job, status, out),
+            Input::Alone => self.is_busy = false,
+            Input::Typed(_) if self.phase == Phase::Working && !self.wishes.serves => {}
+            Input::Told(status) | Input::Typed(status) => self.on_told(now, status, out),
+        }
+        if is_whole || was_held && !self.is_held() {
+            self.pass_time(now, out);
+        }
+        self.tell_state(now, out);
+        // Whatever has to end was told so by now.
+        out.extend(self.said.drain(..).map(Action::Say));
+    }
+
+    /// Time at which the guard must be called with [`Input::Time`], if nothing happens before.
+    pub fn deadline(&self) -> Option<Nanos> {
+        let own = match self.phase {
+            Phase::New => 0,
+            Phase::Resting(until) if self.may_ask() => until,
+            Phase::Resting(_) => self.alone_since.map_or(Nanos::MAX, |since| since + NO_AGENT),
+            Phase::Preparing | Phase::Fencing | Phase::Working | Phase::Serving | Phase::Idle => {
+                let proof = if self.is_proving() { self.began + PROOF } else { Nanos::MAX };
+                self.held.as_ref().map_or(0, |held| held.stop).min(proof)
+            }
+            Phase::Ending(_) => {
+                let late = self.span().filter(|_| !self.is_late).map_or(Nanos::MAX, |(_, until)| until);
+                self.ending.deadline(self.is_busy, self.span()).min(late)
+            }
+            Phase::Keeping(until, _) => until.min(self.held.as_ref().map_or(0, |held| held.until)),
+            Phase::Returning(since, _) => since + PATIENCE,
+            Phase::Clearing(_) | Phase::Asking | Phase::Over => Nanos::MAX,
+        };
+        let check = if self.is_checked() { self.fitness.deadline() } else { Nanos::MAX };
+        let reason = self.unexplained.unwrap_or(Nanos::MAX);
+        Some(own.min(check).min(reason)).filter(|at| *at < Nanos::MAX)
+    }
+
+    /// Whether something runs, or may begin to, under the lease.
+    pub(super) fn is_held(&self) -> bool {
+        use Phase::{Fencing, Idle, Preparing, Serving, Working};
+        matches!(self.phase, Preparing | Fencing | Working | Serving | Idle)
+    }
+
+    /// Whether earlier failures are forgotten if the command runs on.
+    pub(super) fn is_proving(&self) -> bool {
+        matches!(self.phase, Phase::Working | Phase::Serving) && self.fitness.has_failed()
+    }
+
+    /// Whether `-check` runs now and then.
+    pub(super) fn is_checked(&self) -> bool {
+        self.is_held() || matches!(self.phase, Phase::Resting(_) | Phase::Asking)
+    }
+
+    pub(super) fn may_ask(&self) -> bool {
+        self.alone_since.is_none() && self.fitness.is_well()
+    }
+
+    fn tell_state(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let state = self.state(now);
+        if self.phase != Phase::Over && state != self.state {
+            self.state = state.clone();
+            out.push(Action::State(state.0, state.1));
+        }
+    }
+
+    pub(super) fn has_time(&self, now: Nanos) -> bool {
+        self.held.as_ref().is_some_and(|held| now < held.stop && held.stop <= held.until)
+    }
+
+    pub(super) fn span(&self) -> Option<Span> {
+        self.held.as_ref().map(|held| (held.stop, held.until))
+    }
+
+    pub(super) fn say(&mut self, text: impl Into<String>) {
+        self.said.push(text.into());
+    }
+
+    /// Name of a command for people: the flag of `villein lock`, or the key of a duty.
+    pub(super) fn named(&self, job: Job) -> &'static str {
+        match (job, self.wishes.is_duty, self.wishes.serves) {
+            (Job::Check, false, _) => "-check",
+            (Job::Check, true, _) => "'check'",
+            (Job::Fence, false, _) => "-fence",
+            (Job::Fence, true, _) => "'fence'",
+            (Job::Stop, false, _) => "-stop",
+            (Job::Stop, true, _) => "'stop'",
+            (Job::Main, _, true) => "'start'",
+            (Job::Main, _, false) => "'run'",
+        }
+    }
+}

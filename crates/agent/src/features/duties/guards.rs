@@ -1,0 +1,96 @@
+//! What the guards of this host say of themselves: what they cannot do, and why.
+//!
+//! Invariant: a guard counts for as long as its connection lasts.
+
+use super::Duties;
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, LeaseErrand, Ticket};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_rpc::request::{Ability, LockState};
+use villein_rpc::response::LeaseRecord;
+
+/// Last words of each guard, by its connection.
+#[derive(Debug, Default)]
+pub(super) struct Guards(BTreeMap<u64, (Ticket, LockState)>);
+
+impl Guards {
+    fn hear(&mut self, client: Ticket, told: LockState, cx: &mut Cx<'_>) {
+        let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, told)| told.state);
+        let name = escape::line(&told.name).into_owned();
+        if before != told.state {
+            let why = escape::line(&told.why);
+            let (level, text) = match told.state {
+                Ability::Able => (Level::Info, format!("this host can do {name} again")),
+                Ability::Unable => (Level::Warn, format!("this host cannot do {name}: {why}")),
+                Ability::Idle => (Level::Warn, format!("this host keeps {name}, and runs nothing: {why}")),
+                Ability::Stuck => (Level::Err, format!("this host cannot end {name}, and keeps it: {why}")),
+            };
+            cx.log(level, "agent", &text);
+        }
+        self.0.insert(client.conn, (client, told));
+        self.show(cx);
+    }
+
+    pub(super) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        if self.0.remove(&conn).is_some() {
+            self.show(cx);
+        }
+    }
+
+    /// Has `info` show what hinders this host.
+    fn show(&self, cx: &mut Cx<'_>) {
+        let hindered = self.0.values().filter(|(_, told)| told.state != Ability::Able);
+        let line = |(_, told): &(Ticket, LockState)| (told.name.to_string(), escape::line(&told.why).into());
+        cx.counters.hindered = hindered.map(line).collect();
+        cx.counters.stuck = self.stuck().map(ToString::to_string).collect();
+    }
+
+    /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
+    pub(super) fn hindrance(&self, name: &Text) -> Option<(&[u8], bool)> {
+        let all = self.0.values().map(|(_, told)| told).filter(|told| told.name == *name);
+        let worst = all.max_by_key(|told| told.state).filter(|told| told.state != Ability::Able)?;
+        Some((&worst.why, worst.state != Ability::Unable))
+    }
+
+    /// Names of the leases under which something runs that its guard cannot end.
+    pub(super) fn stuck(&self) -> impl Iterator<Item = &Text> {
+        self.0.values().filter(|(_, told)| told.state == Ability::Stuck).map(|(_, told)| &told.name)
+    }
+
+    /// Names of the leases whose guards run nothing because a command has ended at once.
+    pub(super) fn idle(&self) -> impl Iterator<Item = &Text> {
+        self.0.values().filter(|(_, told)| told.state == Ability::Idle).map(|(_, told)| &told.name)
+    }
+}
+
+impl Duties {
+    /// Takes note of what a guard says of itself.
+    pub(crate) fn on_state(&mut self, client: Ticket, told: LockState, cx: &mut Cx<'_>) {
+        if told.duty != 0 {
+            self.offered.on_asked(client, (&told.name, told.duty), cx);
+        }
+        self.guards.hear(client, told, cx);
+    }
+
+    /// Tells the guards of this lease that nothing runs any more: an operator has said so. `Err` says that no guard waits
+    /// for that.
+    pub(crate) fn on_all_ended(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
+        let is_meant = |(_, told): &&(Ticket, LockState)| {
+            told.name == *name && matches!(told.state, Ability::Idle | Ability::Stuck)
+        };
+        let guards: Vec<Ticket> =
+            self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();
+        let shown = escape::line(name);
+        if guards.is_empty() {
+            return Err(format!("nothing of '{shown}' on this host waits for its end"));
+        }
+        cx.log(Level::Warn, "agent", &format!("an operator says that nothing of {shown} runs here any more"));
+        for client in guards {
+            cx.errand(Errand::Lease(LeaseErrand::Tell(client, LeaseRecord::Ended)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! Knowledge of the voters about all leases, gathered for a client.
+
+use super::summary::{Offered, merged};
+use crate::cx::Cx;
+use crate::cx::fanout::{Answers, SILENT};
+use crate::limits::LEASES_LISTED;
+use crate::model::peer::{KnownLease, KnownLeases, Offer, Words};
+use villein_core::lease::Leases;
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::response::Duties;
+
+/// Knowledge of this host as a voter; `None` if it is none.
+pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
+    let lease = |known: villein_core::lease::Known<'_>| KnownLease {
+        name: known.name.clone(),
+        holders: (known.holders.iter())
+            .map(|(node, number, since)| ((*node).clone(), *number, now.since(*since).as_secs()))
+            .collect(),
+        waiting: known.waiting.iter().map(|node| (*node).clone()).collect(),
+    };
+    Some(KnownLeases {
+        list: leases.terms().list(),
+        abstains: leases.abstains(now),
+        leases: leases.known()?.take(LEASES_LISTED).map(lease).collect(),
+    })
+}
+
+/// List that waits for the answers of the voters.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    offers: Offered,
+    /// The voters, with the knowledge of each or why there is none.
+    voters: Vec<(Text, Result<KnownLeases, String>)>,
+}
+
+impl Listing {
+    /// Makes the questions to the voters. `own` is what this host knows, if it is one of them.
+    pub(super) fn new(
+        mut own: Option<KnownLeases>,
+        offers: Vec<(Text, Offer)>,
+        cx: &Cx<'_>,
+    ) -> (Listing, Vec<(Member, Words<'static>)>) {
+        let mut listing = Listing { offers: Offered::new(), voters: Vec::new() };
+        add(&mut listing.offers, offers);
+        let mut asked: Vec<(Member, Words<'_>)> = Vec::new();
+        for name in &cx.config.lease_voters {
+            let known = match cx.node.member(name) {
+                _ if **name == *cx.node.name() => own.take().ok_or("it has just started".to_owned()),
+                None => Err("this agent knows no such member".to_owned()),
+                Some(member) if !member.versions.take_calls() => {
+                    Err("its agent knows no leases: it is one of Serf or an older Villein".to_owned())
+                }
+                Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
+                    let question =
+                        if member.versions.can_heed() { Words::ListDuties } else { Words::ListLeases };
+                    asked.push((member, question));
+                    Err(SILENT.to_owned())
+                }
+                Some(member) => Err(format!("it has the status '{}'", member.status.name())),
+            };
+            listing.voters.push((name.clone(), known));
+        }
+        (listing, asked)
+    }
+
+    /// Makes one list of their answers.
+    pub(crate) fn merged(mut self, answers: &Answers, cx: &Cx<'_>) -> Duties {
+        for (name, known) in &mut self.voters {
+            let Some(answer) = answers.get(name) else { continue };
+            *known = answer.clone().and_then(|body| {
+                let told = match Words::decode(&body) {
+                    Some(Words::Leases(known)) => known.map(|known| (known, Vec::new())),
+                    Some(Words::Duties(known, offers)) => Some((known, offers)),
+                    Some(Words::Reported(report)) => report.voter,
+                    _ => return Err("its agent knows no leases".to_owned()),
+                };
+                let (known, offers) =
+                    told.ok_or("it is no voter, says its own configuration (lease_voters)")?;
+                add(&mut self.offers, offers);
+                Ok(known)
+            });
+        }
+        merged(self.voters, &self.offers, cx)
+    }
+}
+
+/// Takes note of offers. The first word about a host counts, because this host knows itself best.
+fn add(all: &mut Offered, offers: Vec<(Text, Offer)>) {
+    for (node, offer) in offers {
+        all.entry(offer.name.clone()).or_default().entry(node).or_insert(offer);
+    }
+}

@@ -1,0 +1,43 @@
+//! Warns of voters that are missing. Leases go on without them, so nobody would notice until the next one fails.
+
+use crate::cx::Cx;
+use crate::limits::VOTER_MISSING;
+use crate::text::escape;
+use std::collections::BTreeMap;
+use villein_core::member::Status;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// Voters that are missing, each with the time of the next warning.
+#[derive(Debug, Default)]
+pub(super) struct Absence(BTreeMap<Text, Instant>);
+
+impl Absence {
+    /// Looks which voters are missing now, and warns if it is time.
+    pub(super) fn look(&mut self, cx: &mut Cx<'_>) {
+        let (patience, pause) = VOTER_MISSING;
+        for voter in &cx.config.lease_voters {
+            let why = match cx.node.member(voter) {
+                None => "no member has that name; is it misspelled in lease_voters?".to_owned(),
+                Some(member) if member.status != Status::Alive => {
+                    format!("it has the status '{}'", member.status.name())
+                }
+                Some(member) if !member.versions.take_calls() => "its agent knows no leases".to_owned(),
+                Some(_) => {
+                    self.0.remove(voter);
+                    continue;
+                }
+            };
+            let due = self.0.entry(voter.clone()).or_insert(cx.clock.now + patience);
+            if *due <= cx.clock.now {
+                *due = cx.clock.now + pause;
+                cx.log(Level::Warn, "agent", &format!("the voter {} is missing: {why}", escape::line(voter)));
+            }
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.0.values().copied().min()
+    }
+}

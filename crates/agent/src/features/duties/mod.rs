@@ -1,0 +1,507 @@
+//! One host at a time: the leases of this host, and its vote on those of others.
+//!
+//! [`Leases`] decides. This part carries its messages, which go directly from agent to agent, keeps its numbers on the
+//! disk, and tells clients what has become of the leases that they want. What is done under a lease runs in a guard, a
+//! process of its own and the client of this part (`villein lock`); `offered` starts one for each duty of the
+//! configuration. `listing` asks the voters what they know, and `disk` keeps what a voter must not forget.
+//!
+//! Invariant: a lease is given back only when its client says that nothing is done under it any more. A client that is
+//! gone without that word leaves a lease that runs out.
+
+mod broadcast;
+pub(crate) mod guard;
+mod guards;
+mod listing;
+mod missing_voters;
+mod offers;
+mod reasons;
+mod routes;
+mod shutdown;
+mod storage;
+mod summary;
+pub(crate) mod supervisor;
+
+use self::broadcast::Spreading;
+use self::guards::Guards;
+pub(crate) use self::listing::Listing;
+use self::missing_voters::Absence;
+use self::offers::Offers;
+use self::routes::Ways;
+use self::shutdown::Clearing;
+use self::storage::{Disk, Found, News};
+pub(crate) use self::summary::{ENDED, SOON, STARTED};
+use self::supervisor::Offered;
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, LeaseErrand, Ticket, Waiter};
+use crate::io::{FileContents, FileId};
+use crate::model::peer::{KnownLeases, Offer, Words};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::{Command, Reply};
+use villein_core::io::StreamId;
+use villein_core::lease::{self, Grip, Leases, Past, Terms, Want, WantId};
+use villein_core::member::{CallNews, Member, MemberEventKind};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::request::{Lock, Resume};
+use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
+
+/// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
+pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
+
+/// First word about a lease that this host holds, in `info`.
+pub(crate) const HELD: &str = "held";
+
+/// Reason why a client must end what it does.
+const STOPS: &str = "the agent of this host stops";
+
+/// Leases of this host, and its vote.
+#[derive(Debug)]
+pub(crate) struct Duties {
+    seed: [u8; 32],
+    /// `None` until the agent runs and its files have been read, and for ever if there are no voters.
+    leases: Option<Leases>,
+    /// What the files hold, until the machine starts with it.
+    found: Option<Found>,
+    /// Time by which the clock of leases, which also runs while the machine sleeps, is ahead of the agent's. `None` until it
+    /// is told.
+    ahead: Option<Duration>,
+    next_want: WantId,
+    clients: BTreeMap<WantId, Client>,
+    /// Requests from before the file was read.
+    early: Vec<(Ticket, Lock)>,
+    disk: Disk,
+    pub(crate) offered: Offered,
+    offers: Offers,
+    absence: Absence,
+    guards: Guards,
+    spreading: Spreading,
+    ways: Ways,
+    /// Set when the agent is about to end.
+    clearing: Option<Clearing>,
+}
+
+/// Client that wants a lease.
+#[derive(Debug)]
+struct Client {
+    ticket: Ticket,
+    name: Text,
+    /// The lease as the client is told it, without the packets that give it back.
+    held: Option<Held>,
+    /// Why it waits, if the configurations of the hosts do not fit together.
+    obstacle: Option<Text>,
+}
+
+impl Duties {
+    pub(crate) fn new(seed: [u8; 32]) -> Duties {
+        Duties {
+            seed,
+            leases: None,
+            found: None,
+            ahead: None,
+            next_want: 0,
+            clients: BTreeMap::new(),
+            early: Vec::new(),
+            disk: Disk::default(),
+            offered: Offered::default(),
+            offers: Offers::default(),
+            absence: Absence::default(),
+            guards: Guards::default(),
+            spreading: Spreading::default(),
+            ways: Ways::default(),
+            clearing: None,
+        }
+    }
+
+    /// Begins to vote and to take requests. Guards of an earlier agent may be in a hurry, so this does not wait for the
+    /// cluster.
+    pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
+        if cx.config.lease_voters.is_empty() {
+            return;
+        }
+        if let Some((what, remedy)) = forgetful(cx) {
+            cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
+        }
+        self.absence.look(cx);
+        if !self.disk.read(cx) {
+            self.found = Some(Found::default());
+        }
+        self.start(cx);
+    }
+
+    /// Begins to offer the duties of the configuration: the agent runs.
+    pub(crate) fn offer(&mut self, cx: &mut Cx<'_>) {
+        if !cx.config.lease_voters.is_empty() {
+            self.offered.begin(cx);
+        }
+    }
+
+    /// Takes up the duties of the configuration after it was read.
+    pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
+        self.offered.replace(cx);
+        for name in self.guards.idle() {
+            self.offered.renew(name, cx);
+        }
+    }
+
+    /// Starts the machine, once it is known what an earlier life has kept and how late it is. With another clock, the time in
+    /// which a voter abstains would be over at once.
+    fn start(&mut self, cx: &mut Cx<'_>) {
+        let Some(Found { bound, longest }) = self.found.take_if(|_| self.ahead.is_some()) else { return };
+        let (own, voters) = (cx.node.name().into(), cx.config.lease_voters.clone());
+        let terms = Terms::new(own, voters, cx.config.lease_time).expect("the start has checked the voters");
+        let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
+        let memory = self.disk.take_memory();
+        let boot = cx.config.surroundings.boot.as_bytes();
+        let past = Past { bound, clock, longest, boot, memory: &memory };
+        self.leases = Some(Leases::new(terms, self.seed, past, self.now(cx)));
+        self.give(lease::Input::Tick, cx);
+        for (ticket, lock) in std::mem::take(&mut self.early) {
+            self.lock(ticket, lock, cx);
+        }
+    }
+
+    fn now(&self, cx: &Cx<'_>) -> Instant {
+        cx.clock.now + self.ahead.unwrap_or_default()
+    }
+
+    /// Takes note of the other clock. The machine may have slept since the last time.
+    pub(crate) fn on_clock(&mut self, ahead: Duration, cx: &mut Cx<'_>) {
+        self.ahead = self.ahead.max(Some(ahead));
+        self.start(cx);
+        self.give(lease::Input::Tick, cx);
+    }
+
+    /// Begins to ask for a lease for this client.
+    pub(crate) fn lock(&mut self, ticket: Ticket, lock: Lock, cx: &mut Cx<'_>) {
+        if self.leases.is_none() && !cx.config.lease_voters.is_empty() {
+            return self.early.push((ticket, lock));
+        }
+        let id = self.next_want;
+        self.next_want += 1;
+        self.clients.insert(id, Client { ticket, name: lock.name.clone(), held: None, obstacle: None });
+        if lock.duty != 0 {
+            self.offered.on_asked(ticket, (&lock.name, lock.duty), cx);
+        }
+        let Lock { name, at_most, priority, take_back: takes_back, wait: waits, ends_in, resume, .. } = lock;
+        for voter in resume.iter().flat_map(|lease| &lease.voters) {
+            if let Ok(to) = voter.to.to_string().parse() {
+                self.ways.learn(&voter.node, to);
+            }
+        }
+        let ends_in = Duration::from_nanos(ends_in);
+        let want = Want { name, at_most, priority, takes_back, waits, ends_in };
+        if self.leases.is_some() {
+            let input = match resume {
+                None => lease::Input::Want { id, want },
+                Some(lease) if !has_voters(&lease, cx) => {
+                    let client = &self.clients[&id];
+                    tell(client, LeaseRecord::Refused("the voters have changed".into()), cx);
+                    self.remove(id, cx);
+                    return;
+                }
+                Some(Resume { number, life, place, ballot, until, .. }) => {
+                    let until = Instant::from_nanos(until);
+                    lease::Input::Resume { id, want, grip: Grip { life, number, place, ballot, until } }
+                }
+            };
+            self.give(input, cx);
+        } else {
+            self.on_event(id, lease::Event::Refused(lease::Why::NoVoters), cx);
+        }
+    }
+
+    /// Gives a lease back: its client does nothing under it any more.
+    pub(crate) fn give_back(&mut self, ticket: Ticket, cx: &mut Cx<'_>) {
+        self.early.retain(|(early, _)| *early != ticket);
+        for id in self.wants_of(|client| client.ticket == ticket) {
+            if let Some((name, held)) = self.remove(id, cx) {
+                cx.log(Level::Info, "agent", &format!("gave back {name} (lease {})", held.number));
+            }
+            self.give(lease::Input::GiveBack { id }, cx);
+        }
+    }
+
+    /// Lets the leases of a client run out that is gone without a word.
+    pub(crate) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        self.early.retain(|(early, _)| early.conn != conn);
+        self.offered.on_gone(conn, cx);
+        self.guards.forget(conn, cx);
+        for id in self.wants_of(|client| client.ticket.conn == conn) {
+            if let Some((name, held)) = self.remove(id, cx) {
+                let text = format!("whoever held {name} is gone: its lease {} runs out", held.number);
+                cx.log(Level::Warn, "agent", &text);
+            }
+            self.give(lease::Input::Abandon { id }, cx);
+        }
+    }
+
+    /// Forgets a client. Returns the name of the lease for people, and the lease if the client has held it.
+    fn remove(&mut self, id: WantId, cx: &mut Cx<'_>) -> Option<(String, Held)> {
+        let Client { name, held, .. } = self.clients.remove(&id)?;
+        if !self.clients.values().any(|client| client.name == name) {
+            cx.counters.duties.remove(&name.to_string());
+        }
+        Some((escape::line(&name).into_owned(), held?))
+    }
+
+    fn wants_of(&self, is_meant: impl Fn(&Client) -> bool) -> Vec<WantId> {
+        self.clients.iter().filter(|(_, client)| is_meant(client)).map(|(id, _)| *id).collect()
+    }
+
+    /// Gives the machine an input and carries out its actions.
+    fn give(&mut self, input: lease::Input<'_>, cx: &mut Cx<'_>) {
+        let (now, ahead) = (self.now(cx), self.ahead.unwrap_or_default());
+        let Some(leases) = &mut self.leases else { return };
+        let (mut actions, mut saved) = (Vec::new(), Vec::new());
+        leases.handle(now, input, &mut actions);
+        let silent = |(voter, since): (&Text, Instant)| {
+            (voter.clone(), Instant::from_nanos(since.as_nanos().saturating_sub(ahead.as_nanos() as u64)))
+        };
+        cx.counters.silent_voters = leases.silent().map(silent).collect();
+        for action in actions {
+            match action {
+                lease::Action::Send { to, bytes } => {
+                    if let Some(to) = self.ways.to(&to, cx) {
+                        let body = packed(cx.node.name(), &bytes);
+                        cx.command(Waiter::Nobody, Command::Tell { to, body });
+                    }
+                }
+                lease::Action::Spread(bytes) => self.spreading.begin(&bytes, cx),
+                lease::Action::Save(bound) => saved.extend(self.disk.save(bound, cx)),
+                lease::Action::SaveTime(time) => saved.extend(self.disk.save_time(time, cx)),
+                lease::Action::Event(id, event) => self.on_event(id, event, cx),
+            }
+        }
+        for input in saved {
+            self.give(input, cx);
+        }
+    }
+
+    fn on_event(&mut self, id: WantId, event: lease::Event, cx: &mut Cx<'_>) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        client.obstacle = match &event {
+            lease::Event::Waiting(why @ (lease::Why::OtherList(_) | lease::Why::TwoLists(_))) => {
+                Some(reasons::told(why, cx).into())
+            }
+            _ => None,
+        };
+        let record = match event {
+            lease::Event::Held { .. } => return self.hold(id, event, cx),
+            lease::Event::Waiting(why) => refusal(&why, true, cx),
+            lease::Event::Refused(why) => {
+                let record = refusal(&why, false, cx);
+                tell(client, record, cx);
+                self.remove(id, cx);
+                return;
+            }
+            lease::Event::Stop { .. } => {
+                let why = format!("too few voters answer: {}", reasons::silent_voters(cx));
+                let text = format!("gives {} up: {why}", escape::line(&client.name));
+                cx.log(Level::Warn, "agent", &text);
+                LeaseRecord::End(why.into())
+            }
+            lease::Event::GiveWay => LeaseRecord::End("a host with a higher priority takes it back".into()),
+            lease::Event::Lost => LeaseRecord::End("the lease has ended".into()),
+        };
+        tell(client, record, cx);
+    }
+
+    /// Has the packet made that gives the lease back. The client is told of the lease with it.
+    fn hold(&mut self, id: WantId, event: lease::Event, cx: &mut Cx<'_>) {
+        let lease::Event::Held { receipt, place, ballot, stop, until } = event else { return };
+        let (Some(leases), Some(client)) = (&mut self.leases, self.clients.get_mut(&id)) else { return };
+        if client.held.is_none() {
+            let text = format!("holds {} (lease {})", escape::line(&receipt.name), receipt.number);
+            cx.log(Level::Info, "agent", &text);
+        }
+        let (number, life) = (receipt.number, receipt.life);
+        let (stop, until) = (stop.as_nanos(), until.as_nanos());
+        client.held = Some(Held { number, life, place, ballot, stop, until, ..Held::default() });
+        let body = packed(cx.node.name(), &leases.farewell(&receipt));
+        cx.command(Waiter::Farewell(id), Command::Seal { body });
+    }
+
+    /// Tells the client of its lease.
+    pub(crate) fn on_sealed(&self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
+        let (Reply::Sealed(packet), Some(client)) = (reply, self.clients.get(&id)) else { return };
+        let Some(held) = &client.held else { return };
+        let others = cx.config.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
+        let parting = |to: SocketAddr| Parting { packet: packet.to_vec(), to: to.to_string().into() };
+        let farewell = others.filter_map(|voter| self.ways.to(voter, cx)).map(parting).collect();
+        let voter = |node: &Text| {
+            let to = self.ways.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
+            Voter { node: node.clone(), to: to.into() }
+        };
+        let voters = cx.config.lease_voters.iter().map(voter).collect();
+        let clock = self.now(cx).as_nanos();
+        let (boot, folder) =
+            (cx.config.surroundings.boot.as_str().into(), cx.config.surroundings.run_files.clone());
+        let held = Held { farewell, voters, clock, boot, folder, ..held.clone() };
+        tell(client, LeaseRecord::Held(held), cx);
+    }
+
+    /// Takes note of members that have come or gone. Voters tell them which list they have.
+    pub(crate) fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
+        self.absence.look(cx);
+        for member in members {
+            match kind {
+                MemberEventKind::Join => self.on_joined(&member.name, cx),
+                MemberEventKind::Leave | MemberEventKind::Reap => {
+                    self.offers.forget(&member.name);
+                    self.give(lease::Input::Left(&member.name), cx);
+                }
+                MemberEventKind::Failed | MemberEventKind::Update => {}
+            }
+        }
+    }
+
+    /// Tells a new agent what it cannot know: that of a new member, or the next one after a restart.
+    pub(crate) fn on_joined(&mut self, name: &Text, cx: &mut Cx<'_>) {
+        self.give(lease::Input::Joined(name), cx);
+        self.offers.repeat(name, cx);
+    }
+
+    /// Takes a message about leases.
+    pub(crate) fn on_told(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
+        match Words::decode(words) {
+            Some(Words::Lease { from, message }) => {
+                if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
+                    self.offers.repeat(from, cx);
+                }
+                if cx.node.member(from).is_none() {
+                    self.ways.learn(from, sender);
+                }
+                self.give(lease::Input::Message { from, bytes: message }, cx);
+            }
+            Some(Words::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
+            _ => {}
+        }
+    }
+
+    /// Knowledge of this host as a voter; `None` if it is none.
+    fn known(&self, cx: &Cx<'_>) -> Option<KnownLeases> {
+        listing::own(self.leases.as_ref()?, self.now(cx))
+    }
+
+    /// The same, with the offers of hosts.
+    pub(crate) fn knowledge(&self, cx: &Cx<'_>) -> Option<(KnownLeases, Vec<(Text, Offer)>)> {
+        Some((self.known(cx)?, self.offers.known(cx)))
+    }
+
+    /// Begins a list of all leases. Returns it with the questions to the voters.
+    pub(crate) fn listing(&self, cx: &Cx<'_>) -> (Listing, Vec<(Member, Words<'static>)>) {
+        Listing::new(self.known(cx), self.offers.known(cx), cx)
+    }
+
+    /// Answers another agent that lists the leases.
+    pub(crate) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let CallNews::Heard { body, .. } = news else { return };
+        let answer = match self.known(cx) {
+            Some(known) if Words::decode(body) == Some(Words::ListDuties) => {
+                Words::Duties(known, self.offers.known(cx))
+            }
+            known => Words::Leases(known),
+        };
+        cx.command(Waiter::Nobody, Command::Say { call, body: answer.encode() });
+    }
+
+    /// Does what is due. `takes_work` says whether an operator or a check has taken this host out.
+    pub(crate) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+        let now = self.now(cx);
+        if self.leases.as_ref().is_some_and(|leases| leases.deadline() <= now) {
+            self.give(lease::Input::Tick, cx);
+        }
+        self.offered.on_tick(takes_work, cx);
+        self.tell_offers(takes_work, cx);
+        if self.absence.deadline().is_some_and(|due| due <= cx.clock.now) {
+            self.absence.look(cx);
+        }
+        self.look_whether_over(cx);
+        self.spreading.on_tick(cx);
+    }
+
+    /// Names of the duties that may still run here.
+    pub(crate) fn running(&self) -> impl Iterator<Item = String> {
+        self.offered.left().map(|name| escape::line(name).into_owned())
+    }
+
+    /// Time at which something is due.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let ahead = self.ahead.unwrap_or_default();
+        let leases = self.leases.as_ref().map(Leases::deadline).filter(|due| *due != Instant::NEVER);
+        let leases =
+            leases.map(|due| Instant::from_nanos(due.as_nanos().saturating_sub(ahead.as_nanos() as u64)));
+        let own = [
+            self.offered.deadline(),
+            self.absence.deadline(),
+            self.spreading.deadline(),
+            self.clearing_ends(),
+        ];
+        own.into_iter().chain([leases]).flatten().min()
+    }
+
+    /// Handles the end of an operation on a file of this voter.
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        match self.disk.on_file(id, result, cx) {
+            None => {}
+            Some(News::Read(found)) => {
+                self.found = Some(found);
+                self.start(cx);
+            }
+            Some(News::Saved(input)) => self.give(input, cx),
+        }
+    }
+}
+
+/// Says so, with the remedy, if this host votes and keeps nothing on its disk.
+pub(crate) fn forgetful(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
+    let votes = cx.config.lease_voters.iter().any(|voter| **voter == *cx.node.name());
+    let what = "this voter keeps nothing over a restart: it then abstains, forgets the time of ends_in, and takes the numbers of leases from its clock";
+    (votes && cx.config.sources.merged.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
+}
+
+/// Whether a lease was granted by the voters of this agent's list.
+fn has_voters(lease: &Resume, cx: &Cx<'_>) -> bool {
+    let voters = &cx.config.lease_voters;
+    lease.voters.len() == voters.len() && lease.voters.iter().all(|voter| voters.contains(&voter.node))
+}
+
+/// Record about a lease that cannot be had now. `waits` says whether it is still wanted.
+fn refusal(why: &lease::Why, waits: bool, cx: &Cx<'_>) -> LeaseRecord {
+    let told = reasons::told(why, cx).into();
+    match (why, waits) {
+        (lease::Why::Held(_) | lease::Why::Turn, _) => LeaseRecord::Taken { waits, why: told },
+        (_, true) => LeaseRecord::Waiting(told),
+        (_, false) => LeaseRecord::Refused(told),
+    }
+}
+
+fn tell(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
+    let state = match &record {
+        LeaseRecord::Held(held) => format!("{HELD}, lease {}", held.number),
+        LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {
+            format!("waits: {}", escape::line(why))
+        }
+        LeaseRecord::End(why) | LeaseRecord::Quit(why) => format!("ends: {}", escape::line(why)),
+        LeaseRecord::Ended => "ends".to_owned(),
+    };
+    cx.counters.duties.insert(client.name.to_string(), state);
+    cx.errand(Errand::Lease(LeaseErrand::Tell(client.ticket, record)));
+}
+
+/// A message about leases from this agent.
+fn packed(own: &[u8], message: &[u8]) -> Box<[u8]> {
+    [&LEASE_MARK[..], &Words::Lease { from: own, message }.encode()].concat().into()
+}
+
+fn address(member: &Member) -> SocketAddr {
+    SocketAddr::new(member.addr.ip(), member.port)
+}

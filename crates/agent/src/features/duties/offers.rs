@@ -1,0 +1,124 @@
+//! Duties that hosts have in their configuration, and why they cannot do them.
+//!
+//! A host that cannot do a duty asks for no lease, so the leases alone would not show it. Each host tells the voters its
+//! offers when they change, and when a voter tells its list: at its start and every minute. Invariant: offers are only
+//! shown; no lease depends on them.
+
+use super::{Duties, LEASE_MARK, address};
+use crate::cx::Cx;
+use crate::cx::effect::Waiter;
+use crate::limits::{FINDING_NAMES, LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE};
+use crate::model::peer::{Offer, Words};
+use std::collections::BTreeMap;
+use villein_core::command::Command;
+use villein_core::limits::LEASE_NAME;
+use villein_core::member::Status;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// Offers of this host, and those that it has heard as a voter.
+#[derive(Debug, Default)]
+pub(super) struct Offers {
+    own: Vec<Offer>,
+    heard: BTreeMap<Text, Heard>,
+}
+
+/// Last offers of another host, by name.
+#[derive(Debug, Default)]
+struct Heard {
+    sum: u32,
+    at: Instant,
+    offers: BTreeMap<Text, Offer>,
+}
+
+impl Offers {
+    /// Tells the offers of this host once more, if there are any and this node is a voter.
+    pub(super) fn repeat(&self, node: &[u8], cx: &mut Cx<'_>) {
+        if !self.own.is_empty() && cx.config.lease_voters.iter().any(|voter| **voter == *node) {
+            self.tell(node, cx);
+        }
+    }
+
+    fn tell(&self, voter: &[u8], cx: &mut Cx<'_>) {
+        let from = cx.node.name().to_vec();
+        let member = cx.node.member(voter).filter(|member| member.versions.can_heed() && *voter != *from);
+        let Some(to) = member.as_ref().map(address) else { return };
+        let words =
+            |sum, offers: &[Offer]| Words::Offers { from: &from, sum, offers: offers.to_vec() }.encode();
+        let sum = crc32fast::hash(&words(0, &self.own));
+        let none = self.own.is_empty().then_some(&[][..]);
+        for part in self.own.chunks(OFFERS_AT_ONCE).chain(none) {
+            let body = [&LEASE_MARK[..], &words(sum, part)].concat().into();
+            cx.command(Waiter::Nobody, Command::Tell { to, body });
+        }
+    }
+
+    pub(super) fn hear(&mut self, from: &[u8], sum: u32, offers: Vec<Offer>, cx: &Cx<'_>) {
+        let mut heard = self.heard.remove(from).filter(|heard| heard.sum == sum).unwrap_or_default();
+        let kept: usize = self.heard.values().chain([&heard]).map(|heard| heard.offers.len()).sum();
+        let is_sound = |offer: &Offer| offer.name.len() <= LEASE_NAME && offer.why.len() <= OFFER_REASON;
+        let offers = offers.into_iter().filter(is_sound).take(OFFERS.saturating_sub(kept));
+        heard.offers.extend(offers.map(|offer| (offer.name.clone(), offer)));
+        if !heard.offers.is_empty() && cx.node.member(from).is_some() {
+            self.heard.insert(from.into(), Heard { sum, at: cx.clock.now, ..heard });
+        }
+    }
+
+    /// Forgets a host that is no member any more.
+    pub(super) fn forget(&mut self, node: &[u8]) {
+        self.heard.remove(node);
+    }
+
+    /// Offers with their hosts: of each duty a few for each reason.
+    pub(super) fn known(&self, cx: &Cx<'_>) -> Vec<(Text, Offer)> {
+        let mut all: Vec<(Text, Offer)> =
+            self.own.iter().map(|offer| (cx.node.name().into(), offer.clone())).collect();
+        for (node, heard) in &self.heard {
+            let gone = match cx.node.member(node).map(|member| member.status) {
+                Some(Status::Failed) => Some("the agent has failed"),
+                Some(Status::Alive) if cx.clock.now.since(heard.at) < OFFER_SILENCE => None,
+                _ => continue,
+            };
+            for offer in heard.offers.values() {
+                let why = gone.map_or_else(|| offer.why.clone(), Text::from);
+                let is_stuck = offer.is_stuck && gone.is_none();
+                all.push((node.clone(), Offer { name: offer.name.clone(), why, is_stuck }));
+            }
+        }
+        let mut alike = BTreeMap::<(Text, Text), usize>::new();
+        all.retain(|(_, offer)| {
+            let count = alike.entry((offer.name.clone(), offer.why.clone())).or_default();
+            *count += 1;
+            // One more than is shown tells the reader that there are others.
+            *count <= FINDING_NAMES + 1
+        });
+        all.truncate(LEASES_LISTED);
+        all
+    }
+}
+
+impl Duties {
+    /// Tells the voters if the offers of this host have changed.
+    pub(super) fn tell_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+        let mut names: Vec<&Text> = cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()).collect();
+        names.extend(self.guards.stuck());
+        names.sort();
+        names.dedup();
+        let offer = |name: &Text| {
+            let refused = || self.clients.values().find(|client| client.name == *name)?.obstacle.as_deref();
+            let (why, is_stuck) = match self.guards.hindrance(name) {
+                Some(hindrance) => hindrance,
+                None if !takes_work => (&b"no work is taken (a drain, or a check of the host)"[..], false),
+                None => (refused().unwrap_or_default(), false),
+            };
+            Offer { name: name.clone(), why: why[..why.len().min(OFFER_REASON)].into(), is_stuck }
+        };
+        let own: Vec<Offer> = names.into_iter().map(offer).collect();
+        if own != self.offers.own {
+            self.offers.own = own;
+            for voter in &cx.config.lease_voters {
+                self.offers.tell(voter, cx);
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The duties and leases of this host when its agent ends.
+//!
+//! If the next agent comes at once, all that is done under leases goes on: the leases are extended, and the voter writes
+//! down what it has granted. Otherwise the work ends first, in order, and the agent extends the leases until then.
+//! Invariant: the agent waits for [`CLEARING`] at most, and for [`CLEARING_STUCK`] where a guard cannot end the work. What
+//! may still run then is said, and its lease runs out.
+
+use super::Duties;
+use crate::cx::Cx;
+use crate::limits::{CLEARING, CLEARING_STUCK};
+use crate::model::shutdown::{Departure, Ending};
+use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::lease;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::response::LeaseRecord;
+
+/// End of the agent, as far as its duties are concerned.
+#[derive(Debug)]
+pub(super) struct Clearing {
+    /// Time at which the agent waits no longer.
+    until: Instant,
+    /// Leases whose work cannot be ended, and since when.
+    stuck: BTreeMap<Text, Instant>,
+    /// Time of the last look.
+    looked: Instant,
+    is_over: bool,
+}
+
+impl Duties {
+    /// Asks for more time for all leases: the agent may end soon.
+    pub(crate) fn extend(&mut self, cx: &mut Cx<'_>) {
+        self.give(lease::Input::Extend, cx);
+    }
+
+    /// Ends all that is done under leases, or leaves it to the next agent: this one is about to end.
+    pub(crate) fn depart(&mut self, Departure { ending, spares_others }: Departure, cx: &mut Cx<'_>) {
+        // Without a run folder the next agent would not find the guards.
+        let goes_on =
+            ending == Ending::Restart && spares_others && !cx.config.surroundings.run_files.is_empty();
+        let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
+        self.clearing = Some(Clearing { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
+        if goes_on {
+            return self.offered.leave();
+        }
+        self.offered.stop(cx);
+        for client in self.clients.values() {
+            super::tell(client, LeaseRecord::End(super::STOPS.into()), cx);
+        }
+        self.look_whether_over(cx);
+    }
+
+    /// Does the last things before the agent ends. From now on this voter answers nobody, so that what it writes down is
+    /// all that it has granted.
+    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+        self.extend(cx);
+        if let Some(memory) = self.leases.take().and_then(lease::Leases::memory) {
+            self.disk.leave(&memory, cx);
+        }
+    }
+
+    /// Whether the agent has been told to end, and need not wait for anything here.
+    pub(crate) fn are_over(&self) -> bool {
+        self.clearing.as_ref().is_some_and(|clearing| clearing.is_over)
+    }
+
+    /// Time at which the agent stops waiting for something.
+    pub(super) fn clearing_ends(&self) -> Option<Instant> {
+        let clearing = self.clearing.as_ref().filter(|clearing| !clearing.is_over)?;
+        let given_up = clearing.stuck.values().map(|since| *since + CLEARING_STUCK);
+        given_up.filter(|at| *at > clearing.looked).chain([clearing.until]).min()
+    }
+
+    /// Looks whether something may still run.
+    pub(super) fn look_whether_over(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        let Some(clearing) = self.clearing.as_mut().filter(|clearing| !clearing.is_over) else { return };
+        let held = self.clients.values().filter(|client| client.held.is_some()).map(|client| &client.name);
+        let left: BTreeSet<Text> = held.chain(self.offered.left()).cloned().collect();
+        let stuck: BTreeSet<&Text> = self.guards.stuck().collect();
+        clearing.stuck.retain(|name, _| stuck.contains(name));
+        for name in stuck {
+            clearing.stuck.entry(name.clone()).or_insert(now);
+        }
+        clearing.looked = now;
+        let is_given_up =
+            |name: &Text| clearing.stuck.get(name).is_some_and(|since| *since + CLEARING_STUCK <= now);
+        clearing.is_over = clearing.until <= now || left.iter().all(is_given_up);
+        if clearing.is_over && !left.is_empty() {
+            let names: Vec<_> = left.iter().map(|name| escape::line(name)).collect();
+            let text = format!("this may still run here: {}; its lease runs out", names.join(", "));
+            cx.log(Level::Err, "agent", &text);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Files in which a voter keeps what its next life must know, beside the snapshot.
+//!
+//! One holds a bound above the numbers of all leases, the other the longest time for which the voter has granted one. The
+//! first one is as release 0.2.0 wrote it. A third one, in the run folder, has all that the voter has granted. A voter that
+//! ends in order writes it, and the next one takes it away before it votes.
+
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::cx::ids::FileOwner;
+use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+use villein_core::lease::Input;
+use villein_core::note::Level;
+use villein_core::time::Duration;
+
+/// What the files hold: the bound, and the longest time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Found {
+    pub(super) bound: u64,
+    pub(super) longest: Duration,
+}
+
+/// The files, and the operations on them that are under way.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    under_way: BTreeMap<FileId, Task>,
+    found: Found,
+    /// What the last voter has granted; empty if that is not known.
+    memory: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Task {
+    TakeMemory,
+    ReadBound,
+    ReadLongest,
+    Bound(u64),
+    Longest(Duration),
+}
+
+/// What has become of an operation.
+#[derive(Debug)]
+pub(super) enum News {
+    /// All files have been read.
+    Read(Found),
+    /// A number has been written, or not.
+    Saved(Input<'static>),
+}
+
+impl Disk {
+    /// Begins to read the files; returns whether there can be any.
+    pub(super) fn read(&mut self, cx: &mut Cx<'_>) -> bool {
+        if path(cx.config, "").is_none() {
+            return false;
+        }
+        self.run(Task::ReadBound, cx);
+        self.run(Task::ReadLongest, cx);
+        self.run(Task::TakeMemory, cx);
+        true
+    }
+
+    /// What the last voter has granted, once.
+    pub(super) fn take_memory(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.memory)
+    }
+
+    /// Writes down what this voter has granted. It does not vote any more.
+    pub(super) fn leave(&mut self, memory: &[u8], cx: &mut Cx<'_>) {
+        if let Some(path) = memory_path(cx.config) {
+            let id = self.begin(Task::TakeMemory, cx);
+            cx.out.file(id, path, FileOp::Keep(Contents(memory)));
+        }
+    }
+
+    fn begin(&mut self, task: Task, cx: &mut Cx<'_>) -> FileId {
+        let id = cx.owners.new_file(FileOwner::Voter);
+        self.under_way.insert(id, task);
+        id
+    }
+
+    /// Keeps a bound above the numbers of all leases. Without a file, the time of day takes its place.
+    pub(super) fn save(&mut self, bound: u64, cx: &mut Cx<'_>) -> Option<Input<'static>> {
+        (!self.run(Task::Bound(bound), cx)).then_some(Input::Saved(bound))
+    }
+
+    /// Keeps the longest time of a grant.
+    pub(super) fn save_time(&mut self, time: Duration, cx: &mut Cx<'_>) -> Option<Input<'static>> {
+        (!self.run(Task::Longest(time), cx)).then_some(Input::SavedTime(time))
+    }
+
+    fn run(&mut self, task: Task, cx: &mut Cx<'_>) -> bool {
+        let path = match task {
+            Task::TakeMemory => memory_path(cx.config),
+            Task::ReadBound | Task::Bound(_) => path(cx.config, ""),
+            Task::ReadLongest | Task::Longest(_) => path(cx.config, ".longest"),
+        };
+        let Some(path) = path else { return false };
+        let id = self.begin(task, cx);
+        let number = match task {
+            Task::TakeMemory => {
+                cx.out.file(id, path, FileOp::Take);
+                return true;
+            }
+            Task::ReadBound | Task::ReadLongest => {
+                cx.out.file(id, path, FileOp::Read);
+                return true;
+            }
+            Task::Bound(bound) => bound,
+            Task::Longest(time) => time.as_nanos() as u64,
+        };
+        cx.out.file(id, path, FileOp::Keep(Contents(format!("{number}\n").as_bytes())));
+        true
+    }
+
+    /// Handles the end of an operation; `None` while others are under way.
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) -> Option<News> {
+        let task = self.under_way.remove(&id)?;
+        if let Err(why) = result {
+            let why = escape::line(why.as_bytes());
+            let text = match task {
+                Task::ReadBound | Task::ReadLongest | Task::TakeMemory => {
+                    format!("what this voter has kept of leases cannot be read: {why}")
+                }
+                Task::Bound(_) => format!(
+                    "this voter will grant no more leases soon, because it cannot keep their numbers: {why}"
+                ),
+                Task::Longest(_) => {
+                    format!("this voter cannot grant the time of ends_in, because it cannot keep it: {why}")
+                }
+            };
+            cx.log_sparingly("no file of leases", (Level::Err, "agent"), &text);
+        }
+        let kept = result.as_ref().ok().and_then(Option::as_ref);
+        if let Task::TakeMemory = task {
+            self.memory = kept.map(|FileContents(bytes)| bytes.clone()).unwrap_or_default();
+        }
+        let text = kept.map(|FileContents(bytes)| String::from_utf8_lossy(bytes));
+        let number = text.and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+        match task {
+            Task::TakeMemory => {}
+            Task::ReadBound => self.found.bound = number,
+            Task::ReadLongest => self.found.longest = Duration::from_nanos(number),
+            Task::Bound(bound) => {
+                self.found.bound = if result.is_ok() { bound } else { self.found.bound };
+                return Some(News::Saved(Input::Saved(self.found.bound)));
+            }
+            Task::Longest(time) => {
+                self.found.longest = if result.is_ok() { time } else { self.found.longest };
+                return Some(News::Saved(Input::SavedTime(self.found.longest)));
+            }
+        }
+        self.under_way.is_empty().then_some(News::Read(self.found))
+    }
+}
+
+/// File in the run folder.
+fn memory_path(config: &Config) -> Option<PathBuf> {
+    let folder = &config.surroundings.run_files;
+    let path = [folder, &b".votes"[..]].concat();
+    (!folder.is_empty()).then(|| OsString::from_vec(path).into())
+}
+
+/// File beside the snapshot.
+fn path(config: &Config, name: &str) -> Option<PathBuf> {
+    let snapshot = config.sources.merged.snapshot_path.as_ref()?;
+    let mut path = OsString::from(snapshot);
+    path.push(".leases");
+    path.push(name);
+    Some(path.into())
+}

@@ -1,0 +1,134 @@
+//! Makes one list of duties from the answers of the voters.
+//!
+//! Invariant: a host counts as the holder of a lease only if a majority of the voters says so.
+
+use super::reasons;
+use crate::cx::Cx;
+use crate::limits::FINDING_NAMES;
+use crate::model::peer::{KnownLease, KnownLeases, Offer};
+use std::collections::BTreeMap;
+use villein_core::text::Text;
+use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
+
+/// Reason why nobody has a duty with which nothing is wrong.
+pub(crate) const SOON: &str = "the next host is about to take it";
+
+/// Beginning of the reason for a lease that has just ended.
+pub(crate) const ENDED: &str = "only a minority of the voters still knows";
+
+/// Beginning of the reason of a voter that will vote within moments.
+pub(crate) const STARTED: &str = "voters have just started";
+
+/// Offers by duty and host.
+pub(super) type Offered = BTreeMap<Text, BTreeMap<Text, Offer>>;
+
+/// Makes one list of what the voters know.
+pub(super) fn merged(
+    voters: Vec<(Text, Result<KnownLeases, String>)>,
+    offers: &Offered,
+    cx: &Cx<'_>,
+) -> Duties {
+    let majority = voters.len() / 2 + 1;
+    let lists = || voters.iter().filter_map(|(_, known)| Some(known.as_ref().ok()?.list));
+    // The list that most voters have is the one that counts.
+    let list = lists().max_by_key(|list| lists().filter(|other| other == list).count());
+    let mut told = Duties::default();
+    let mut leases: BTreeMap<Text, Vec<KnownLease>> =
+        offers.keys().map(|name| (name.clone(), Vec::new())).collect();
+    for (node, answer) in voters {
+        let why = match answer {
+            Err(why) => why,
+            Ok(known) if Some(known.list) != list => {
+                "it has other voters or another lease time: lease_voters and lease_time must be the same on all hosts"
+                    .to_owned()
+            }
+            Ok(known) => {
+                for lease in known.leases {
+                    leases.entry(lease.name.clone()).or_default().push(lease);
+                }
+                if known.abstains { reasons::told(&villein_core::lease::Why::Abstaining, cx) } else { String::new() }
+            }
+        };
+        told.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });
+    }
+    let votes = told.voters.iter().filter(|voter| voter.votes).count();
+    told.leases = leases.into_iter().map(|(name, known)| duty(name, &known, (votes, majority))).collect();
+    for duty in &mut told.leases {
+        if let Some(offers) = offers.get(&duty.name) {
+            explain(duty, offers, votes >= majority);
+        }
+    }
+    told
+}
+
+/// Adds what the hosts say of a duty. Their reasons matter only if the voters `can_grant` it.
+fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, can_grant: bool) {
+    let stuck = offers.iter().filter(|(_, offer)| offer.is_stuck);
+    duty.stuck = stuck.map(|(node, offer)| Stuck { node: node.clone(), why: offer.why.clone() }).collect();
+    if !duty.holders.is_empty() || !can_grant || offers.values().any(|offer| offer.why.is_empty()) {
+        return;
+    }
+    let mut hosts = BTreeMap::<&Text, Vec<String>>::new();
+    for (node, offer) in offers {
+        hosts.entry(&offer.why).or_default().push(node.to_string());
+    }
+    let told = |(why, hosts): (&Text, Vec<String>)| {
+        let more = if hosts.len() > FINDING_NAMES { " and others" } else { "" };
+        format!("on {}{more}: {why}", hosts[..hosts.len().min(FINDING_NAMES)].join(", "))
+    };
+    duty.why = hosts.into_iter().take(FINDING_NAMES).map(told).collect::<Vec<_>>().join("; ").into();
+}
+
+/// Sums up what several voters know of a lease.
+fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> Duty {
+    let mut grants = BTreeMap::<(&Text, u64), (usize, u64)>::new();
+    for (node, number, seconds) in known.iter().flat_map(|lease| &lease.holders) {
+        let (count, longest) = grants.entry((node, *number)).or_default();
+        (*count, *longest) = (*count + 1, (*longest).max(*seconds));
+    }
+    let holds = grants.iter().filter(|(_, (count, _))| *count >= majority);
+    let holders: Vec<Holder> = holds
+        .map(|(&(node, number), &(_, seconds))| Holder { node: node.clone(), number, seconds })
+        .collect();
+    let mut waiting: Vec<Text> = Vec::new();
+    for node in known.iter().flat_map(|lease| &lease.waiting) {
+        if !waiting.contains(node) && !holders.iter().any(|holder| holder.node == *node) {
+            waiting.push(node.clone());
+        }
+    }
+    let why = match grants.keys().next() {
+        _ if !holders.is_empty() => String::new(),
+        _ if votes < majority => format!("too few voters vote: {votes}, and it takes {majority}"),
+        Some((node, _)) => format!("{ENDED} {node} as its holder"),
+        None => SOON.to_owned(),
+    };
+    Duty { name, holders, waiting, why: why.into(), stuck: Vec::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lease(holders: &[(&str, u64, u64)], waiting: &[&str]) -> KnownLease {
+        KnownLease {
+            name: "vip".into(),
+            holders: holders.iter().map(|(node, number, age)| ((*node).into(), *number, *age)).collect(),
+            waiting: waiting.iter().map(|node| (*node).into()).collect(),
+        }
+    }
+
+    #[test]
+    fn a_majority_says_who_holds_a_lease() {
+        let held = lease(&[("a", 7, 3)], &["b"]);
+        let told = duty("vip".into(), &[held.clone(), lease(&[("a", 7, 4)], &["c", "b"])], (3, 2));
+        assert_eq!(told.holders, [Holder { node: "a".into(), number: 7, seconds: 4 }]);
+        assert_eq!((told.waiting, told.why), (vec!["b".into(), "c".into()], "".into()));
+        let told = duty("vip".into(), &[held.clone(), lease(&[], &["b"])], (3, 2));
+        assert!(told.holders.is_empty() && told.why.to_string().contains("minority"), "{told:?}");
+        let told = duty("vip".into(), &[held], (1, 2));
+        assert!(
+            told.holders.is_empty() && told.why.to_string().contains("too few voters vote: 1,"),
+            "{told:?}"
+        );
+    }
+}

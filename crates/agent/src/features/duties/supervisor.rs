@@ -1,0 +1,370 @@
+//! Duties that this host offers (`duties` in the configuration): one guard for each.
+//!
+//! A guard is a process of its own, made of the same program as the agent. It asks this agent for the lease, and does what
+//! the duty says while it has it. One that has a lease outlives its agent, and connects to the next one by itself. Here is
+//! only decided when there is one.
+//!
+//! Invariants: a duty has one guard at most, also while it has not connected yet: it has a lock on a file, and before each
+//! start somebody looks for that. The guard of a duty that is not wanted any more is asked to end once, and never killed: it
+//! must first end what it runs. If a guard may have left something, another one ends that, also on a host that takes no work.
+
+use crate::config::table::{Record, Slot};
+use crate::config::{Config, DutySpec};
+use crate::cx::Cx;
+use crate::cx::child::timeout::reason;
+use crate::cx::effect::{Errand, LeaseErrand, Ticket};
+use crate::cx::ids::{ChildOwner, FileOwner};
+use crate::features::duties::guard;
+use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Kill, Printed, Program};
+use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
+use crate::text::escape;
+use crc32fast::Hasher;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+use villein_core::gotext::duration;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::response::LeaseRecord;
+
+/// Time between two checks of a duty, and the default of its `grace`.
+const CHECK_INTERVAL: guard::Nanos = 5_000_000_000;
+const GRACE: guard::Nanos = 10_000_000_000;
+
+/// The duties that this host offers, and those whose guard still ends.
+#[derive(Debug, Default)]
+pub(crate) struct Offered {
+    /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
+    has_begun: bool,
+    is_running: bool,
+    /// Whether the agent runs and this host takes work, as of the last tick.
+    is_open: bool,
+    duties: Vec<Duty>,
+}
+
+#[derive(Debug)]
+struct Duty {
+    name: Text,
+    /// Fingerprint of the duty as configured.
+    mark: u64,
+    /// `None` for a duty that only an earlier configuration has had.
+    spec: Option<DutySpec>,
+    /// Whether the configuration still has it.
+    is_offered: bool,
+    guard: Option<Guard>,
+    /// Whether the last guard is known to have ended in order.
+    is_clear: bool,
+    /// Time of the next start, and the pause after another early end.
+    next: Instant,
+    pause: Duration,
+}
+
+#[derive(Debug)]
+enum Guard {
+    /// A look for one that an earlier agent has started is under way.
+    Sought(FileId),
+    /// An earlier agent has started it, and it asks this one for the lease.
+    Inherited { client: Ticket, is_ending: bool },
+    /// This agent has started it.
+    Started { id: ChildId, began: Instant, is_ending: bool },
+}
+
+impl Duty {
+    fn new(name: Text, mark: u64, spec: Option<DutySpec>, cx: &Cx<'_>) -> Duty {
+        let (is_offered, next, pause) = (spec.is_some(), cx.clock.now, GUARD_PAUSES.0);
+        Duty { name, mark, spec, is_offered, guard: None, is_clear: false, next, pause }
+    }
+
+    /// Whether it needs a guard, to do it or to end what is left of it. `is_open` says whether this host takes work.
+    fn needs_guard(&self, is_open: bool) -> bool {
+        is_open && self.is_offered || !self.is_clear && self.spec.is_some()
+    }
+
+    /// Whether a guard is started when its pause is over. `taken` names duties whose earlier form must end first.
+    fn may_start(&self, is_open: bool, taken: &[Text]) -> bool {
+        self.guard.is_none() && self.needs_guard(is_open) && !(self.is_offered && taken.contains(&self.name))
+    }
+
+    fn start(&mut self, is_open: bool, cx: &mut Cx<'_>) {
+        if let Some(spec) = &self.spec {
+            let (id, began) = (cx.owners.new_child(ChildOwner::Guards), cx.clock.now);
+            let is_ending = !(is_open && self.is_offered);
+            cx.out.run(id, guard_of(spec, is_ending, cx));
+            self.guard = Some(Guard::Started { id, began, is_ending });
+        }
+    }
+
+    /// Asks the guard to end, unless that was done.
+    fn end(&mut self, is_running: bool, cx: &mut Cx<'_>) {
+        match &mut self.guard {
+            Some(Guard::Started { id, is_ending, .. }) if !*is_ending => {
+                *is_ending = true;
+                cx.out.kill(*id, Kill::Politely);
+            }
+            Some(Guard::Inherited { client, is_ending }) if !*is_ending => {
+                *is_ending = true;
+                let why = match () {
+                    () if !is_running => super::STOPS,
+                    () if !self.is_offered => "the duty has changed",
+                    () => "this host takes no work",
+                };
+                cx.errand(Errand::Lease(LeaseErrand::Tell(*client, LeaseRecord::Quit(why.into()))));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Offered {
+    pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
+        (self.has_begun, self.is_running) = (true, true);
+        self.replace(cx);
+    }
+
+    /// Leaves all guards to the next agent.
+    pub(super) fn leave(&mut self) {
+        self.duties.clear();
+    }
+
+    /// Ends all guards: the agent is about to end.
+    pub(super) fn stop(&mut self, cx: &mut Cx<'_>) {
+        (self.has_begun, self.is_running) = (true, false);
+        self.on_tick(false, cx);
+    }
+
+    /// Takes up the duties of the configuration. One that stays the same goes on.
+    pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
+        for duty in &mut self.duties {
+            duty.is_offered = duty.spec.as_ref().is_some_and(|spec| cx.config.duties.contains(spec));
+        }
+        for spec in &cx.config.duties {
+            let (name, mark) = (spec.name.clone().unwrap_or_default(), mark(spec, cx.config));
+            match self.duties.iter_mut().find(|duty| duty.name == name && duty.mark == mark) {
+                Some(duty) => (duty.is_offered, duty.spec) = (true, Some(spec.clone())),
+                None => self.duties.push(Duty::new(name, mark, Some(spec.clone()), cx)),
+            }
+        }
+    }
+
+    /// Ends the guard of a duty, so that another one begins anew.
+    pub(super) fn renew(&mut self, name: &Text, cx: &mut Cx<'_>) {
+        for duty in self.duties.iter_mut().filter(|duty| duty.name == *name) {
+            duty.end(self.is_running, cx);
+        }
+    }
+
+    /// Starts and ends guards.
+    pub(super) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+        if !self.has_begun {
+            return;
+        }
+        self.is_open = self.is_running && takes_work;
+        let taken = self.taken();
+        for duty in &mut self.duties {
+            let is_wanted = self.is_open && duty.is_offered;
+            if !is_wanted {
+                duty.end(self.is_running, cx);
+            }
+            if duty.may_start(self.is_open, &taken) && duty.next <= cx.clock.now {
+                let folder = &cx.config.surroundings.run_files;
+                if folder.is_empty() {
+                    duty.start(self.is_open, cx);
+                    continue;
+                }
+                let id = cx.owners.new_file(FileOwner::Guards);
+                cx.out.file(id, guard_file(folder, &duty.name), FileOp::ReadLocked);
+                duty.guard = Some(Guard::Sought(id));
+            }
+        }
+        self.duties.retain(|duty| duty.is_offered || duty.guard.is_some() || duty.needs_guard(false));
+    }
+
+    /// Handles the end of a look for the guard of an earlier agent.
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        let is_its = |guard: &mut Guard| matches!(guard, Guard::Sought(look) if *look == id);
+        let sought = self.duties.iter_mut().find_map(|duty| duty.guard.take_if(is_its).map(|_| duty));
+        let Some(duty) = sought else { return };
+        if let Ok(Some(_)) = result {
+            // It connects to this agent within moments, or ends.
+            duty.next = cx.clock.now + GUARD_LOOK;
+        } else if duty.needs_guard(self.is_open) {
+            duty.start(self.is_open, cx);
+        }
+    }
+
+    /// Takes note of a guard that speaks to this agent. It may be one that an earlier agent has started.
+    pub(super) fn on_asked(&mut self, client: Ticket, (name, mark): (&Text, u64), cx: &mut Cx<'_>) {
+        let known = self.duties.iter().position(|duty| duty.name == *name && duty.mark == mark);
+        let at = known.unwrap_or_else(|| {
+            self.duties.push(Duty::new(name.clone(), mark, None, cx));
+            self.duties.len() - 1
+        });
+        let duty = &mut self.duties[at];
+        match duty.guard {
+            Some(Guard::Started { .. }) => return,
+            Some(Guard::Inherited { .. }) => {}
+            _ => {
+                let text = format!("the guard of the duty {} goes on with this agent", escape::line(name));
+                cx.log(Level::Info, "agent", &text);
+            }
+        }
+        // A guard hears only answers to its last request, so it is asked to end anew.
+        duty.guard = Some(Guard::Inherited { client, is_ending: false });
+    }
+
+    /// Handles the end of a connection, which may be that of a guard.
+    pub(super) fn on_gone(&mut self, conn: u64, cx: &Cx<'_>) {
+        let is_its =
+            |guard: &mut Guard| matches!(guard, Guard::Inherited { client, .. } if client.conn == conn);
+        for duty in &mut self.duties {
+            if duty.guard.take_if(is_its).is_some() {
+                duty.next = cx.clock.now;
+            }
+        }
+    }
+
+    /// Handles the end of a guard.
+    pub(crate) fn on_ended(
+        &mut self,
+        (id, status): (ChildId, &ChildStatus),
+        errors: &Printed<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        let is_its = |guard: &mut Guard| matches!(guard, Guard::Started { id: own, .. } if *own == id);
+        let ended = self.duties.iter_mut().find_map(|duty| Some((duty.guard.take_if(is_its)?, duty)));
+        let Some((Guard::Started { began, is_ending, .. }, duty)) = ended else { return };
+        // The front tells a signal that killed its guard as a shell does. SIGTERM ends a guard in order.
+        duty.is_clear = !matches!(status, ChildStatus::Signaled(_) | ChildStatus::Exited(129..=142 | 144..));
+        if is_ending && duty.is_clear {
+            duty.next = cx.clock.now;
+            return;
+        }
+        let (name, how) = (escape::line(&duty.name), reason(status, errors.last).err());
+        let ended =
+            format!("the guard of the duty {name} has ended with {}", how.as_deref().unwrap_or("success"));
+        if !duty.is_clear {
+            // Nobody extends its lease meanwhile.
+            duty.next = began + GUARD_PAUSES.0;
+            return cx.log(Level::Warn, "agent", &format!("{ended}; another one ends what it has left"));
+        }
+        if cx.clock.now.since(began) > GUARD_PAUSES.1 {
+            duty.pause = GUARD_PAUSES.0;
+        }
+        duty.next = cx.clock.now + duty.pause;
+        let text = format!("{ended}; this host offers it again in {}", duration(duty.pause));
+        cx.log(Level::Warn, "agent", &text);
+        duty.pause = (duty.pause * 2).min(GUARD_PAUSES.1);
+    }
+
+    /// Names of the duties of which something may run.
+    pub(super) fn left(&self) -> impl Iterator<Item = &Text> {
+        let has_guard =
+            |duty: &&Duty| duty.needs_guard(false) || !matches!(duty.guard, None | Some(Guard::Sought(_)));
+        self.duties.iter().filter(has_guard).map(|duty| &duty.name)
+    }
+
+    /// Names of duties that have changed, and whose guard must end before the next one begins.
+    fn taken(&self) -> Vec<Text> {
+        self.duties.iter().filter(|duty| !duty.is_offered).map(|duty| duty.name.clone()).collect()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let taken = self.taken();
+        let waiting = self.duties.iter().filter(|duty| duty.may_start(self.is_open, &taken));
+        waiting.map(|duty| duty.next).min().filter(|_| self.has_begun)
+    }
+}
+
+/// Fingerprint of a duty, and of all else in the configuration that its lease depends on. A later release makes the same
+/// one as long as no new key is set.
+fn mark(spec: &DutySpec, config: &Config) -> u64 {
+    let mut hash = Hasher::new();
+    let mut add = |key: &str, value: &[u8]| {
+        for part in [key.as_bytes(), value] {
+            hash.update(&(part.len() as u64).to_le_bytes());
+            hash.update(part);
+        }
+    };
+    for (setting, slot) in spec.clone().places() {
+        match slot {
+            Slot::Text(Some(text)) => add(setting.key, text),
+            Slot::Flag(Some(flag)) => add(setting.key, flag.to_string().as_bytes()),
+            Slot::Number(Some(number)) | Slot::Positive(Some(number)) | Slot::Duration(Some(number)) => {
+                add(setting.key, number.to_string().as_bytes());
+            }
+            _ => {}
+        }
+    }
+    add("node_name", &config.node.name);
+    add("lease_time", config.lease_time.as_nanos().to_string().as_bytes());
+    let mut voters = config.lease_voters.clone();
+    voters.sort();
+    for voter in &voters {
+        add("lease_voters", voter);
+    }
+    // 0 stands for a lease that belongs to no duty.
+    u64::from(hash.finalize()) + 1
+}
+
+/// File on which the guard of a duty has a lock for as long as it lives. `folder` is the beginning of its path, as the
+/// guard is told it.
+pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
+    let own = format!(".{}.guard", guard::file_name(name));
+    OsString::from_vec([folder, own.as_bytes()].concat()).into()
+}
+
+/// The guard of a duty: `villein lock` without its front.
+fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
+    let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
+    let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
+    let name = spec.name.as_deref().unwrap_or_default();
+    let mark_of = |snapshot: &PathBuf| {
+        [snapshot.as_os_str().as_encoded_bytes(), b".duties/", guard::file_name(name).as_bytes()]
+            .concat()
+            .into()
+    };
+    let order = guard::Order {
+        duty: mark(spec, cx.config),
+        only_clears,
+        waits: true,
+        takes_back: spec.take_back == Some(true),
+        at_most: spec.at_most.and_then(|most| u8::try_from(most).ok()).unwrap_or(1),
+        priority: spec.priority.and_then(|priority| i32::try_from(priority).ok()).unwrap_or(0),
+        start: given(&spec.start),
+        stop: given(&spec.stop),
+        fence: given(&spec.fence),
+        check: given(&spec.check),
+        check_interval: CHECK_INTERVAL,
+        grace: spec.grace_ns.map_or(GRACE, nanos),
+        ends_in: spec.ends_in_ns.map_or(0, nanos),
+        mark: cx.config.sources.merged.snapshot_path.as_ref().map(mark_of),
+        folder: given(&Some(cx.config.surroundings.run_files.clone())),
+        ..guard::Order::default()
+    };
+    let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
+    words.extend(
+        given(&spec.run).into_iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]),
+    );
+    let socket = &cx.config.sources.merged.rpc_socket;
+    let addr = match socket {
+        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
+        None => cx.config.rpc_text.clone().into_bytes(),
+    };
+    // A duty may start services of other users, and the token is as good as root. The socket needs none.
+    let needs_token = !cx.config.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
+    let mut env = vec![
+        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
+        (b"SERF_RPC_ADDR".to_vec(), addr),
+        (guard::ORDER.into(), order.encode().into()),
+    ];
+    if needs_token {
+        env.push((b"SERF_RPC_AUTH".to_vec(), cx.config.rpc_auth.reveal().to_vec()));
+    }
+    Program { words, user: None, env, prints: true, stdin: [].into() }
+}

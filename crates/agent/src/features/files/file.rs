@@ -1,0 +1,263 @@
+//! One file that follows the cluster: what it holds, and what the operator hears of it.
+
+use super::round::{Change, End, fingerprint};
+use super::{Lost, departed};
+use crate::config::entry::file::{FileRule, Source};
+use crate::cx::Cx;
+use crate::limits::LEFT_OUT_NAMED;
+use crate::model::host::{Distances, Host};
+use crate::model::problem::{Finding, Weight, kind};
+use crate::render::template::Template;
+use crate::render::{Contents, Form, hosts, prometheus};
+use crate::text::escape;
+use crate::text::time::time_text;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use villein_core::gotext;
+use villein_core::member::{Member, Status};
+use villein_core::note::Level;
+use villein_core::time::Duration;
+
+/// A file of the configuration.
+#[derive(Debug)]
+pub(super) struct Followed {
+    pub(super) rule: FileRule,
+    lost: Arc<Lost>,
+    /// The template, once it is read.
+    template: Option<Template>,
+    /// Whether the template is to be read again before the next round.
+    pub(super) is_stale: bool,
+    /// Reason why the file stays as it is, if it was logged.
+    held_for: Option<String>,
+    /// Why the last attempt to write it has failed.
+    fault: Option<String>,
+    /// Whether the contents that were made last had too few members.
+    has_too_few: bool,
+    /// Remarks about the contents that were made last.
+    remarks: BTreeSet<String>,
+    /// Number of members in the contents that were made last, and their distances there.
+    members: usize,
+    distances: Distances,
+    /// Fingerprint of these contents.
+    made: Option<String>,
+    /// State of the member table of which they were made, and the last one for which the file is right.
+    made_of: u64,
+    right_for: Option<u64>,
+    /// Time at which this agent last changed the file.
+    written: Option<String>,
+}
+
+impl Followed {
+    pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> Followed {
+        Followed {
+            rule,
+            lost,
+            template: None,
+            is_stale: true,
+            held_for: None,
+            fault: None,
+            has_too_few: false,
+            remarks: BTreeSet::new(),
+            members: 0,
+            distances: Distances::default(),
+            made: None,
+            made_of: 0,
+            right_for: None,
+            written: None,
+        }
+    }
+
+    /// The template that must be read before the contents can be made.
+    pub(super) fn unread_template(&self) -> Option<&Path> {
+        match &self.rule.source {
+            Source::Template(path) if self.is_stale => Some(path),
+            _ => None,
+        }
+    }
+
+    pub(super) fn take_template(&mut self, read: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
+        self.has_too_few = false;
+        let Source::Template(path) = &self.rule.source else { return Ok(()) };
+        let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
+        (self.template, self.is_stale) = (Some(Template::read(path, &bytes)?), false);
+        Ok(())
+    }
+
+    /// Makes the new contents, and logs which members they cannot hold.
+    pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
+        self.has_too_few = false;
+        cx.counters.file_remarks.remove(&self.shown());
+        let form = match (&self.rule.source, &self.template) {
+            (Source::Format(form), _) => form.clone(),
+            (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
+        };
+        let node = cx.node;
+        let mut chosen =
+            self.rule.choice.of(&form, cx.roster.records(node).iter(), |name| Host::distance(name, node));
+        if self.rule.omits_departed() {
+            chosen.members.retain(|Host { member, .. }| {
+                member.status != Status::Left.name() || departed::may_return(&member.name, node)
+            });
+        }
+        self.distances
+            .steady(chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)));
+        let mut contents = form.render_chosen(&chosen, &Host::of(&node.local_member(), node), now)?;
+        if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
+            let mut lost = self.lost.names.clone();
+            let back = cx.node.members().filter(|member| member.status != Status::Failed);
+            back.for_each(|member| _ = lost.remove(&member.name.to_string()));
+            prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
+        }
+        (self.members, self.made_of) = (contents.members, cx.node.changes());
+        self.tell_remarks(&contents, cx);
+        if contents.members < self.rule.at_least {
+            // A template that fails at too many members is at fault, and somebody may mend it.
+            let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
+            self.has_too_few = !(were_enough && matches!(form, Form::Template(_)));
+            let (members, least) = (counted(contents.members), self.rule.at_least);
+            return Err(format!("it would have {members}, and 'at_least' wants {least}"));
+        }
+        self.made = Some(fingerprint(&contents.bytes));
+        Ok(contents.bytes)
+    }
+
+    /// Whether the last round has left the file as it should be.
+    pub(super) fn is_well(&self) -> bool {
+        self.right_for.is_some() && self.fault.is_none() && self.held_for.is_none()
+    }
+
+    /// Whether only a part of the file is villein's.
+    pub(super) fn keeps_the_rest(&self) -> bool {
+        matches!(self.rule.source, Source::Format(Form::Hosts { .. }))
+    }
+
+    /// Whether the file is to be made anew, although no member has changed: it is gone, or distances have changed much.
+    /// What somebody has edited stays.
+    pub(super) fn needs_care(&self, now: Option<&[u8]>) -> bool {
+        let Some(now) = now else { return true };
+        match &self.rule.source {
+            Source::Format(Form::Hosts { .. }) => !hosts::has_block(now),
+            Source::Format(_) => false,
+            Source::Template(_) => {
+                let shows_distances =
+                    self.template.as_ref().is_some_and(|template| template.text.contains("rtt_ms"));
+                shows_distances && self.made.as_ref() == Some(&fingerprint(now))
+            }
+        }
+    }
+
+    /// Logs the remarks about the contents that are new, and keeps all for `doctor`.
+    fn tell_remarks(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
+        let name = self.shown();
+        let lacking = contents.left_out.iter().map(|why| format!("{name} lacks a member: {why}"));
+        let all: Vec<String> =
+            lacking.chain(contents.remarks.iter().map(|text| format!("{name}: {text}"))).collect();
+        let some = |remarks: Vec<&String>| {
+            let more = remarks.len().saturating_sub(LEFT_OUT_NAMED);
+            let rest =
+                (more > 0).then(|| format!("{name}: {more} more remarks, which 'villein render' shows"));
+            remarks.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
+        };
+        for text in some(all.iter().filter(|text| !self.remarks.contains(*text)).collect()) {
+            cx.log(Level::Warn, "agent", &format!("file {text}"));
+        }
+        cx.counters.file_remarks.insert(name.clone(), some(all.iter().collect()));
+        self.remarks = all.into_iter().collect();
+    }
+
+    /// Leaves the file as it is, and logs why, once.
+    pub(super) fn hold(&mut self, level: Level, why: &str, cx: &mut Cx<'_>) {
+        if self.held_for.as_deref() != Some(why) {
+            let text = format!("file {} stays as it is: {why}", self.shown());
+            cx.log(level, "agent", &text);
+            cx.counters.files.insert(self.shown(), format!("stays as it is: {why}"));
+            self.held_for = Some(why.to_owned());
+        }
+    }
+
+    /// Whether another attempt is worth while after this end. Too few members become more only by a change.
+    pub(super) fn has_failed(&self, end: &End) -> bool {
+        end.change.is_err() && !self.has_too_few
+    }
+
+    /// Tells what has become of the file. After a failure it is tried again after a pause.
+    pub(super) fn end(&mut self, end: End, pause: Duration, cx: &mut Cx<'_>) {
+        let (name, members) = (self.shown(), counted(self.members));
+        if let Some(kept) = &end.kept {
+            let kept = escape::line(kept.as_os_str().as_encoded_bytes());
+            cx.log(
+                Level::Warn,
+                "agent",
+                &format!("file {name} was not written by villein: its contents are kept in {kept}"),
+            );
+        }
+        match end.change {
+            Ok(change) => {
+                (self.held_for, self.fault, self.right_for) = (None, None, Some(self.made_of));
+                if change == Change::Written {
+                    cx.log(Level::Info, "agent", &format!("file {name} written with {members}"));
+                    self.written = Some(time_text(cx.clock));
+                }
+                let when = self.written.as_ref().map(|time| format!("written {time}"));
+                let when = when.unwrap_or_else(|| "nothing to change".to_owned());
+                cx.counters.troubles.clear(kind::FILE, &name);
+                cx.counters.files.insert(name, format!("{members}, {when}"));
+            }
+            Err(why) if self.has_too_few => {
+                cx.counters.troubles.clear(kind::FILE, &name);
+                self.hold(Level::Warn, &why, cx);
+            }
+            Err(why) => {
+                // The fault may be in the template, and somebody may mend it.
+                self.is_stale = true;
+                let why = escape::line(why.as_bytes()).into_owned();
+                let again = gotext::duration(pause);
+                let text = format!("file {name} not written: {why}; trying again in {again}");
+                cx.log(Level::Warn, "agent", &text);
+                let finding = Finding::new(
+                    Weight::Bad,
+                    kind::FILE,
+                    "not written",
+                    "correct that; the agent tries again by itself",
+                );
+                cx.counters.troubles.raise(finding.of(&name).because(&why), cx.clock.now);
+                cx.counters.files.insert(name, format!("not written {}: {why}", time_text(cx.clock)));
+                (self.held_for, self.fault) = (None, Some(why));
+            }
+        }
+    }
+
+    /// Whether the file says which hosts get work, and this member may be one of them.
+    pub(super) fn gives_work_to(&self, member: &Member) -> bool {
+        let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes());
+        let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
+        matches!(self.rule.source, Source::Template(_))
+            && (has_services && may_ask
+                || self.rule.choice.member(&crate::model::records::of_member(member)).is_some())
+    }
+
+    /// Whether the file is right for this state of the member table.
+    pub(super) fn is_right_for(&self, changes: u64) -> bool {
+        self.right_for.is_some_and(|state| state >= changes)
+    }
+
+    /// Why the file does not follow.
+    pub(super) fn obstacle(&self) -> String {
+        let name = self.shown();
+        match (&self.held_for, &self.fault) {
+            (Some(why), _) => format!("{name} stays as it is: {why}"),
+            (None, Some(why)) => format!("{name} is not written: {why}"),
+            (None, None) => format!("{name} is being written"),
+        }
+    }
+
+    /// Path for people.
+    pub(super) fn shown(&self) -> String {
+        escape::line(self.rule.plan.path.as_os_str().as_encoded_bytes()).into_owned()
+    }
+}
+
+fn counted(members: usize) -> String {
+    if members == 1 { "1 member".to_owned() } else { format!("{members} members") }
+}

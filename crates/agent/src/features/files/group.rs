@@ -1,0 +1,295 @@
+//! The files that one service reads: those with the same `reload`. They are written together, and the service reads them
+//! once.
+//!
+//! Invariant: of a service one round at a time is under way, also while the configuration is read again.
+
+use super::file::Followed;
+use super::manifest::Record;
+use super::round::{Answer, Change, End, Round, Wish};
+use super::schedule::{Schedule, Urgency};
+use crate::config::entry::file::{FileRule, Plan};
+use crate::cx::Cx;
+use crate::cx::child::output::explained;
+use crate::cx::child::timeout::redacted;
+use crate::cx::child::{Command, log_unredacted};
+use crate::cx::ids::{ChildOwner, FileOwner};
+use crate::io::{ChildId, ChildStatus, FileId, FileOp};
+use crate::limits::{FILE_COMMAND, FILE_LOOK};
+use crate::model::contact::Doubt;
+use std::path::PathBuf;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Files with the same `reload`, or one without.
+#[derive(Debug)]
+pub(super) struct Group {
+    reader: Reader,
+    pub(super) files: Vec<Followed>,
+    schedule: Schedule,
+    running: Option<OpenRound>,
+    /// Whether the next round waits for more than its time.
+    is_held: bool,
+    /// Time at which the files are looked at, although no member has changed.
+    look: Instant,
+}
+
+/// Reader of the files of a group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reader {
+    /// The service that this command has read them.
+    Service(Text),
+    /// Whoever opens the file at this path.
+    Anybody(PathBuf),
+}
+
+impl Reader {
+    pub(super) fn of(rule: &FileRule) -> Reader {
+        match &rule.reload {
+            Some(reload) => Reader::Service(reload.clone()),
+            None => Reader::Anybody(rule.plan.path.clone()),
+        }
+    }
+}
+
+/// A round that is under way, and what it waits for.
+#[derive(Debug)]
+struct OpenRound {
+    round: Round,
+    awaited: Awaited,
+    purpose: Purpose,
+}
+
+/// Reason for a round, which decides the files that are made anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// All files, because members or settings have changed.
+    Follow,
+    /// Files that have failed or are gone.
+    Retry,
+    /// Files that are gone.
+    Look,
+}
+
+impl Purpose {
+    /// Whether this file stays as it is, also if somebody has edited it.
+    fn spares(self, file: &Followed, now: Option<&[u8]>) -> bool {
+        (self == Purpose::Look || self == Purpose::Retry && file.is_well()) && !file.needs_care(now)
+    }
+}
+
+#[derive(Debug)]
+enum Awaited {
+    Template(FileId),
+    File(FileId),
+    Command(Command),
+}
+
+impl Group {
+    /// A group without files, whose first round is due now.
+    pub(super) fn new(reader: Reader, now: Instant) -> Group {
+        let schedule = Schedule::new(now);
+        Group { reader, files: Vec::new(), schedule, running: None, is_held: false, look: now + FILE_LOOK }
+    }
+
+    pub(super) fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    /// Takes up the files of the configuration, for which a round is due now.
+    pub(super) fn restart(&mut self, files: Vec<Followed>, now: Instant) {
+        let settle = files.iter().map(|file| file.rule.settle).max();
+        self.schedule.restart(settle.unwrap_or_default(), now);
+        (self.files, self.is_held) = (files, false);
+    }
+
+    /// Whether a round is under way.
+    pub(super) fn is_busy(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn change(&mut self, urgency: Urgency, now: Instant) {
+        self.schedule.change(urgency, now);
+        self.is_held = false;
+    }
+
+    /// Lets a round that was held be tried again.
+    pub(super) fn release(&mut self) {
+        self.is_held = false;
+    }
+
+    /// Ends a command that takes too long.
+    pub(super) fn on_tick(&mut self, record: &mut Record, cx: &mut Cx<'_>) {
+        if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
+            && let Some(result) = command.on_tick(cx)
+        {
+            self.go_on(Answer::Ran(result), record, cx);
+        }
+    }
+
+    /// Begins the round that is due. `doubt` is a reason why the member table cannot be trusted.
+    pub(super) fn begin_due(&mut self, doubt: Option<Doubt>, record: &mut Record, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        let is_due = self.schedule.due().is_some_and(|due| due <= now);
+        let is_look = self.next_look().is_some_and(|look| look <= now);
+        match doubt {
+            Some((level, why)) if is_due => {
+                self.is_held = true;
+                self.files.iter_mut().for_each(|file| file.hold(level, why, cx));
+            }
+            Some(_) if is_look => self.look = now + FILE_LOOK,
+            None if is_due && self.schedule.has_news() => self.begin(Purpose::Follow, record, cx),
+            None if is_due => self.begin(Purpose::Retry, record, cx),
+            None if is_look => self.begin(Purpose::Look, record, cx),
+            _ => {}
+        }
+    }
+
+    /// Time at which the next round, or the next step to end a command is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match &self.running {
+            Some(OpenRound { awaited: Awaited::Command(command), .. }) => command.deadline(),
+            // The end of a doubt comes with an input.
+            None if !self.is_held => self.schedule.due().into_iter().chain(self.next_look()).min(),
+            _ => None,
+        }
+    }
+
+    /// The pause after one file's failure may last minutes, and must not keep another file from coming back.
+    fn next_look(&self) -> Option<Instant> {
+        (!self.schedule.has_news()).then_some(self.look)
+    }
+
+    fn begin(&mut self, purpose: Purpose, record: &mut Record, cx: &mut Cx<'_>) {
+        self.is_held = false;
+        self.look = cx.clock.now + FILE_LOOK;
+        if purpose != Purpose::Look {
+            self.schedule.begin(cx.clock.now);
+        }
+        let plan = |file: &Followed| {
+            let is_strange = !file.keeps_the_rest() && !record.has(&file.rule.plan.path);
+            Plan { is_strange, ..file.rule.plan.clone() }
+        };
+        let reload = match &self.reader {
+            Reader::Service(reload) => Some(reload.clone()),
+            Reader::Anybody(_) => None,
+        };
+        let round = Round::new(self.files.iter().map(plan), reload);
+        let running = OpenRound { round, awaited: Awaited::File(FileId(0)), purpose };
+        self.pursue(running, record, cx);
+    }
+
+    /// Handles the end of an operation on a file, if this group waits for it.
+    pub(super) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<Vec<u8>>, String>,
+        record: &mut Record,
+        cx: &mut Cx<'_>,
+    ) {
+        match &self.running {
+            Some(OpenRound { awaited: Awaited::File(awaited), .. }) if *awaited == id => {
+                self.go_on(Answer::Done(result.clone()), record, cx);
+            }
+            Some(OpenRound { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
+                let Wish::Make(path, now) = round.wish() else { return };
+                let made = match self.files.iter_mut().find(|file| file.rule.plan.path == path) {
+                    Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
+                    None => Err(FORGOTTEN.to_owned()),
+                };
+                self.go_on(Answer::Made(made), record, cx);
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles the end of a child, which may be a command of this group.
+    pub(super) fn on_child(
+        &mut self,
+        (id, status): (ChildId, &ChildStatus),
+        output: &[u8],
+        record: &mut Record,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
+            && command.id == id
+        {
+            let result = command.outcome(status).map_err(|ending| {
+                log_unredacted("a file's check or reload command", status, output, cx);
+                explained(ending, &redacted(status, output))
+            });
+            self.go_on(Answer::Ran(result), record, cx);
+        }
+    }
+
+    /// Gives the round an answer, and does what it wants next.
+    fn go_on(&mut self, answer: Answer, record: &mut Record, cx: &mut Cx<'_>) {
+        let Some(mut running) = self.running.take() else { return };
+        match running.round.answer(answer) {
+            Some(ends) => self.end(ends, running.purpose == Purpose::Look, record, cx),
+            None => self.pursue(running, record, cx),
+        }
+    }
+
+    /// Does what a round wants.
+    fn pursue(&mut self, mut running: OpenRound, record: &mut Record, cx: &mut Cx<'_>) {
+        running.awaited = match running.round.wish() {
+            Wish::Make(path, now) => {
+                let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
+                let made = match file {
+                    None => Err(FORGOTTEN.to_owned()),
+                    Some(file) if running.purpose.spares(file, now) => Ok(now.unwrap_or_default().to_vec()),
+                    Some(file) => match file.unread_template() {
+                        Some(template) => {
+                            let id = cx.owners.new_file(FileOwner::Follower);
+                            cx.out.file(id, template.to_owned(), FileOp::ReadTemplate { target: path });
+                            running.awaited = Awaited::Template(id);
+                            self.running = Some(running);
+                            return;
+                        }
+                        None => file.make(now, cx),
+                    },
+                };
+                self.running = Some(running);
+                return self.go_on(Answer::Made(made), record, cx);
+            }
+            Wish::Run(line) => {
+                Awaited::Command(Command::start(ChildOwner::Follower, &line, FILE_COMMAND, cx))
+            }
+            Wish::File(path, op) => {
+                let id = cx.owners.new_file(FileOwner::Follower);
+                cx.out.file(id, path, op);
+                Awaited::File(id)
+            }
+        };
+        self.running = Some(running);
+    }
+
+    /// Handles the end of a round. What has failed is tried again after a pause.
+    fn end(&mut self, ends: Vec<End>, is_look: bool, record: &mut Record, cx: &mut Cx<'_>) {
+        let file_of =
+            |files: &[Followed], end: &End| files.iter().position(|file| file.rule.plan.path == end.path);
+        let has_failed =
+            |end: &End| file_of(&self.files, end).is_some_and(|at| self.files[at].has_failed(end));
+        let pause = if ends.iter().any(has_failed) {
+            self.schedule.retry(cx.clock.now)
+        } else {
+            if !is_look {
+                self.schedule.succeed();
+            }
+            Duration::ZERO
+        };
+        for end in ends {
+            if end.change.is_ok() {
+                record.add(&end.path, cx);
+            }
+            if let Some(at) = file_of(&self.files, &end)
+                && !(is_look && end.change == Ok(Change::None))
+            {
+                self.files[at].end(end, pause, cx);
+            }
+        }
+    }
+}
+
+/// Why a file is not written that was taken out of the configuration during its round.
+const FORGOTTEN: &str = "it is no longer in the configuration";

@@ -1,0 +1,97 @@
+//! All groups of files, with those at work and those that are next: an input costs nothing for the others.
+//!
+//! Invariant: a group is at work, waits in the queue, is held by a doubt, or has no files.
+
+use super::file::Followed;
+use super::group::{Group, Reader};
+use super::manifest::Record;
+use crate::cx::Cx;
+use crate::limits::FILE_ROUNDS;
+use crate::model::contact::Doubt;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    all: Vec<Group>,
+    /// Places of the groups whose round is under way.
+    busy: Vec<usize>,
+    /// Places of the others, by the time of their next round.
+    queue: BTreeSet<(Instant, usize)>,
+    /// The doubt under which the queue was made.
+    doubt: Option<Doubt>,
+}
+
+impl Groups {
+    pub(super) fn files(&self) -> impl Iterator<Item = &Followed> {
+        self.all.iter().flat_map(|group| &group.files)
+    }
+
+    /// Takes all files out, until [`restart`](Groups::restart) brings them back.
+    pub(super) fn take_files(&mut self) -> impl Iterator<Item = Followed> {
+        self.all.iter_mut().flat_map(|group| std::mem::take(&mut group.files))
+    }
+
+    /// Takes up these files, for which a round is due now. The round of a group that has none any more comes to its end.
+    pub(super) fn restart(&mut self, files: Vec<Followed>, now: Instant) {
+        let mut places: BTreeMap<Reader, usize> =
+            self.all.iter().map(|group| group.reader().clone()).zip(0..).collect();
+        let mut sorted: BTreeMap<usize, Vec<Followed>> = BTreeMap::new();
+        for file in files {
+            let at = *places.entry(Reader::of(&file.rule)).or_insert_with_key(|reader| {
+                self.all.push(Group::new(reader.clone(), now));
+                self.all.len() - 1
+            });
+            sorted.entry(at).or_default().push(file);
+        }
+        for (at, files) in sorted {
+            self.all[at].restart(files, now);
+        }
+        self.all.retain(|group| group.is_busy() || !group.files.is_empty());
+        self.change(|_| {});
+    }
+
+    /// Lets each group change the time of its next round.
+    pub(super) fn change(&mut self, change: impl FnMut(&mut Group)) {
+        self.all.iter_mut().for_each(change);
+        self.busy.clear();
+        self.queue.clear();
+        (0..self.all.len()).for_each(|at| self.place(at));
+    }
+
+    /// Lets each group act whose round is under way.
+    pub(super) fn go_on(&mut self, mut act: impl FnMut(&mut Group)) {
+        for at in std::mem::take(&mut self.busy) {
+            act(&mut self.all[at]);
+            self.place(at);
+        }
+    }
+
+    /// Begins the rounds that are due, as far as there is room.
+    pub(super) fn begin_due(&mut self, doubt: Option<Doubt>, record: &mut Record, cx: &mut Cx<'_>) {
+        if std::mem::replace(&mut self.doubt, doubt) != doubt {
+            self.change(Group::release);
+        }
+        for _ in self.busy.len()..FILE_ROUNDS {
+            let Some(&(due, at)) = self.queue.first().filter(|(due, _)| *due <= cx.clock.now) else { break };
+            self.queue.remove(&(due, at));
+            self.all[at].begin_due(doubt, record, cx);
+            self.place(at);
+        }
+    }
+
+    /// Time at which the next round, if any may begin, or the next step to end a command is due.
+    pub(super) fn deadline(&self, may_begin: bool) -> Option<Instant> {
+        let next = self.queue.first().filter(|_| may_begin && self.busy.len() < FILE_ROUNDS);
+        self.busy.iter().filter_map(|at| self.all[*at].deadline()).chain(next.map(|(due, _)| *due)).min()
+    }
+
+    fn place(&mut self, at: usize) {
+        let group = &self.all[at];
+        if group.is_busy() {
+            self.busy.push(at);
+        } else if !group.files.is_empty() {
+            self.queue.extend(group.deadline().map(|due| (due, at)));
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Which files this agent has written. It keeps the list beside its snapshot, because a file that is not in it may be
+//! somebody else's, and because whoever removes the program wants to know.
+//!
+//! Invariant: no file is written before the list was read.
+
+use crate::cx::Cx;
+use crate::cx::ids::FileOwner;
+use crate::io::{Contents, FileId, FileOp};
+use crate::text::escape;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use villein_core::note::Level;
+
+/// Head of the list.
+const HEAD: &[u8] = b"# Files that villein has written\n";
+
+/// Files of this agent.
+#[derive(Debug, Default)]
+pub(super) struct Record {
+    /// The list; `None` without a snapshot.
+    path: Option<PathBuf>,
+    /// Operation for which this part waits.
+    awaited: Option<FileId>,
+    is_read: bool,
+    /// Whether files were added since the list was last handed to the disk.
+    is_behind: bool,
+    ours: BTreeSet<PathBuf>,
+}
+
+impl Record {
+    /// Begins to read the list, once.
+    pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
+        if self.is_read || self.awaited.is_some() {
+            return;
+        }
+        let snapshot = cx.config.sources.merged.snapshot_path.as_ref();
+        self.path = snapshot.map(|snapshot| {
+            let mut path = OsString::from(snapshot);
+            path.push(".files");
+            path.into()
+        });
+        match &self.path {
+            Some(path) => {
+                let id = cx.owners.new_file(FileOwner::Follower);
+                cx.out.file(id, path.clone(), FileOp::Read);
+                self.awaited = Some(id);
+            }
+            None => self.is_read = true,
+        }
+    }
+
+    /// Whether files may be written.
+    pub(super) fn is_read(&self) -> bool {
+        self.is_read
+    }
+
+    /// Handles the end of an operation, if it is one of this part.
+    pub(super) fn on_file(&mut self, id: FileId, result: &Result<Option<Vec<u8>>, String>, cx: &mut Cx<'_>) {
+        if self.awaited.take_if(|awaited| *awaited == id).is_none() {
+            return;
+        }
+        match result {
+            Ok(Some(list)) if !self.is_read => {
+                let paths = list.strip_prefix(HEAD).unwrap_or(list);
+                let lines = paths.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
+                self.ours.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
+            }
+            Ok(_) => {}
+            Err(why) => {
+                let text = format!("the list of written files is lost: {}", escape::line(why.as_bytes()));
+                cx.log(Level::Warn, "agent", &text);
+            }
+        }
+        self.is_read = true;
+        self.write(cx);
+    }
+
+    pub(super) fn has(&self, path: &Path) -> bool {
+        self.ours.contains(path)
+    }
+
+    /// Puts a file on the list. A list that cannot be written costs a needless copy later.
+    pub(super) fn add(&mut self, path: &Path, cx: &mut Cx<'_>) {
+        self.is_behind |= self.ours.insert(path.to_owned());
+        self.write(cx);
+    }
+
+    /// Writes the list, one version at a time: many new files share a few writes.
+    fn write(&mut self, cx: &mut Cx<'_>) {
+        let Some(list) = self.path.as_ref().filter(|_| self.is_behind && self.awaited.is_none()) else {
+            return;
+        };
+        self.is_behind = false;
+        let mut bytes = HEAD.to_vec();
+        for path in &self.ours {
+            bytes.extend_from_slice(path.as_os_str().as_bytes());
+            bytes.push(b'\n');
+        }
+        let id = cx.owners.new_file(FileOwner::Follower);
+        cx.out.file(id, list.clone(), FileOp::Keep(Contents(&bytes)));
+        self.awaited = Some(id);
+    }
+}

@@ -1,0 +1,245 @@
+//! Files that follow the cluster (`files` in the configuration): when each is written, and what the operator hears.
+//!
+//! The contents of a file follow from the whole member table, never from single events. [`contents`] makes it, and a
+//! [`round`] replaces it, together with the others that the same service reads. This part decides when: not before the
+//! agent has reached its cluster, not while it is cut off or leaves, and not with fewer members than the operator wants.
+//! Then the last good file stays.
+//!
+//! Invariant: after the last change of the members or a failure another round follows.
+
+pub(crate) mod departed;
+mod file;
+mod group;
+mod groups;
+mod manifest;
+pub(crate) mod round;
+mod schedule;
+
+use self::file::Followed;
+use self::groups::Groups;
+use self::manifest::Record;
+use self::schedule::Urgency;
+use crate::config::entry::file::FileRule;
+use crate::cx::Cx;
+use crate::io::{ChildId, ChildStatus, FileContents, FileId};
+use crate::limits::FILE_GLANCE;
+use crate::model::contact::Doubt;
+use crate::model::service::{self, SERVICES, State};
+use crate::model::tags::OUT;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use villein_core::member::Member;
+use villein_core::snapshot::Restored;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// All files that follow the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Follower {
+    groups: Groups,
+    record: Record,
+    /// Whether the agent runs: it has started, and does not leave.
+    is_running: bool,
+    seen: Seen,
+    /// Time of the next look at it, if it has changed.
+    glance: Option<Instant>,
+    /// Time at which the next member that has left is due to be removed from hosts files.
+    expiry: Option<Instant>,
+    lost: Arc<Lost>,
+}
+
+/// The member table as this part last saw it.
+#[derive(Debug, Default)]
+struct Seen {
+    at: Instant,
+    changes: u64,
+    failed: usize,
+    /// Hosts that take no work.
+    out: BTreeSet<Text>,
+    /// The tag with the services of each host.
+    services: BTreeMap<Text, Text>,
+}
+
+/// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
+#[derive(Debug, Default)]
+struct Lost {
+    names: BTreeSet<String>,
+    /// Time at which their cluster forgets them.
+    until: Instant,
+}
+
+impl Follower {
+    pub(crate) fn new(restored: &Restored) -> Follower {
+        let is_bare = |(name, _): &&(Text, SocketAddr)| !restored.details.contains_key(name);
+        let names = restored.failed.iter().filter(is_bare).map(|(name, _)| name.to_string()).collect();
+        Follower { lost: Lost { names, until: Instant::NEVER }.into(), ..Follower::default() }
+    }
+
+    /// Begins to write the files: the agent runs.
+    pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
+        self.is_running = true;
+        let names = self.lost.names.clone();
+        self.lost = Lost { names, until: cx.clock.now + cx.config.node.reconnect_timeout }.into();
+        self.replace(cx);
+    }
+
+    /// Begins no more rounds: the agent leaves.
+    pub(crate) fn stop(&mut self) {
+        self.is_running = false;
+    }
+
+    /// Takes up the files of the configuration after it was read. Templates are read again.
+    pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
+        let mut before: BTreeMap<PathBuf, Followed> =
+            self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
+        let mut files = Vec::new();
+        for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
+            let same = before.remove(&rule.plan.path).filter(|file| file.rule.spec == rule.spec);
+            let mut file = same.unwrap_or_else(|| Followed::new(rule, self.lost.clone()));
+            file.is_stale = true;
+            files.push(file);
+        }
+        let listed: BTreeSet<String> = files.iter().map(Followed::shown).collect();
+        cx.counters.troubles.retain(crate::model::problem::kind::FILE, |path| listed.contains(path));
+        self.groups.restart(files, cx.clock.now);
+        cx.counters.files.clear();
+        cx.counters.file_remarks.clear();
+        if self.has_files() {
+            self.record.begin(cx);
+        }
+    }
+
+    /// Begins the rounds that are due. `doubt` is a reason why the member table cannot be trusted.
+    pub(crate) fn on_tick(&mut self, doubt: Option<Doubt>, cx: &mut Cx<'_>) {
+        self.groups.go_on(|group| group.on_tick(&mut self.record, cx));
+        if self.may_begin() {
+            self.expire(cx);
+            self.look(cx);
+            self.groups.begin_due(doubt, &mut self.record, cx);
+        }
+    }
+
+    fn may_begin(&self) -> bool {
+        self.is_running && self.record.is_read()
+    }
+
+    /// Schedules the hosts files when the grace period of a member that has left is over.
+    fn expire(&mut self, cx: &Cx<'_>) {
+        if self.expiry.is_none_or(|expiry| cx.clock.now < expiry) {
+            return;
+        }
+        self.expiry = departed::next_expiry(cx);
+        self.groups.change(|group| {
+            if group.files.iter().any(|file| file.rule.omits_departed()) {
+                group.change(Urgency::Usual, cx.clock.now);
+            }
+        });
+    }
+
+    /// Looks for changes of the members.
+    fn look(&mut self, cx: &mut Cx<'_>) {
+        let (now, changes) = (cx.clock.now, cx.node.changes());
+        if self.seen.changes == changes || !self.has_files() {
+            return;
+        }
+        let glance = self.seen.at + FILE_GLANCE;
+        if now < glance {
+            self.glance = Some(glance);
+            return;
+        }
+        let failed = cx.node.stats().failed;
+        let out: BTreeSet<Text> = cx.node.tagged(OUT.as_bytes()).map(|member| member.name).collect();
+        let tag = |mut member: Member| Some((member.name, member.tags.remove(SERVICES.as_bytes())?));
+        let services: BTreeMap<Text, Text> = cx.node.tagged(SERVICES.as_bytes()).filter_map(tag).collect();
+        let has_lost = |(host, before): (&Text, &Text)| {
+            let now = services.get(host).map_or(&[][..], |tag| tag);
+            **before != *now && !well(before).is_subset(&well(now))
+        };
+        // A host that failed or was drained serves nobody, so it is not worth waiting for other changes.
+        let is_bad = failed > self.seen.failed
+            || !out.is_subset(&self.seen.out)
+            || self.seen.services.iter().any(has_lost);
+        let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
+        (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services }, None);
+        self.expiry = departed::next_expiry(cx);
+        self.groups.change(|group| group.change(urgency, now));
+    }
+
+    /// Writes the files soon that give work to this member, because another host waits for that.
+    pub(crate) fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
+        let is_behind = |file: &Followed| file.gives_work_to(member) && !file.is_right_for(cx.node.changes());
+        self.groups.change(|group| {
+            if group.files.iter().any(is_behind) {
+                group.change(Urgency::Awaited, cx.clock.now);
+            }
+        });
+    }
+
+    /// Why a file that gives work to this member has not followed this state of the member table; `None` if all have.
+    pub(crate) fn obstacle(&self, member: &Member, changes: u64, cx: &Cx<'_>) -> Option<String> {
+        if cx.config.files.is_empty() {
+            return None;
+        }
+        if !self.may_begin() {
+            return Some("its agent starts or ends".to_owned());
+        }
+        let mut files = self.groups.files();
+        files.find(|file| file.gives_work_to(member) && !file.is_right_for(changes)).map(Followed::obstacle)
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        self.groups.files().next().is_some()
+    }
+
+    /// Time at which the next round, or the next step to end a command, is due.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let may_begin = self.may_begin();
+        let own = [self.glance, self.expiry].into_iter().flatten().filter(|_| may_begin);
+        self.groups.deadline(may_begin).into_iter().chain(own).min()
+    }
+
+    /// Handles the end of an operation on a file.
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
+        self.record.on_file(id, &result, cx);
+        self.groups.go_on(|group| group.on_file(id, &result, &mut self.record, cx));
+    }
+
+    /// Handles the end of a child, which may be a command of a file.
+    pub(crate) fn on_child(&mut self, child: (ChildId, &ChildStatus), output: &[u8], cx: &mut Cx<'_>) {
+        self.groups.go_on(|group| group.on_child(child, output, &mut self.record, cx));
+    }
+}
+
+/// The services in this tag that get work.
+fn well(tag: &[u8]) -> BTreeSet<(String, u16)> {
+    let well = service::read(tag).into_iter().filter(|service| service.state == State::Well);
+    well.map(|service| (service.name, service.port)).collect()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use crate::model::host::Host;
+    use std::net::IpAddr;
+
+    /// A live member, as formats get it.
+    pub(crate) fn host(name: &str, ip: &str, tags: &[(&str, &str)]) -> Host {
+        let mut host = Host::default();
+        host.member.name = name.into();
+        host.member.addr = match ip.parse().expect("it is an address") {
+            IpAddr::V4(ip) => ip.octets().to_vec(),
+            IpAddr::V6(ip) => ip.octets().to_vec(),
+        };
+        host.member.port = 7946;
+        host.member.status = "alive".into();
+        host.member.tags = tags.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        host
+    }
+}

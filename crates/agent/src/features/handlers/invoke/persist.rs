@@ -1,0 +1,166 @@
+//! Writes down which events wait for handlers and which scripts run, so that the next agent goes on where this one ends.
+//!
+//! Decides when the events file gets a record, and when it is written anew; [`kept`] decides the format. Invariant: the
+//! driver has the record of a script's start before the script is started.
+
+use crate::config::entry::handler::Handler;
+use crate::cx::Cx;
+use crate::features::handlers::events_file::{self, Mark, Record};
+use crate::features::handlers::script::Job;
+use crate::io::{ChildId, Process};
+use crate::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
+use std::collections::BTreeSet;
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// Writer of the events file.
+#[derive(Debug)]
+pub(super) struct Keeper {
+    mark: Mark,
+    state: State,
+    /// Records that the driver does not have yet.
+    records: Vec<u8>,
+    /// Handlers that the file names.
+    named: BTreeSet<u64>,
+    /// Bytes of the file, and how many it had when it was last written anew.
+    size: usize,
+    base: usize,
+    /// Time of the last failure.
+    failed: Option<Instant>,
+}
+
+#[derive(Debug)]
+enum State {
+    /// There is no file.
+    Absent,
+    Open,
+    /// The file cannot be written; the time of the next attempt.
+    Failed(Instant),
+}
+
+impl Keeper {
+    /// Makes a keeper that keeps nothing until there is a file.
+    pub(super) fn new(seed: [u8; 32]) -> Keeper {
+        let mark = std::array::from_fn(|at| seed[at]);
+        Keeper {
+            mark,
+            state: State::Absent,
+            records: Vec::new(),
+            named: BTreeSet::new(),
+            size: 0,
+            base: 0,
+            failed: None,
+        }
+    }
+
+    /// Records an event that waits for these handlers, or waits in another form than before.
+    pub(super) fn event<'a>(
+        &mut self,
+        (number, interrupted): (u64, u8),
+        job: &Job,
+        lanes: impl Iterator<Item = (u64, &'a Handler)>,
+    ) {
+        if !self.is_open() {
+            return;
+        }
+        let mut numbers = Vec::new();
+        for (lane, handler) in lanes {
+            numbers.push(lane);
+            if self.named.insert(lane) {
+                let filter = handler.filter.words().collect::<Vec<_>>().join(&b","[..]).into();
+                self.put(&Record::Handler { lane, filter, command: Text::from(&handler.command[..]) });
+            }
+        }
+        let (values, stdin) = (job.values(), &job.stdin()[..]);
+        self.put(&Record::Event { number, lanes: numbers, interrupted, kind: job.kind, values, stdin });
+    }
+
+    /// Records that a script is about to start, or runs as a process that an earlier agent has started.
+    pub(super) fn started(
+        &mut self,
+        number: u64,
+        lane: u64,
+        ChildId(child): ChildId,
+        process: Option<&Process>,
+    ) {
+        self.put(&Record::Started { number, lane, child });
+        if let Some(process) = process {
+            self.put(&Record::Runs { child, process: process.clone() });
+        }
+    }
+
+    /// Records that a handler no longer waits for an event.
+    pub(super) fn done(&mut self, number: u64, lane: u64) {
+        self.put(&Record::Done { number, lane });
+    }
+
+    fn put(&mut self, record: &Record<'_>) {
+        if self.is_open() {
+            events_file::put(self.mark, record, &mut self.records);
+        }
+    }
+
+    /// Gives the driver all records, before it starts this child if there is one; with whether the child has to prove that
+    /// it came to its end.
+    pub(super) fn hand_over(&mut self, child: Option<(ChildId, bool)>, cx: &mut Cx<'_>) {
+        if !self.records.is_empty() {
+            cx.out.keep(child, &self.records);
+            self.size += self.records.len();
+            self.records.clear();
+        }
+    }
+
+    /// Whether there is a file, and it can be written.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.state, State::Open)
+    }
+
+    /// Whether the file should be written anew: most of it may be out of date, or it could not be written for a while.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        match self.state {
+            State::Absent => false,
+            State::Open => self.size + self.records.len() > 2 * self.base + EVENTS_FILE_DEAD,
+            State::Failed(next) => next <= now,
+        }
+    }
+
+    /// Begins a new file; the records that follow are all that it has.
+    pub(super) fn begin(&mut self) {
+        self.state = State::Open;
+        self.records = events_file::header(self.mark);
+        self.named.clear();
+    }
+
+    /// Replaces the file with the records since [`begin`](Keeper::begin).
+    pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
+        if self.records.len() > EVENTS_FILE_BYTES {
+            self.on_failed("there are too many", cx);
+            self.records = events_file::header(self.mark);
+        }
+        cx.out.keep_only(&self.records);
+        (self.size, self.base) = (self.records.len(), self.records.len());
+        self.records = Vec::new();
+    }
+
+    /// Empties the file, because nothing waits and no script runs.
+    pub(super) fn clear(&mut self, cx: &mut Cx<'_>) {
+        let is_empty = self.size + self.records.len() <= events_file::header(self.mark).len();
+        if !is_empty && self.is_open() {
+            self.begin();
+            self.replace(cx);
+        }
+    }
+
+    /// Keeps nothing for a while, because the file cannot be written. Of several failures in a row the first is logged.
+    pub(super) fn on_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if self.failed.replace(now).is_none_or(|before| now > before + EVENTS_FILE_RETRY * 2) {
+            let text = format!("events that wait for handlers would not survive a restart: {why}");
+            cx.log(Level::Warn, "agent", &text);
+        }
+        cx.counters.troubles.not_written("the events file", why, now);
+        self.state = State::Failed(now + EVENTS_FILE_RETRY);
+        self.records.clear();
+    }
+}

@@ -1,0 +1,188 @@
+//! Takes over the events and scripts that an earlier agent has left to its handlers.
+//!
+//! Decides which handler gets them, and what happens to an event whose script may have been interrupted. Serf and
+//! release 0.1.0 do not know the file: if one of them has run later events meanwhile, the old ones must not follow those.
+//! Invariant: each event goes on waiting, runs, or is named in the log.
+
+use super::Invoker;
+use super::queue::Waiting;
+use super::run::Run;
+use crate::config::entry::handler::Handler;
+use crate::cx::Cx;
+use crate::cx::ids::ChildOwner;
+use crate::features::handlers::events_file::{self, Kept, Script};
+use crate::io::Process;
+use crate::limits::HANDLER_INTERRUPTIONS;
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use villein_core::note::Level;
+
+impl Invoker {
+    /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
+    /// each handler gets the events that waited for it, before later ones.
+    pub(crate) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
+        let Kept { handlers, events, is_damaged, heard } = Kept::parse(file);
+        let is_overtaken = heard.is_some_and(|heard| heard < last_event(cx));
+        if is_damaged {
+            let text = "the events file was damaged: events that waited for handlers may be missing";
+            cx.log(Level::Warn, "agent", text);
+        }
+        let places = self.places(&handlers);
+        let (mut unanswered, mut overtaken) = (Vec::new(), Vec::new());
+        let mut unwanted: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+        let (mut last, mut count) = (None, 0);
+        for ((old, lane), pending) in events {
+            if last.replace(old) != Some(old) {
+                self.next_number += 1;
+            }
+            let place = places.get(&lane).copied();
+            let title = pending.job.title();
+            let (number, job) = (self.next_number, pending.job);
+            let event = Waiting { number, place: place.unwrap_or(0), job, interrupted: pending.interrupted };
+            match (pending.script, place, handlers.get(&lane)) {
+                (Script::Runs(_, process), _, Some(before)) => {
+                    self.take_over((place, before), event, process, cx);
+                }
+                _ if event.job.is_query() => unanswered.push(title),
+                _ if is_overtaken => overtaken.push(title),
+                (_, Some(place), _) => {
+                    count += 1;
+                    self.push(place, event, cx);
+                }
+                _ => unwanted.entry(lane).or_default().push(title),
+            }
+        }
+        if count > 0 {
+            let text = format!("events that waited for handlers when the last agent ended: {count}");
+            cx.log(Level::Info, "agent", &text);
+        }
+        if !unanswered.is_empty() {
+            let text = format!("nobody waits any more for the answers to: {}", unanswered.join(", "));
+            cx.log(Level::Warn, "agent", &text);
+        }
+        if !overtaken.is_empty() {
+            overtaken.dedup();
+            let events = overtaken.join(", ");
+            let text = format!(
+                "an older agent has run later events meanwhile, so these do not run any more: {events}"
+            );
+            cx.log(Level::Warn, "agent", &text);
+        }
+        for (lane, events) in unwanted {
+            let command = handlers.get(&lane).map(|handler| escape::line(&handler.command));
+            let (command, events) = (command.unwrap_or_default(), events.join(", "));
+            let text =
+                format!("Script '{command}' is no event handler any more, dropping its events: {events}");
+            cx.log(Level::Warn, "agent", &text);
+        }
+        self.keep_all(cx);
+        self.go_on(cx);
+    }
+
+    /// Places of the handlers of an earlier agent among those of this one: those of the same filter and command, and then
+    /// each other one of the same filter, as after a reload.
+    fn places(&self, before: &BTreeMap<u64, Handler>) -> BTreeMap<u64, usize> {
+        let mut places = BTreeMap::new();
+        for needs_command in [true, false] {
+            for (place, lane) in self.lanes.iter().enumerate() {
+                let is_it = |handler: &Handler| {
+                    if needs_command { lane.is_for(handler) } else { lane.has_filter_of(handler) }
+                };
+                let is_free = !places.values().any(|taken| *taken == place);
+                let mut free = before.iter().filter(|(number, _)| !places.contains_key(*number));
+                if let Some((&number, _)) = free.find(|(_, handler)| is_free && is_it(handler)) {
+                    places.insert(number, place);
+                }
+            }
+        }
+        places
+    }
+
+    /// Waits for the script of an earlier agent, which belongs to the handler in this place, or else to one that is gone.
+    fn take_over(
+        &mut self,
+        (place, before): (Option<usize>, &Handler),
+        event: Waiting,
+        process: Process,
+        cx: &mut Cx<'_>,
+    ) {
+        let lane = if let Some(place) = place {
+            let lane = &mut self.lanes[place];
+            lane.adopt();
+            (lane.id, lane.handler.clone())
+        } else {
+            self.next_lane += 1;
+            (self.next_lane - 1, Arc::new(before.clone()))
+        };
+        let id = cx.owners.new_child(ChildOwner::Handlers);
+        cx.out.adopt(id, process.clone());
+        self.runs.insert(id, Run::new(lane, event, Some(process), cx.clock.now));
+    }
+
+    /// Handles a script of an earlier agent that no longer runs, and that nobody has seen end.
+    pub(super) fn on_interrupted(&mut self, run: Run, cx: &mut Cx<'_>) {
+        let Run { lane, handler, mut event, .. } = run;
+        event.interrupted = event.interrupted.saturating_add(1);
+        let (command, title) = (escape::line(&handler.command), event.job.title());
+        let was = format!("Script '{command}' was running for '{title}' when the last agent ended");
+        let place = self.lanes.iter_mut().find(|other| other.id == lane);
+        if let Some(lane) = place {
+            lane.on_gone();
+            if handler.again && !event.job.is_query() && event.interrupted < HANDLER_INTERRUPTIONS {
+                cx.log(Level::Info, "agent", &format!("{was}, and runs again"));
+                let handlers = [(lane.id, &*lane.handler)].into_iter();
+                self.keeper.event((event.number, event.interrupted), &event.job, handlers);
+                lane.put_back(event);
+                return;
+            }
+        }
+        self.keeper.done(event.number, lane);
+        let text = format!("{was}, and may not have come to its end; it does not run again");
+        cx.log(Level::Warn, "agent", &text);
+    }
+
+    /// Writes the events file anew.
+    pub(super) fn keep_all(&mut self, cx: &mut Cx<'_>) {
+        self.keeper.begin();
+        let running = self.runs.values().map(|run| ((run.lane, &run.handler), &run.event));
+        let waiting = self
+            .lanes
+            .iter()
+            .flat_map(|lane| lane.waiting().map(move |waiting| ((lane.id, &lane.handler), waiting)));
+        let mut all: Vec<_> = running.chain(waiting).collect();
+        all.sort_by_key(|(_, event)| event.number);
+        // Handlers that wait for the same event share its bytes.
+        let is_same = |one: &Waiting, other: &Waiting| {
+            (one.number, one.interrupted) == (other.number, other.interrupted)
+                && Arc::ptr_eq(one.job.stdin(), other.job.stdin())
+        };
+        for same in all.chunk_by(|(_, one), (_, other)| is_same(one, other)) {
+            let (_, event) = same[0];
+            let lanes = same.iter().map(|((lane, handler), _)| (*lane, &***handler));
+            self.keeper.event((event.number, event.interrupted), &event.job, lanes);
+        }
+        for (id, run) in &self.runs {
+            self.keeper.started(run.event.number, run.lane, *id, run.process.as_ref());
+        }
+        self.keeper.replace(cx);
+    }
+
+    /// Says in the events file how far this agent has come, if it leaves anything to the next one.
+    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+        if self.lanes.iter().any(|lane| lane.first().is_some()) {
+            self.keeper.done(last_event(cx), events_file::END);
+            self.keeper.hand_over(None, cx);
+        }
+    }
+
+    /// Handles a failure to write the events file.
+    pub(crate) fn on_keep_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
+        self.keeper.on_failed(why, cx);
+    }
+}
+
+/// Lamport time of the last event that the node has heard of, in this life or by its snapshot.
+fn last_event(cx: &Cx<'_>) -> u64 {
+    cx.node.stats().event_time.saturating_sub(1)
+}

@@ -1,0 +1,141 @@
+//! What the other crates of this workspace use. It is outside the compatibility promise, and may change in any release.
+//!
+//! The paths are those of the source tree.
+
+pub mod config {
+    pub mod entry {
+        pub mod check {
+            pub use crate::config::entry::check::*;
+        }
+
+        pub mod exec {
+            pub use crate::config::entry::exec::*;
+        }
+
+        pub mod file {
+            pub use crate::config::entry::file::*;
+        }
+
+        pub mod handler {
+            pub use crate::config::entry::handler::*;
+        }
+
+        pub mod join {
+            pub use crate::config::entry::join::*;
+        }
+    }
+
+    pub mod lint {
+        pub use crate::config::lint::*;
+
+        pub mod address {
+            pub use crate::config::lint::address::*;
+        }
+
+        pub mod command {
+            pub use crate::config::lint::command::*;
+        }
+
+        pub mod expression {
+            pub use crate::config::lint::expression::*;
+        }
+
+        pub mod name {
+            pub use crate::config::lint::name::*;
+        }
+
+        pub mod shebang {
+            pub use crate::config::lint::shebang::*;
+        }
+    }
+}
+
+pub mod cx {
+    pub mod child {
+        pub mod timeout {
+            pub use crate::cx::child::timeout::*;
+        }
+    }
+}
+
+pub mod features {
+    pub mod duties {
+        pub mod guard {
+            pub use crate::features::duties::guard::*;
+        }
+
+        pub mod supervisor {
+            pub use crate::features::duties::supervisor::*;
+        }
+    }
+
+    pub mod files {
+        pub mod round {
+            pub use crate::features::files::round::*;
+        }
+    }
+
+    pub mod handlers {
+        pub mod events_file {
+            pub use crate::features::handlers::events_file::*;
+        }
+    }
+}
+
+pub mod model {
+    pub mod drain {
+        pub use crate::model::drain::*;
+    }
+
+    pub mod host {
+        pub use crate::model::host::*;
+    }
+
+    pub mod service {
+        pub use crate::model::service::*;
+
+        pub mod instance {
+            pub use crate::model::service::instance::*;
+        }
+    }
+
+    pub mod tags {
+        pub use crate::model::tags::*;
+    }
+}
+
+pub mod ops {
+    pub mod status {
+        pub use crate::ops::status::*;
+    }
+}
+
+pub mod render {
+    pub use crate::render::*;
+
+    pub mod members {
+        pub use crate::render::members::*;
+    }
+
+    pub mod selector {
+        pub use crate::render::selector::*;
+    }
+
+    pub mod template {
+        pub use crate::render::template::*;
+    }
+}
+
+pub mod text {
+    pub mod escape {
+        pub use crate::text::escape::*;
+    }
+
+    pub mod gojson {
+        pub use crate::text::gojson::*;
+    }
+
+    pub mod time {
+        pub use crate::text::time::*;
+    }
+}

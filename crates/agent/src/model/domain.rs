@@ -1,0 +1,84 @@
+//! The domain below which members have names.
+//!
+//! Invariant: two labels of any length fit before it, so every name of a member or a tag is a valid one.
+
+use crate::features::dns::message::LABEL;
+use std::fmt;
+
+/// Longest domain: a name has 253 characters at most (RFC 1035), and two labels with their dots take 128 of them.
+const LONGEST: usize = 125;
+
+/// A domain, in lower case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Domain(Vec<Box<[u8]>>);
+
+impl Domain {
+    /// Reads a domain, with or without a dot at its end. `Err` says what is wrong with it.
+    pub(crate) fn parse(text: &str) -> Result<Domain, String> {
+        let text = text.trim();
+        let plain = text.strip_suffix('.').unwrap_or(text).to_lowercase();
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        let is_label = |label: &str| is_label(label.as_bytes()) && label.bytes().all(is_plain);
+        if !plain.split('.').all(is_label) {
+            return Err(format!(
+                "'{}' is no domain: letters, digits and '-' between dots make one, such as cluster.internal",
+                text.escape_debug()
+            ));
+        }
+        if plain.len() > LONGEST {
+            return Err(format!("the domain has {} characters, at most {LONGEST} are possible", plain.len()));
+        }
+        Ok(Domain(plain.split('.').map(|label| label.as_bytes().into()).collect()))
+    }
+
+    /// Labels of the domain, the first one first.
+    pub(crate) fn labels(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(|label| &**label)
+    }
+
+    /// Labels of a name that stand before the domain; `None` if the name is not in the domain.
+    pub(crate) fn strip<'n, 'a>(&self, name: &'n [&'a [u8]]) -> Option<&'n [&'a [u8]]> {
+        let (before, end) = name.split_at(name.len().checked_sub(self.0.len())?);
+        end.iter().zip(&self.0).all(|(label, own)| label.eq_ignore_ascii_case(own)).then_some(before)
+    }
+}
+
+/// Shows the domain without a dot at its end.
+impl fmt::Display for Domain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let labels: Vec<_> = self.labels().map(String::from_utf8_lossy).collect();
+        f.write_str(&labels.join("."))
+    }
+}
+
+/// Whether these bytes can be one part of a name.
+pub(crate) fn is_label(bytes: &[u8]) -> bool {
+    (1..=LABEL).contains(&bytes.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_can_be_a_domain() {
+        for (text, labels) in [
+            ("cluster.internal", Some(2)),
+            (" Cluster.Internal. ", Some(2)),
+            ("lan", Some(1)),
+            ("", None),
+            (".", None),
+            ("a..b", None),
+            ("a b", None),
+            ("täst", None),
+        ] {
+            let parsed = Domain::parse(text).ok();
+            assert_eq!(parsed.as_ref().map(|domain| domain.labels().count()), labels, "{text:?}");
+            let shown = parsed.map_or_else(String::new, |domain| domain.to_string());
+            assert!(shown.is_empty() || text.to_lowercase().contains(&shown), "{shown}");
+        }
+        let long = |labels: usize| vec!["a".repeat(24); labels].join(".");
+        assert!(Domain::parse(&long(5)).is_ok());
+        assert!(Domain::parse(&long(6)).is_err_and(|why| why.contains("149 characters")));
+    }
+}

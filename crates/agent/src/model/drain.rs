@@ -1,0 +1,79 @@
+//! How a drain is written into the tag and the snapshot: `drained`, or `drained until 2026-12-31 23:59:59 UTC`.
+
+use crate::text::time::{civil_date, days_to};
+use std::fmt;
+
+const DAY: i64 = 24 * 3600;
+
+/// A drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Drained {
+    /// Its end, in seconds since 1970-01-01 00:00 UTC; `None` if an operator ends it.
+    pub(crate) until: Option<i64>,
+}
+
+impl fmt::Display for Drained {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(until) = self.until else { return f.write_str("drained") };
+        let ((year, month, day), second) = (civil_date(until.div_euclid(DAY)), until.rem_euclid(DAY));
+        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        write!(f, "drained until {year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    }
+}
+
+impl Drained {
+    /// Reads the first reason of a tag. `None` if it is no drain.
+    pub(crate) fn read(text: &str) -> Option<Drained> {
+        let first = text.split("; ").next()?;
+        if first == "drained" {
+            return Some(Drained { until: None });
+        }
+        let (date, time) = first.strip_prefix("drained until ")?.strip_suffix(" UTC")?.split_once(' ')?;
+        let [year, month, day] = numbers(date, '-')?;
+        let [hour, minute, second] = numbers(time, ':')?;
+        let is_date = (1..=12).contains(&month) && (1..=31).contains(&day) && (1970..=9999).contains(&year);
+        let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0..60).contains(&second);
+        let until = days_to(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
+        (is_date && is_time).then_some(Drained { until: Some(until) })
+    }
+}
+
+fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
+    let numbers: Option<Vec<i64>> = text.split(separator).map(|part| part.parse().ok()).collect();
+    numbers?.try_into().ok()
+}
+
+/// Whether a value of the tag [`OUT`] says that an operator has drained the host.
+pub fn is_drain(why: &str) -> bool {
+    Drained::read(why).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_drain_is_written_for_people() {
+        let until = Drained { until: Some(1_798_761_599) };
+        assert_eq!(until.to_string(), "drained until 2026-12-31 23:59:59 UTC");
+        assert_eq!(Drained::read("drained; check web fails"), Some(Drained { until: None }));
+        for other in [
+            "",
+            "check web fails",
+            "drained until",
+            "drained until 2026-13-01 00:00:00 UTC",
+            "drained until x",
+        ] {
+            assert_eq!(Drained::read(other), None, "{other}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_written_is_read(until in 0_i64..250_000_000_000) {
+            let drained = Drained { until: Some(until) };
+            prop_assert_eq!(Drained::read(&drained.to_string()), Some(drained));
+        }
+    }
+}

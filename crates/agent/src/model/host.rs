@@ -1,0 +1,100 @@
+//! A member as files, templates and names show it.
+
+use crate::model::tags::OUT;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use villein_core::Node;
+use villein_core::member::Member as NodeMember;
+use villein_core::text::Text;
+use villein_rpc::response::Member;
+
+use crate::model::records;
+
+/// A member, and the distance to it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Host {
+    /// The member.
+    pub member: Member,
+    /// Estimated round trip in milliseconds from the agent that renders, if it is known.
+    pub rtt_ms: Option<f64>,
+}
+
+impl Host {
+    /// The member as this node sees it.
+    pub(crate) fn of(member: &NodeMember, node: &Node) -> Host {
+        Host { member: records::of_member(member), rtt_ms: Host::distance(&member.name, node) }
+    }
+
+    /// Estimated round trip from this node to a member, in milliseconds.
+    pub(crate) fn distance(name: &[u8], node: &Node) -> Option<f64> {
+        Some(node.coordinate(node.name())?.distance(node.coordinate(name)?).as_secs_f64() * 1000.0)
+    }
+
+    /// Address of the member; `None` if it announced none that is valid.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.member.ip()
+    }
+
+    /// Name of the member. Bytes that are not UTF-8 become U+FFFD.
+    pub fn name(&self) -> String {
+        self.member.name.to_string()
+    }
+
+    /// Whether the member should get work: nobody has drained it, and its checks succeed.
+    pub fn takes_work(&self) -> bool {
+        !self.member.tags.contains_key(&Text::from(OUT))
+    }
+
+    /// Whether the name or a tag has a control character, which could end a line or begin another one.
+    pub fn has_control_characters(&self) -> bool {
+        let is_plain = |text: &Text| !text.to_string().chars().any(char::is_control);
+        let tags = &self.member.tags;
+        !(is_plain(&self.member.name) && tags.iter().all(|(name, value)| is_plain(name) && is_plain(value)))
+    }
+}
+
+/// Distances in a file. They are measured all the time and never twice the same, so a file keeps each one until it is
+/// wrong by half: a service need not read it again for less.
+#[derive(Debug, Default)]
+pub(crate) struct Distances(BTreeMap<Text, f64>);
+
+impl Distances {
+    /// Gives members the distances that they had before, if these are still about right.
+    pub(crate) fn steady<'a>(&mut self, members: impl IntoIterator<Item = &'a mut Host>) {
+        let before = std::mem::take(&mut self.0);
+        for host in members {
+            let Some(now) = host.rtt_ms else { continue };
+            let is_alike = |before: &&f64| {
+                let (less, more) = (before.min(now), before.max(now));
+                more <= 2.0 * less || more - less <= ALIKE
+            };
+            let shown = before.get(&host.member.name).filter(is_alike).copied().unwrap_or(now);
+            host.rtt_ms = Some(shown);
+            self.0.insert(host.member.name.clone(), shown);
+        }
+    }
+}
+
+/// Difference of two distances, in milliseconds, that nobody has to know.
+const ALIKE: f64 = 0.5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_distance_stays_until_it_is_wrong() {
+        let mut distances = Distances::default();
+        for (measured, shown) in [
+            (None, None),
+            (Some(4.0), Some(4.0)),
+            (Some(7.9), Some(4.0)),
+            (Some(9.0), Some(9.0)),
+            (Some(4.4), Some(4.4)),
+        ] {
+            let mut members = [Host { rtt_ms: measured, ..Host::default() }];
+            distances.steady(&mut members);
+            assert_eq!(members[0].rtt_ms, shown);
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Plain values that several layers share: tags, drains, services, findings, and messages between agents.
+//!
+//! Nothing here knows the configuration or emits an action.
+
+pub(crate) mod contact;
+pub(crate) mod domain;
+pub(crate) mod drain;
+pub(crate) mod filter;
+pub(crate) mod host;
+pub(crate) mod peer;
+pub(crate) mod problem;
+pub(crate) mod records;
+pub(crate) mod service;
+pub(crate) mod shutdown;
+pub(crate) mod tags;

@@ -1,0 +1,292 @@
+//! Messages of two agents in a call: about commands (`exec`), the network between them (`doctor`), leases, and failures
+//! (`why`).
+//! The encoding is postcard: a new message stands at the end of its enum, and a new field needs a new message.
+
+use crate::io::{ChildStatus, raw};
+use crate::model::problem::Finding;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use villein_core::text::Text;
+use villein_core::wire::native;
+
+/// A message in a call.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Words<'a> {
+    /// Run this command. The first message of the agent that asks.
+    Run(#[serde(borrow)] Request<'a>),
+    /// End the command.
+    Stop,
+    /// Send the next part of the output.
+    GoOn,
+    /// The command is not run, for this reason.
+    Refused(&'a str),
+    /// A part of the output. Without an end, more follows when the agent that asks says so.
+    Output {
+        /// Pieces in their order.
+        #[serde(borrow)]
+        pieces: Vec<Piece<'a>>,
+        /// How the command ended, if this is all of its output.
+        end: Option<ChildStatus>,
+    },
+    /// Test the network between the two agents, and say what is wrong on your side.
+    Examine(#[serde(borrow)] Examine<'a>),
+    /// Pass a question on to this node, and its answer back.
+    PassOn {
+        /// Name of the node.
+        node: &'a [u8],
+        /// The question.
+        question: Examine<'a>,
+    },
+    /// The answer to such a question.
+    Examined(Examined),
+    /// Shows that a connection can be made, for the test with this number.
+    Greet(u64),
+    /// A message about leases, in a datagram.
+    Lease {
+        /// Name of the node that sends it.
+        from: &'a [u8],
+        /// The message (`villein_core::lease`).
+        #[serde(serialize_with = "raw")]
+        message: &'a [u8],
+    },
+    /// Tell what you know of leases, as a voter.
+    ListLeases,
+    /// The answer; nothing from a node that does not vote.
+    Leases(Option<KnownLeases>),
+    /// Say what you saw and heard of failures of this node.
+    Recall {
+        /// Name of the node.
+        node: &'a [u8],
+    },
+    /// The answer to such a question.
+    Recalled(Recalled),
+    /// Say when your files and your names have followed what this node says of its work. Only for members that
+    /// [can](villein_core::member::Versions::can_heed).
+    Heed {
+        /// Name of the node.
+        node: &'a [u8],
+        /// Why it takes no work; `None` if it does.
+        out: Option<&'a [u8]>,
+        /// The tag with its services.
+        services: Option<&'a [u8]>,
+    },
+    /// What still hinders that; `None` when it is done.
+    Heeded(Option<&'a str>),
+    /// Duties of a host, in a datagram to a voter. Like the next two, only for members that can heed.
+    Offers {
+        /// Name of the host.
+        from: &'a [u8],
+        /// Checksum of all its offers. Datagrams with the same one add up.
+        sum: u32,
+        /// Some of them.
+        offers: Vec<Offer>,
+    },
+    /// Tell what you know of leases and offers, as a voter.
+    ListDuties,
+    /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](Words::Leases).
+    Duties(KnownLeases, Vec<(Text, Offer)>),
+    /// Say what is wrong on your host. Only for members that can heed.
+    Report {
+        /// Whether the state of all checks, files and duties is wanted too.
+        has_details: bool,
+    },
+    /// The answer to that.
+    Reported(Box<Report>),
+}
+
+/// A duty in the configuration of a host, or a lock that is stuck there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) name: Text,
+    /// Why the host cannot do it or end it; empty if it can.
+    pub(crate) why: Text,
+    /// Whether the host keeps it until an operator helps.
+    pub(crate) is_stuck: bool,
+}
+
+/// Knowledge of a voter about all leases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownLeases {
+    /// Fingerprint of its list of voters.
+    pub(crate) list: u64,
+    /// Whether it has just started and does not vote yet.
+    pub(crate) abstains: bool,
+    pub(crate) leases: Vec<KnownLease>,
+}
+
+/// Knowledge of a voter about a lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownLease {
+    pub(crate) name: Text,
+    /// Holders, each with the number of its lease and the seconds since it began.
+    pub(crate) holders: Vec<(Text, u64, u64)>,
+    /// Hosts that wait, the next one first.
+    pub(crate) waiting: Vec<Text>,
+}
+
+/// Observations of an agent about a node's failures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Recalled {
+    /// Number of times that the node was called failed in the last day.
+    pub(crate) failures: u32,
+    /// Names of nodes, what they saw, and how many milliseconds ago.
+    pub(crate) traces: Vec<(Vec<u8>, Sight, u64)>,
+}
+
+/// Something that a node sees of a member, or hears of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Sight {
+    /// The last packet from it.
+    Heard,
+    /// It answers no pings, over other members neither, and makes no connection.
+    Silent,
+    /// Its host says that nothing listens at its address.
+    Refusing,
+    /// It answers over TCP only.
+    OnlyTcp,
+    /// It answers only over other members.
+    Relayed,
+    /// A message says that the node accuses it; only that node knows the evidence.
+    Accused,
+    /// Another member's state says that it is gone.
+    Told,
+    /// The node calls it failed.
+    CalledFailed,
+    /// It says itself that it is there.
+    Back,
+}
+
+impl Sight {
+    /// Whether the node suspects the member or calls it failed.
+    pub(crate) fn accuses(self) -> bool {
+        matches!(self, Sight::Silent | Sight::Refusing | Sight::Accused | Sight::Told | Sight::CalledFailed)
+    }
+
+    /// Whether the node found it out itself.
+    pub(crate) fn is_found(self) -> bool {
+        matches!(self, Sight::Silent | Sight::Refusing | Sight::OnlyTcp | Sight::Relayed)
+    }
+
+    /// Word for programs.
+    pub(crate) fn kind(self) -> &'static str {
+        match self {
+            Sight::Heard => "heard",
+            Sight::Silent => "silent",
+            Sight::Refusing => "refusing",
+            Sight::OnlyTcp => "only-tcp",
+            Sight::Relayed => "relayed",
+            Sight::Accused => "accused",
+            Sight::Told => "told",
+            Sight::CalledFailed => "failed",
+            Sight::Back => "back",
+        }
+    }
+
+    /// Rest of a sentence that begins with the name of the node.
+    pub(crate) fn told(self) -> &'static str {
+        match self {
+            Sight::Heard => "got the last packet from it",
+            Sight::Silent => {
+                "accused it: no answer to pings, neither directly nor over other members nor over TCP"
+            }
+            Sight::Refusing => "accused it: its host says that no agent listens there",
+            Sight::OnlyTcp => "reached it over TCP, but got no answer over UDP",
+            Sight::Relayed => "reached it only over other members",
+            Sight::Accused => "accused it",
+            Sight::Told => "heard from another member that it was gone",
+            Sight::CalledFailed => "called it failed",
+            Sight::Back => "said itself that it was there",
+        }
+    }
+}
+
+/// Question of an agent that looks for what is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Examine<'a> {
+    /// Name of the node that is asked.
+    pub(crate) node: &'a [u8],
+    /// Name of the node that asks, and is to get packets too.
+    pub(crate) from: &'a [u8],
+    /// Number of the test, which its packets carry.
+    pub(crate) test: u64,
+}
+
+/// Findings of the other agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Examined {
+    /// Packets that arrived, and the address from which they came.
+    pub(crate) got: Got,
+    /// Why no connection could be made to the agent that asks.
+    pub(crate) unconnected: Option<String>,
+    /// Time of day there, in seconds since 1970.
+    pub(crate) unix_seconds: i64,
+    /// Faults of its own host, each with the remedy.
+    pub(crate) own: Vec<(String, String)>,
+}
+
+/// Packets of a test that have arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Got {
+    pub(crate) small: u8,
+    pub(crate) large: u8,
+    /// Highest number of a small packet that has arrived. So many were sent at least.
+    pub(crate) last: u8,
+    pub(crate) from: Option<SocketAddr>,
+}
+
+/// A command that another agent is to run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Request<'a> {
+    /// Name of the node that is meant; another one may have its address now.
+    pub(crate) node: &'a [u8],
+    /// Name of the node that asks.
+    pub(crate) from: &'a [u8],
+    /// User who asks, as the client says.
+    pub(crate) user: &'a [u8],
+    /// The program and its arguments.
+    pub(crate) command: Vec<&'a [u8]>,
+    /// Standard input of the command.
+    #[serde(serialize_with = "raw")]
+    pub(crate) input: &'a [u8],
+}
+
+/// Successive bytes of an output.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Piece<'a> {
+    /// Whether they belong to standard error.
+    pub(crate) is_error: bool,
+    /// Bytes before these that were left out.
+    pub(crate) skipped: u64,
+    #[serde(serialize_with = "raw")]
+    pub(crate) bytes: &'a [u8],
+}
+
+impl Words<'_> {
+    pub(crate) fn encode(&self) -> Box<[u8]> {
+        let mut bytes = Vec::new();
+        native::append(self, &mut bytes);
+        bytes.into()
+    }
+
+    /// Decodes a message; `None` if it is none that this release knows.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Words<'_>> {
+        postcard::from_bytes(bytes).ok()
+    }
+}
+
+/// The report of an agent about its host. A new field needs a new message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) version: String,
+    /// Its time of day, in seconds since 1970.
+    pub(crate) unix_seconds: i64,
+    pub(crate) findings: Vec<Finding>,
+    /// Seconds since it was drained.
+    pub(crate) drained: Option<u64>,
+    /// The same for each of its services that is drained.
+    pub(crate) drained_services: Vec<(String, u64)>,
+    /// Its knowledge as a voter, and the offers of hosts.
+    pub(crate) voter: Option<(KnownLeases, Vec<(Text, Offer)>)>,
+    /// State of its checks, files and duties, if that was asked for: title, name, text.
+    pub(crate) details: Vec<(String, String, String)>,
+}

@@ -1,0 +1,185 @@
+//! A finding: one thing that is wrong, or worth knowing, in the words that every command and the page use.
+
+use crate::limits::{FINDING_NAMES, FINDING_TEXT};
+use crate::text::time::span;
+use serde::{Deserialize, Serialize};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+
+/// Kinds of findings. They travel as words, so that a later release can add some.
+pub(crate) mod kind {
+    pub(crate) const CHECK: &str = "check";
+    pub(crate) const DUTY: &str = "duty";
+    pub(crate) const FILE: &str = "file";
+    pub(crate) const HANDLER: &str = "handler";
+    pub(crate) const KEY: &str = "key";
+    pub(crate) const OVERLOAD: &str = "overload";
+    pub(crate) const PORT: &str = "port";
+    pub(crate) const SERVICE: &str = "service";
+    pub(crate) const SETTINGS: &str = "settings";
+    pub(crate) const STUCK: &str = "stuck";
+    pub(crate) const WRITE: &str = "write";
+    /// Faults that an agent finds on its own host and counts in a metric. A lost contact has a metric of its own.
+    pub(crate) const COUNTED: [&str; 11] =
+        [CHECK, DUTY, FILE, HANDLER, KEY, OVERLOAD, PORT, SERVICE, SETTINGS, STUCK, WRITE];
+
+    pub(crate) const CONTACT: &str = "contact";
+    pub(crate) const CLOCK: &str = "clock";
+    pub(crate) const FAILED: &str = "failed";
+    pub(crate) const FLAPPING: &str = "flapping";
+    pub(crate) const NOBODY: &str = "nobody";
+    pub(crate) const SILENT: &str = "silent";
+    pub(crate) const VOTER: &str = "voter";
+}
+
+/// How much a finding matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Weight {
+    /// Something does not work.
+    Bad,
+    /// Somebody should look.
+    Odd,
+    /// No fault: nothing is wrong, or nothing is known.
+    Note,
+}
+
+impl Weight {
+    /// Word for programs.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Weight::Bad => "bad",
+            Weight::Odd => "odd",
+            Weight::Note => "note",
+        }
+    }
+}
+
+/// Time of a finding, in seconds before now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Age {
+    Unknown,
+    /// It has been so since then.
+    For(u64),
+    /// It happened then.
+    Ago(u64),
+}
+
+/// Something that was found on a host. Agents send it to each other, so a new field needs a new message.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) weight: Weight,
+    pub(crate) kind: String,
+    /// The file, check or duty; empty for the host itself.
+    pub(crate) subject: String,
+    pub(crate) what: String,
+    /// Evidence, such as the output of a command; may be empty.
+    pub(crate) why: String,
+    pub(crate) remedy: String,
+    pub(crate) age: Age,
+}
+
+/// A finding with the name of its host.
+pub(crate) type Placed = (Text, Finding);
+
+impl Finding {
+    pub(crate) fn new(
+        weight: Weight,
+        kind: &str,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Finding {
+        let (subject, why) = (String::new(), String::new());
+        Finding {
+            weight,
+            kind: kind.to_owned(),
+            subject,
+            what: what.into(),
+            why,
+            remedy: remedy.into(),
+            age: Age::Unknown,
+        }
+    }
+
+    pub(crate) fn of(self, subject: impl Into<String>) -> Finding {
+        Finding { subject: subject.into(), ..self }
+    }
+
+    pub(crate) fn because(self, why: &str) -> Finding {
+        let end = why.floor_char_boundary(FINDING_TEXT);
+        Finding { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
+    }
+
+    pub(crate) fn aged(self, age: Age) -> Finding {
+        Finding { age, ..self }
+    }
+
+    pub(crate) fn is_fault(&self) -> bool {
+        self.weight != Weight::Note
+    }
+
+    /// The same finding after this time.
+    pub(crate) fn later(self, time: Duration) -> Finding {
+        let age = match self.age {
+            Age::Unknown => Age::Unknown,
+            Age::For(seconds) => Age::For(seconds.saturating_add(time.as_secs())),
+            Age::Ago(seconds) => Age::Ago(seconds.saturating_add(time.as_secs())),
+        };
+        self.aged(age)
+    }
+
+    /// The finding without its subject: `not written for 12 min: permission denied`.
+    pub(crate) fn text(&self) -> String {
+        let colon = if self.why.is_empty() { "" } else { ": " };
+        format!("{}{}{colon}{}", self.what, self.age.told(), self.why)
+    }
+
+    /// The finding with its subject, as one sentence.
+    pub(crate) fn sentence(&self) -> String {
+        match &*self.kind {
+            _ if self.subject.is_empty() => self.text(),
+            kind::NOBODY => format!("nobody has the duty {}: {}", self.subject, self.why),
+            kind::FILE | kind::STUCK | kind::WRITE => format!("{} is {}", self.subject, self.text()),
+            _ => format!("{} {}", self.subject, self.text()),
+        }
+    }
+}
+
+impl Age {
+    /// Words for it, with a space before them.
+    pub(crate) fn told(self) -> String {
+        match self {
+            Age::Unknown => String::new(),
+            Age::For(seconds) => format!(" for {}", span(Duration::from_secs(seconds))),
+            Age::Ago(seconds) => format!(" {} ago", span(Duration::from_secs(seconds))),
+        }
+    }
+}
+
+/// Puts equal findings of several hosts together, the worst first. Each has the age of the oldest one.
+pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Finding)> {
+    // Hosts fail each for itself.
+    let key = |(host, finding): &Placed| {
+        (finding.clone().aged(Age::Unknown), (finding.kind == kind::FAILED).then(|| host.clone()))
+    };
+    findings.sort_by_cached_key(|placed| (key(placed), placed.0.clone()));
+    let fold = |equal: &[Placed]| {
+        let age = equal.iter().map(|(_, finding)| finding.age).max().unwrap_or(Age::Unknown);
+        (equal.iter().map(|(host, _)| host.clone()).collect(), equal[0].1.clone().aged(age))
+    };
+    let mut all: Vec<(Vec<Text>, Finding)> =
+        findings.chunk_by(|one, other| key(one) == key(other)).map(fold).collect();
+    all.sort_by_key(|(_, finding)| (finding.weight, finding.kind != kind::FAILED));
+    all
+}
+
+/// `a`, `a and b`, `a, b and c`; of a long list the first names and the number of the others.
+pub(crate) fn listed(names: &[Text]) -> String {
+    let shown: Vec<String> = names.iter().take(FINDING_NAMES).map(ToString::to_string).collect();
+    match shown.split_last() {
+        _ if names.len() > shown.len() => {
+            format!("{} and {} more", shown.join(", "), names.len() - shown.len())
+        }
+        Some((last, first @ [_, ..])) => format!("{} and {last}", first.join(", ")),
+        _ => shown.concat(),
+    }
+}

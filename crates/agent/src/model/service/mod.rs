@@ -1,0 +1,46 @@
+//! Services of all members: how they travel, and how a member looks to those who want one of them.
+//!
+//! A host tells its services in the one tag [`SERVICES`] (`work` sets it). Everything else follows from the member table, so it
+//! needs no message of its own, and Serf's agents pass it on.
+
+pub(crate) mod changes;
+pub(crate) mod instance;
+mod tag;
+
+pub use self::tag::{SERVICES, Service, State, is_name, read, write};
+
+use crate::model::drain::is_drain;
+use crate::model::tags::OUT;
+use villein_core::member::Tags;
+use villein_rpc::response::Member;
+
+/// The services of a member with these tags.
+pub fn of(tags: &Tags) -> Vec<Service> {
+    tags.get(SERVICES.as_bytes()).map(|tag| read(tag)).unwrap_or_default()
+}
+
+/// The member as the host of its service with this name; `None` if it has none.
+pub fn host_of(member: &Member, name: &[u8]) -> Option<Member> {
+    Some(of(&member.tags).iter().find(|service| service.name.as_bytes() == name)?.on(member))
+}
+
+impl Service {
+    /// The member as the host of this service: it has the port of the service, the tags of both, and takes work only if both do.
+    pub fn on(&self, member: &Member) -> Member {
+        let mut host = Member { port: self.port, ..member.clone() };
+        host.tags.remove(SERVICES.as_bytes());
+        host.tags.extend(self.tags.clone());
+        host.tags.insert("port".into(), self.port.to_string().into());
+        let is_drained = host.tags.get(OUT.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
+        match self.state.reason() {
+            Some(_) if self.state == State::Drained && !is_drained => {
+                drop(host.tags.insert(OUT.into(), "drained".into()));
+            }
+            Some(why) => drop(
+                host.tags.entry(OUT.into()).or_insert_with(|| format!("service {} {why}", self.name).into()),
+            ),
+            None => {}
+        }
+        host
+    }
+}

@@ -1,0 +1,141 @@
+//! The tag in which the services of a host travel: `+web:8080:version:1.4;!postgres:5432`.
+//!
+//! Each service has a sign for its state, its name, its port, and the names and values of its tags. In these, bytes that mean
+//! something here or in a list of tags are written as `%3A`. Invariant: the length does not depend on the states.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use villein_core::member::Tags;
+use villein_core::text::Text;
+
+/// Name of the tag.
+pub const SERVICES: &str = "villein_services";
+
+/// Longest name: a label in DNS.
+const NAME: usize = 63;
+
+/// A service, as its host tells it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    /// Name: letters, digits and `-`.
+    pub name: String,
+    /// Port at the address of its host.
+    pub port: u16,
+    /// Its own tags.
+    pub tags: Tags,
+    /// Its own state, whatever that of its host is.
+    pub state: State,
+}
+
+/// State of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// Its check succeeds.
+    Well,
+    /// Its check fails.
+    Ill,
+    /// An operator has drained it.
+    Drained,
+    /// Its check has no result yet; or the sign is one of a later release.
+    Unknown,
+}
+
+const SIGNS: [(State, u8); 4] =
+    [(State::Well, b'+'), (State::Ill, b'!'), (State::Drained, b'-'), (State::Unknown, b'?')];
+
+impl State {
+    /// Why a service in this state gets no work, as the end of a sentence about it.
+    pub fn reason(self) -> Option<&'static str> {
+        match self {
+            State::Well => None,
+            State::Ill => Some("fails"),
+            State::Drained => Some("is drained"),
+            State::Unknown => Some("has not succeeded yet"),
+        }
+    }
+}
+
+/// Whether a service can have this name.
+pub fn is_name(name: &[u8]) -> bool {
+    (1..=NAME).contains(&name.len()) && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-')
+}
+
+/// Makes the value of the tag.
+pub fn write(services: &[Service]) -> String {
+    let entry = |service: &Service| {
+        let sign = SIGNS.iter().find(|(state, _)| *state == service.state).map_or(b'?', |(_, sign)| *sign);
+        let mut entry = format!("{}{}:{}", char::from(sign), service.name, service.port);
+        for text in service.tags.iter().flat_map(<[&Text; 2]>::from) {
+            entry.push(':');
+            for &byte in text.iter() {
+                if byte.is_ascii_alphanumeric() || b"._-/@+".contains(&byte) {
+                    entry.push(byte.into());
+                } else {
+                    let _ = write!(entry, "%{byte:02X}");
+                }
+            }
+        }
+        entry
+    };
+    services.iter().map(entry).collect::<Vec<_>>().join(";")
+}
+
+/// Reads the value of the tag. Any member can set it, so an entry that is damaged or repeats a name is left out.
+pub fn read(tag: &[u8]) -> Vec<Service> {
+    let mut names = BTreeSet::new();
+    let all = tag.split(|byte| *byte == b';').filter_map(entry);
+    all.filter(|service| names.insert(service.name.to_ascii_lowercase())).collect()
+}
+
+fn entry(entry: &[u8]) -> Option<Service> {
+    let (sign, rest) = entry.split_first().filter(|(sign, _)| sign.is_ascii_punctuation())?;
+    let state = SIGNS.iter().find(|(_, known)| known == sign).map_or(State::Unknown, |(state, _)| *state);
+    let mut parts = rest.split(|byte| *byte == b':');
+    let name = str::from_utf8(parts.next().filter(|name| is_name(name))?).ok()?.to_owned();
+    let port = str::from_utf8(parts.next()?).ok()?.parse().ok().filter(|port| *port > 0)?;
+    let mut tags = Tags::new();
+    while let Some(name) = parts.next() {
+        tags.insert(unescaped(name)?, unescaped(parts.next()?)?);
+    }
+    tags.retain(|name, _| !crate::model::tags::is_of_agent(name));
+    Some(Service { name, port, tags, state })
+}
+
+fn unescaped(text: &[u8]) -> Option<Text> {
+    let mut pieces = text.split(|byte| *byte == b'%');
+    let mut bytes = pieces.next()?.to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?);
+        bytes.extend(rest);
+    }
+    Some(bytes.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn what_is_damaged_costs_one_service() {
+        let tag = b"+web:8080:version:1.4%20b;+a b:1;+x:0;+y:1:k;+z:1:k:%4;web2:1;!WEB:1;*new:2;-db:5432:villein_out:x";
+        assert_eq!(write(&read(tag)), "+web:8080:version:1.4%20b;?new:2;-db:5432");
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_written_is_read(
+            all in prop::collection::btree_map("[a-z0-9-]{1,9}", (1_u16.., 0_usize..4, any::<Vec<(Vec<u8>, Vec<u8>)>>()), 0..4)
+        ) {
+            let service = |(name, (port, state, tags)): (String, (u16, usize, Vec<(Vec<u8>, Vec<u8>)>))| {
+                let tags = tags.into_iter().take(3).map(|(name, value)| (name.into(), value.into())).collect();
+                Service { name, port, tags, state: SIGNS[state].0 }
+            };
+            let services: Vec<Service> = all.into_iter().map(service).collect();
+            let tag = write(&services);
+            prop_assert!(tag.bytes().all(|byte| byte.is_ascii_graphic() && !b",=".contains(&byte)));
+            prop_assert_eq!(read(tag.as_bytes()), services);
+        }
+    }
+}

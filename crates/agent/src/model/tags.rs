@@ -1,0 +1,100 @@
+//! The two tags that only the agent sets, and the room for them beside those of the operator.
+//!
+//! Invariant: services leave room for a drain. Its reasons get what is left, and are shortened if that is too little.
+
+use super::drain::is_drain;
+use crate::model::service::{self, SERVICES, Service};
+use std::collections::BTreeMap;
+use villein_core::limits::META;
+use villein_core::member::Tags;
+use villein_core::text::Text;
+use villein_core::wire::serf::encode_meta;
+
+/// Value of [`OUT`] when there is no room for more.
+pub(crate) const SHORT: &str = "yes";
+
+/// Whether only the agent sets the tag with this name.
+pub fn is_of_agent(name: &[u8]) -> bool {
+    name == OUT.as_bytes() || name == SERVICES.as_bytes()
+}
+
+/// The agent's tags, as far as they fit.
+#[derive(Debug, Default)]
+pub(crate) struct Fitted {
+    pub(crate) tags: Tags,
+    /// Number of the first services, for which there is room.
+    pub(crate) services: usize,
+    /// Bytes that the tags are too long even with [`SHORT`].
+    pub(crate) excess: usize,
+}
+
+/// Makes the agent's tags for a node that has these. `out` says why the host takes no work.
+pub(crate) fn fit(now: &Tags, out: Option<&str>, services: &[Service], protocol: u8) -> Fitted {
+    let counts: Vec<usize> = (1..=services.len()).collect();
+    let count = counts.partition_point(|count| excess(now, &services[..*count], protocol) == 0);
+    let with = |out: &str| too_many(now, out, &services[..count], protocol);
+    let mut fitted = Fitted { services: count, ..Fitted::default() };
+    if let Some(out) = out {
+        let forms = [Some(out), is_drain(out).then_some("drained")];
+        let out = forms.into_iter().flatten().find(|out| with(out) == 0).unwrap_or(SHORT);
+        fitted.tags.insert(OUT.into(), out.into());
+        fitted.excess = with(out);
+    }
+    fitted.tags.extend((count > 0).then(|| (SERVICES.into(), service::write(&services[..count]).into())));
+    fitted
+}
+
+/// Bytes by which the operator's tags, these services and the room for a drain are too long together.
+pub(crate) fn excess(tags: &Tags, services: &[Service], protocol: u8) -> usize {
+    too_many(tags, SHORT, services, protocol)
+}
+
+fn too_many(tags: &Tags, out: &str, services: &[Service], protocol: u8) -> usize {
+    let mut tags = tags.clone();
+    tags.retain(|name, _| !is_of_agent(name));
+    tags.insert(OUT.into(), out.into());
+    tags.extend((!services.is_empty()).then(|| (SERVICES.into(), service::write(services).into())));
+    let mut bytes = Vec::new();
+    encode_meta(&tags, protocol, &mut bytes);
+    bytes.len().saturating_sub(META)
+}
+
+/// Remedy for services that do not fit.
+pub(crate) const ROOM: &str = "shorten names or tags, or give tags that all services share to the host";
+
+/// Tag of a host that should get no work: its value says why. Agents of Serf and of older releases carry it too.
+pub const OUT: &str = "villein_out";
+
+/// Change of tags. A name that is both deleted and set is set.
+#[derive(Debug)]
+pub(crate) struct TagChange {
+    pub(crate) delete: Vec<Text>,
+    pub(crate) set: Tags,
+}
+
+/// `SERF_TAG_X` variables by name. If several tags make the same variable, the last tag by name counts.
+pub(crate) fn tag_variables(tags: &Tags) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    tags.iter().map(|(name, value)| (tag_variable(name), value.to_vec())).collect()
+}
+
+/// Tags whose values handlers cannot see, because a tag with a later name makes the same variable.
+pub(crate) fn hidden_tags(tags: &Tags) -> Vec<&Text> {
+    let mut seen = BTreeMap::new();
+    tags.keys().filter_map(|name| seen.insert(tag_variable(name), name)).collect()
+}
+
+/// Name of the variable for a tag: in upper case, with `_` for every character that is not an ASCII letter or digit.
+pub(crate) fn tag_variable(name: &[u8]) -> Vec<u8> {
+    let mut variable = b"SERF_TAG_".to_vec();
+    for chunk in name.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            // Serf does not convert a character that becomes several in upper case.
+            let mut upper = character.to_uppercase();
+            let single = upper.next().filter(|_| upper.next().is_none()).unwrap_or(character);
+            let kept = matches!(single, 'A'..='Z' | '0'..='9' | '_');
+            variable.push(if kept { single as u8 } else { b'_' });
+        }
+        variable.extend(chunk.invalid().iter().map(|_| b'_'));
+    }
+    variable
+}

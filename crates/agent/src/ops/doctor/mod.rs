@@ -1,0 +1,375 @@
+//! `villein doctor`: two agents test the network between them, in both directions. What is wrong on the hosts comes from
+//! [`status`](crate::ops::status).
+//!
+//! The agent that is asked for it begins a `test` with each member. Both ends send small and large packets
+//! and make a connection to the other. What arrived is told in a call; if no call comes through, another member passes
+//! the question on. `fault` makes sentences with remedies of it and `findings` puts them
+//! together. The agent also tests members by itself when there are signs of a fault (`watch`), for the log.
+//!
+//! Invariant: each request of a client is answered once, when all of its tests are over.
+
+mod fault;
+mod probe;
+mod problems;
+mod settings;
+mod watch;
+
+use self::probe::{Test, Visit};
+use self::problems::{Finding, Hosts};
+use self::watch::Watch;
+use crate::cx::Cx;
+use crate::cx::effect::{DoctorCall, Errand, Ticket, Waiter};
+use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
+use crate::model::peer::{Examine, Got, Words};
+use crate::model::problem::{Placed, Weight, folded, kind};
+use crate::ops::why::absence;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::{Command, Reply};
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member, Status};
+use villein_core::note::Note;
+use villein_core::rng::Rng;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::Reply as Body;
+
+/// Tests that this agent does, for its own clients and for other agents.
+#[derive(Debug)]
+pub(crate) struct Doctor {
+    pub(crate) settings: settings::Settings,
+    rng: Rng,
+    /// Requests of clients whose tests are not over.
+    rounds: BTreeMap<u64, Round>,
+    /// Own tests, by their number.
+    tests: BTreeMap<u64, Test>,
+    /// Tests of other agents, by their number.
+    visits: BTreeMap<u64, Visit>,
+    /// Packets that have arrived, by the number of their test. They may come before the question.
+    got: BTreeMap<u64, (Instant, Got)>,
+    /// Questions that are passed on: the call to the node that is asked, and the call of the node that asks.
+    passed: BTreeMap<StreamId, StreamId>,
+    watch: Watch,
+}
+
+/// A client's `doctor` request.
+#[derive(Debug)]
+pub(crate) struct Examination {
+    pub(crate) client: Ticket,
+    /// Members to test; empty for all.
+    pub(crate) names: Vec<Text>,
+    /// Whether the client has the right to change, and so may see commands of the configuration.
+    pub(crate) may_change: bool,
+}
+
+/// Receiver of findings.
+#[derive(Debug)]
+enum Asker {
+    Client(Ticket),
+    /// The log, about the member with this name.
+    Log(Text),
+}
+
+/// Tests for one asker.
+#[derive(Debug)]
+struct Round {
+    asker: Asker,
+    findings: Vec<Finding>,
+    hosts: Hosts,
+    /// Number of its tests.
+    tests: usize,
+    /// Tests that are not over.
+    left: usize,
+}
+
+impl Doctor {
+    pub(crate) fn new(seed: [u8; 32]) -> Doctor {
+        Doctor {
+            settings: settings::Settings::default(),
+            rng: Rng::new(seed),
+            rounds: BTreeMap::new(),
+            tests: BTreeMap::new(),
+            visits: BTreeMap::new(),
+            got: BTreeMap::new(),
+            passed: BTreeMap::new(),
+            watch: Watch::default(),
+        }
+    }
+
+    /// Begins to test the network to these members; without a name, to all or to a random part of them. `known` are the
+    /// findings of the status, in which the hosts `reported` have had their say.
+    pub(crate) fn begin(
+        &mut self,
+        Examination { client, names, may_change }: &Examination,
+        (known, reported): (Vec<Placed>, Vec<Text>),
+        cx: &mut Cx<'_>,
+    ) {
+        let own = cx.node.name().to_vec();
+        let mut findings = self.settings.findings(*may_change, cx);
+        let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
+        let all = members.len();
+        members.retain(|member| names.is_empty() || names.contains(&member.name));
+        findings.extend(members.iter().filter_map(|member| problems::expected(member, cx)));
+        let is_expected = |name: &Text| absence::is_expected(cx.node.absence(name));
+        members.retain(|member| {
+            matches!(member.status, Status::Alive | Status::Failed) && !is_expected(&member.name)
+        });
+        for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
+            if !members.iter().any(|member| member.name == *name) {
+                let what = "this agent knows no live or failed member of that name";
+                findings.push(Finding::new(Weight::Odd, name, what, "'villein members' lists them"));
+            }
+        }
+        if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
+            let what = "too many tests are under way";
+            findings.push(Finding::new(Weight::Note, &own[..].into(), what, "ask again later"));
+            members.clear();
+        }
+        self.rng.shuffle(&mut members);
+        members.sort_by_key(|member| member.status != Status::Failed);
+        if members.len() > EXAM_MEMBERS {
+            members.truncate(EXAM_MEMBERS);
+            let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
+            findings.push(Finding::new(Weight::Note, &own[..].into(), &what, "name others to test them"));
+        }
+        let overloaded = add_known(known, names, &members, &mut findings, &own);
+        let round = self.rng.u64();
+        let mut left = 0;
+        for member in members {
+            if !member.versions.take_calls() {
+                findings.push(problems::untested(&member, cx));
+                continue;
+            }
+            let number = self.rng.u64();
+            self.tests.insert(number, Test::begin(round, number, &member, cx));
+            left += 1;
+        }
+        self.rounds.insert(
+            round,
+            Round {
+                asker: Asker::Client(*client),
+                findings,
+                hosts: Hosts { reported, overloaded },
+                tests: left,
+                left,
+            },
+        );
+        self.answer(round, cx);
+    }
+
+    /// Tests a member for the log.
+    fn look_at(&mut self, member: &Member, cx: &mut Cx<'_>) {
+        if self.tests.len() >= EXAMS {
+            return;
+        }
+        let (round, number) = (self.rng.u64(), self.rng.u64());
+        self.tests.insert(number, Test::begin(round, number, member, cx));
+        let asker = Asker::Log(member.name.clone());
+        self.rounds
+            .insert(round, Round { asker, findings: Vec::new(), hosts: Hosts::default(), tests: 1, left: 1 });
+    }
+
+    /// Answers the asker if all of its tests are over.
+    fn answer(&mut self, round: u64, cx: &mut Cx<'_>) {
+        if self.rounds.get(&round).is_none_or(|round| round.left > 0) {
+            return;
+        }
+        let Some(Round { asker, mut findings, tests, .. }) = self.rounds.remove(&round) else { return };
+        match asker {
+            Asker::Client(client) => {
+                findings.sort_by(|one, other| one.order().cmp(&other.order()));
+                let mut findings =
+                    problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
+                findings.sort_by(|one, other| one.order().cmp(&other.order()));
+                let found = findings.into_iter().map(Finding::told).collect();
+                cx.errand(Errand::TellFound(client, Body::Findings(found)));
+            }
+            Asker::Log(name) => {
+                if self.watch.on_tested(&name, &findings, cx)
+                    && let Some(member) = cx.node.members().find(|member| member.name == name)
+                {
+                    self.look_at(&member, cx);
+                }
+            }
+        }
+    }
+
+    /// Looks at a note of the node for signs of a fault.
+    pub(crate) fn on_note(&mut self, note: &Note, cx: &mut Cx<'_>) {
+        if let Some(member) = self.watch.on_note(note, cx) {
+            self.look_at(&member, cx);
+        }
+    }
+
+    /// Records that a connection to another agent is begun.
+    pub(crate) fn on_dial(&mut self, id: StreamId, to: SocketAddr, now: Instant) {
+        self.watch.on_dial(id, to, now);
+    }
+
+    /// Records that a connection is made, has failed or is given up.
+    pub(crate) fn on_dialed(&mut self, id: StreamId) {
+        self.watch.on_dialed(id);
+    }
+
+    /// Takes a packet of a test. If no connection can be made, it holds the question or the answer.
+    pub(crate) fn on_told(&mut self, from: SocketAddr, body: &[u8], cx: &mut Cx<'_>) {
+        let Some((number, padding)) = body.split_first_chunk() else { return };
+        match Words::decode(padding) {
+            Some(Words::Examine(question)) => return self.visit(None, &question, cx),
+            Some(Words::Examined(answer)) => {
+                if let Some(test) = self.tests.get_mut(&u64::from_be_bytes(*number)) {
+                    test.answer.get_or_insert(answer);
+                }
+                return;
+            }
+            _ => {}
+        }
+        self.got.retain(|_, (at, _)| cx.clock.now.since(*at) < EXAM_MEMORY);
+        if self.got.len() >= EXAMS {
+            return;
+        }
+        let (_, got) =
+            self.got.entry(u64::from_be_bytes(*number)).or_insert_with(|| (cx.clock.now, Got::default()));
+        if let [place] = padding {
+            got.small = got.small.saturating_add(1);
+            got.last = got.last.max(*place);
+        } else {
+            got.large = got.large.saturating_add(1);
+        }
+        got.from = Some(from);
+    }
+
+    /// Handles the reply to a call that was begun.
+    pub(crate) fn on_calling(&mut self, purpose: DoctorCall, reply: &Reply) {
+        let Reply::Calling { call } = *reply else { return };
+        match purpose {
+            DoctorCall::Test(number) => {
+                if let Some(test) = self.tests.get_mut(&number) {
+                    test.calls.push(call);
+                }
+            }
+            DoctorCall::Greeting(number) => {
+                if let Some(visit) = self.visits.get_mut(&number) {
+                    visit.greeting = Some(call);
+                }
+            }
+            DoctorCall::PassOn(asking) => drop(self.passed.insert(call, asking)),
+        }
+    }
+
+    /// Handles what happens in a call.
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        if let Some(&asking) = self.passed.get(&call) {
+            if let CallNews::Heard { body, .. } = news {
+                cx.command(Waiter::Nobody, Command::Say { call: asking, body: body.clone() });
+                cx.command(Waiter::Nobody, Command::HangUp(call));
+            } else {
+                cx.command(Waiter::Nobody, Command::HangUp(asking));
+            }
+            self.passed.remove(&call);
+            return;
+        }
+        if let Some(test) = self.tests.values_mut().find(|test| test.calls.contains(&call)) {
+            return test.on_call(call, news, cx);
+        }
+        if let Some(visit) = self.visits.values_mut().find(|visit| visit.greeting == Some(call)) {
+            return visit.on_greeting(news);
+        }
+        let CallNews::Heard { body, .. } = news else { return };
+        match Words::decode(body) {
+            Some(Words::Examine(question)) => self.visit(Some(call), &question, cx),
+            Some(Words::PassOn { node, question }) => pass_on(call, node, question, cx),
+            Some(Words::Greet(number)) => {
+                if let Some(test) = self.tests.get_mut(&number) {
+                    test.is_greeted = true;
+                }
+                cx.command(Waiter::Nobody, Command::HangUp(call));
+            }
+            _ => {}
+        }
+    }
+
+    /// Begins with what another agent asks for. Without a call, the answer is a datagram.
+    fn visit(&mut self, call: Option<StreamId>, question: &Examine<'_>, cx: &mut Cx<'_>) {
+        if call.is_none() && self.visits.contains_key(&question.test) {
+            return;
+        }
+        let asker = cx.node.members().find(|member| *member.name == *question.from);
+        match asker.filter(|_| question.node == cx.node.name() && self.visits.len() < EXAMS) {
+            Some(asker) => {
+                drop(self.visits.insert(question.test, Visit::begin(call, question.test, &asker, cx)));
+            }
+            None => {
+                if let Some(call) = call {
+                    cx.command(Waiter::Nobody, Command::HangUp(call));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.settings.on_tick(cx);
+        let got = |number: &u64| self.got.get(number).map(|(_, got)| got.clone()).unwrap_or_default();
+        self.visits.retain(|number, visit| !visit.on_tick(|| got(number), cx));
+        let mut rounds = Vec::new();
+        let taken = std::mem::take(&mut self.tests);
+        for (number, mut test) in taken {
+            if test.on_tick(&mut self.rng, cx) {
+                if let Some(round) = self.rounds.get_mut(&test.round) {
+                    round.findings.extend(problems::of_test(&test, &got(&number), &round.hosts, cx));
+                    round.left -= 1;
+                }
+                rounds.push(test.round);
+            } else {
+                self.tests.insert(number, test);
+            }
+        }
+        for round in rounds {
+            self.answer(round, cx);
+        }
+        if let Some(member) = self.watch.on_tick(cx) {
+            self.look_at(&member, cx);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let tests = self.tests.values().map(Test::deadline);
+        tests.chain(self.visits.values().map(Visit::deadline)).chain(self.watch.deadline()).min()
+    }
+}
+
+/// Passes a question on to another member.
+fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>) {
+    let member = cx.node.members().find(|member| *member.name == *node && member.versions.take_calls());
+    match member {
+        Some(member) => {
+            let to = SocketAddr::new(member.addr.ip(), member.port);
+            let call = Command::Call { to, body: Words::Examine(question).encode() };
+            cx.command(Waiter::Doctor(DoctorCall::PassOn(asking)), call);
+        }
+        None => cx.command(Waiter::Nobody, Command::HangUp(asking)),
+    }
+}
+
+/// Adds the findings of the status about these names and this host, unless a test of `members` finds out more. Returns the hosts
+/// that are overloaded.
+fn add_known(
+    mut known: Vec<Placed>,
+    names: &[Text],
+    members: &[Member],
+    findings: &mut Vec<Finding>,
+    own: &[u8],
+) -> Vec<Text> {
+    let is_tested = |(host, finding): &Placed| {
+        let is_seen = [kind::FAILED, kind::SILENT].contains(&&*finding.kind)
+            && members.iter().any(|member| member.name == *host);
+        is_seen || finding.kind == kind::CLOCK
+    };
+    known.retain(|placed| {
+        !is_tested(placed) && (names.is_empty() || names.contains(&placed.0) || *placed.0 == *own)
+    });
+    let overloaded = known.iter().filter(|(_, finding)| finding.kind == kind::OVERLOAD);
+    let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
+    findings.extend(folded(known).into_iter().map(|(hosts, finding)| Finding::of_status(&hosts, &finding)));
+    overloaded
+}

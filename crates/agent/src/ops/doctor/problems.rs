@@ -1,0 +1,254 @@
+//! Sentences about what is wrong, each with its remedy.
+//!
+//! A test knows of each direction whether small packets, large packets and connections arrive. Invariant: one cause makes
+//! one finding.
+
+use super::fault::{Ends, Fault, Kind, Way};
+use super::probe::Test;
+use crate::cx::Cx;
+use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
+use crate::model::peer::{Examined, Got};
+use crate::model::problem::{self, Weight, listed};
+use crate::ops::status::GONE_FOR_GOOD;
+use crate::ops::status::local::NO_KEY;
+use crate::ops::why::absence;
+use std::net::SocketAddr;
+use villein_core::member::Member;
+use villein_core::text::Text;
+use villein_rpc::response;
+
+/// Something that was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) weight: Weight,
+    /// Node that it is about.
+    pub(super) about: Text,
+    pub(super) what: String,
+    pub(super) remedy: String,
+    /// The fault between this host and that node, if it is one.
+    pub(super) fault: Option<Fault>,
+}
+
+impl Finding {
+    pub(super) fn new(weight: Weight, about: &Text, what: &str, remedy: &str) -> Finding {
+        let (what, remedy) = (what.to_owned(), remedy.to_owned());
+        Finding { weight, about: about.clone(), what, remedy, fault: None }
+    }
+
+    /// A finding of the status that these hosts have.
+    pub(super) fn of_status(hosts: &[Text], finding: &problem::Finding) -> Finding {
+        let others =
+            if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
+        Finding::new(finding.weight, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+    }
+
+    /// Position among others: the worst first, then by name.
+    pub(super) fn order(&self) -> (Weight, &Text) {
+        (self.weight, &self.about)
+    }
+
+    /// The finding for the client.
+    pub(super) fn told(self) -> response::Finding {
+        let (what, remedy) = (self.what.into(), self.remedy.into());
+        response::Finding { weight: self.weight.word().into(), node: self.about, what, remedy }
+    }
+}
+
+/// Facts about the hosts that the status has found.
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    /// Those whose own findings are known already.
+    pub(super) reported: Vec<Text>,
+    /// Those that have lately not kept up, and so may lose packets by themselves.
+    pub(super) overloaded: Vec<Text>,
+}
+
+/// About a member that has said why it went, and still has time to come back.
+pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
+    let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
+    Some(Finding::new(Weight::Note, &member.name, absence::told(absence).1, ""))
+}
+
+/// About a member whose agent cannot be asked.
+pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
+    if let Some(failure) = absence::failure(&member.name, cx) {
+        return Finding::new(
+            Weight::Bad,
+            &member.name,
+            &failure,
+            &format!("look at the host; {GONE_FOR_GOOD}"),
+        );
+    }
+    let what = "large packets, connections and each direction apart could not be tested: its agent is one of Serf, or a \
+                Villein before 0.2";
+    Finding::new(Weight::Note, &member.name, what, "")
+}
+
+/// Findings of a test. `got` are the packets that arrived at this agent.
+pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, cx: &Cx<'_>) -> Vec<Finding> {
+    if cx.counters.lost_address.is_some() {
+        // That explains every fault, and is a finding of its own.
+        return Vec::new();
+    }
+    let Some(answer) = &test.answer else {
+        // An agent that is cut off reaches nobody, and has said so.
+        return if cx.doubt.is_some() { Vec::new() } else { vec![unanswered(test, cx)] };
+    };
+    let own = String::from_utf8_lossy(cx.node.name());
+    let here = cx.config.advertised();
+    let ends = Ends { own: &own, here, other: &test.name.to_string(), there: Some(test.addr) };
+    let mut found: Vec<Finding> = faults(test, answer, got, here)
+        .into_iter()
+        .map(|fault| {
+            let (what, remedy) = fault.told(ends);
+            let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
+            let remedy = busy.map_or(remedy, |host| {
+                format!("{host} is overloaded, which looks the same: test again when that is over")
+            });
+            Finding { fault: Some(fault), ..Finding::new(Weight::Bad, &test.name, &what, &remedy) }
+        })
+        .collect();
+    let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
+    if apart >= CLOCK_DIFFERENCE {
+        let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
+        let (what, remedy) = fault.told(ends);
+        let odd = Finding::new(Weight::Odd, &test.name, &what, &remedy);
+        found.push(Finding { fault: Some(fault), ..odd });
+    }
+    let own = answer.own.iter().map(|(what, remedy)| Finding::new(Weight::Odd, &test.name, what, remedy));
+    found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
+    found
+}
+
+/// Faults of the network between the two hosts.
+fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fault> {
+    // A connection needs both directions, and more time where packets get lost in one of them.
+    let loses = |got: &Got| got.small > 0 && got.last.saturating_sub(got.small) >= 2;
+    let is_lossy = loses(&answer.got) || loses(got);
+    let sure = |kind: &Kind| !(is_lossy && matches!(kind, Kind::Tcp(_)));
+    let out = Kind::of(&answer.got, test.unconnected.as_deref()).filter(sure);
+    let back = Kind::of(got, answer.unconnected.as_deref().filter(|_| !test.is_greeted)).filter(sure);
+    let is_closed = |kind: &Option<Kind>| *kind == Some(Kind::Closed);
+    // The other agent may see this one at another address than the one that is announced.
+    let odd_address = answer.got.from.filter(|seen| {
+        let ip = seen.ip().to_canonical();
+        let is_elsewhere = ip != here.ip().to_canonical() && !ip.is_loopback();
+        // Hosts send from any of their addresses and networks translate them, which does no harm while the announced one is
+        // reached.
+        let is_unreached = matches!(back, Some(Kind::Closed | Kind::Udp | Kind::Tcp(_)));
+        is_elsewhere && is_unreached || is_closed(&back) && seen.port() != here.port()
+    });
+    let address = odd_address.map(|seen| Fault { way: Way::Back, kind: Kind::Address { seen } });
+    let fault = |way, kind: Option<Kind>| kind.map(|kind| Fault { way, kind });
+    let between = match (is_closed(&out), is_closed(&back)) {
+        (true, true) => [fault(Way::Both, out), None],
+        // Nothing can arrive at an address that is not the node's.
+        (false, true) if address.is_some() => [None, None],
+        // A connection needs both directions, so it fails in the other one as well.
+        (true, false) => [fault(Way::Out, out), None],
+        (false, true) => [fault(Way::Back, back), None],
+        (false, false) => [fault(Way::Out, out), fault(Way::Back, back)],
+    };
+    between.into_iter().flatten().chain(address).collect()
+}
+
+fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
+    let bad = |what: String, remedy: String| Finding::new(Weight::Bad, &test.name, &what, &remedy);
+    let why = test.unconnected.as_deref().unwrap_or("no answer");
+    let (addr, ip) = (test.addr, test.addr.ip());
+    if let Some(seen) = cx.journal.other_port(addr, cx.clock.now) {
+        let what = format!("is announced at {addr}, where no agent answers, but sends packets from {seen}");
+        return bad(what, format!("set the address that others reach: -advertise={seen} on {}", test.name));
+    }
+    if why.contains("refused") {
+        let what = format!("no agent listens at {addr}: the connection is refused");
+        return bad(what, "start the agent there, or look why it has ended".to_owned());
+    }
+    if why.ends_with("network is unreachable") {
+        let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
+        let what = format!(
+            "is announced at {addr}, and this host has no {family} address or route that leads there"
+        );
+        return bad(what, "give this host one, or let all hosts announce addresses of one family".to_owned());
+    }
+    if why.contains("decrypt") || cx.node.strangers().any(|host| host == ip.to_canonical()) {
+        return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
+    }
+    if let Some(failure) = absence::failure(&test.name, cx) {
+        let what = format!("{failure}: nothing answers at {addr} ({why})");
+        let remedy = format!(
+            "look whether the host runs and has the address {ip}, and whether its agent hangs; {GONE_FOR_GOOD}"
+        );
+        return bad(what, remedy);
+    }
+    if why.contains("label or key") {
+        let what = format!("does not understand this agent at {addr}");
+        return bad(what, "compare 'encrypt_key' and 'label' of both".to_owned());
+    }
+    let what = format!("counts as alive, but gives no answer at {addr} ({why}), nor over other members");
+    let remedy = "look at the load and the log of its agent, and at its firewall";
+    match cx.counters.joined_astray {
+        Some(joined) => bad(
+            what,
+            format!(
+                "if it is the host that was joined at {joined}, set -advertise={joined} there; otherwise {remedy}"
+            ),
+        ),
+        None => bad(what, remedy.to_owned()),
+    }
+}
+
+/// Makes one finding about this host of those that it has with most of the `tested` others, because it is their cause.
+pub(super) fn folded(findings: &[Finding], tested: usize, own: &Text, here: SocketAddr) -> Vec<Finding> {
+    let mut left: Vec<Finding> = Vec::new();
+    for finding in findings {
+        let Some(fault) = &finding.fault else {
+            left.push(finding.clone());
+            continue;
+        };
+        let is_like = |other: &&Finding| other.fault.as_ref().is_some_and(|other| other.is_like(fault));
+        let alike: Vec<&Finding> = findings.iter().filter(is_like).collect();
+        // The fault lies with those hosts if this one reaches the rest.
+        let is_theirs = fault.way == Way::Out && alike.len() < tested;
+        if alike.len() < 2 || 2 * alike.len() <= tested || is_theirs {
+            left.push(finding.clone());
+        } else if !left.iter().any(|known| known.about == *own && is_like(&known)) {
+            let names: Vec<String> =
+                alike.iter().take(FINDING_NAMES).map(|finding| finding.about.to_string()).collect();
+            let others = alike.len() - names.len();
+            let more = if others > 0 { format!(" and {others} more") } else { String::new() };
+            let other = names.join(", ") + &more;
+            let (what, remedy) = fault.told(Ends { own: &own.to_string(), here, other: &other, there: None });
+            let remedy =
+                format!("look at {own} first, because it is so with {} hosts; {remedy}", alike.len());
+            let common = Finding::new(finding.weight, own, &what, &remedy);
+            left.push(Finding { fault: Some(fault.clone()), ..common });
+        }
+    }
+    left
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_with_most_hosts_is_one_of_this_host() {
+        let here = SocketAddr::from(([10, 0, 0, 1], 7946));
+        let find = |about: &str, way| Finding {
+            fault: Some(Fault { way, kind: Kind::Udp }),
+            ..Finding::new(Weight::Bad, &about.into(), "alone", "")
+        };
+        let other = Finding::new(Weight::Odd, &"b".into(), "other", "");
+        let (back, out) = (Way::Back, Way::Out);
+        let findings = vec![find("b", back), find("b", out), other.clone(), find("c", back), find("d", back)];
+        let told = |tested| -> Vec<(String, String)> {
+            let folded = folded(&findings, tested, &"a".into(), here);
+            folded.into_iter().map(|finding| (finding.about.to_string(), finding.what)).collect()
+        };
+        let common = "packets over UDP from b, c, d do not arrive at a, TCP connections do";
+        let expected = [("a", common), ("b", "alone"), ("b", "other")];
+        assert_eq!(told(5), expected.map(|(about, what)| (about.to_owned(), what.to_owned())));
+        assert_eq!(told(6).len(), findings.len(), "half of them is no common cause");
+    }
+}

@@ -1,0 +1,73 @@
+//! Mistakes in the settings with which the agent runs: the host's [remarks](crate::config::lint), and voters that are no members.
+//!
+//! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
+
+use super::problems::Finding;
+use crate::config::decode::place_of;
+use crate::cx::Cx;
+use crate::limits::VOTER_UNKNOWN;
+use crate::model::problem::Weight;
+use crate::text::escape;
+use villein_core::gotext::quote;
+use villein_core::note::Level;
+use villein_core::time::Instant;
+
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    remarks: Vec<String>,
+    /// Whether the last reload has put its files into force; `None` before the first one.
+    is_taken: Option<bool>,
+    /// Time of the next look at the voters. No tick is asked for it, because probes wake the agent often enough.
+    next_look: Option<Instant>,
+}
+
+impl Settings {
+    /// Takes the remarks about the files that were read last. Those of the start are among its lines in the log.
+    pub(crate) fn take(&mut self, remarks: Vec<String>, cx: &mut Cx<'_>) {
+        for remark in remarks.iter().filter(|_| self.is_taken.is_some()) {
+            cx.log(Level::Warn, "agent", &escape::line(remark.as_bytes()));
+        }
+        if self.is_taken != Some(false) {
+            self.remarks = remarks;
+        }
+    }
+
+    pub(crate) fn on_reload(&mut self, is_taken: bool) {
+        self.is_taken = Some(is_taken);
+        if is_taken {
+            self.remarks.clear();
+        }
+    }
+
+    /// The remarks. They may quote commands, so a client without the right to change only learns where they are.
+    pub(super) fn findings(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Finding> {
+        let own = cx.node.name().into();
+        let finding = |remark: &String| {
+            let place = place_of(remark).unwrap_or("the configuration");
+            let brief = format!("{place} has a warning, which 'sudo villein doctor' shows");
+            Finding::new(
+                Weight::Note,
+                &own,
+                if may_change { remark } else { &brief },
+                crate::config::lint::REMEDY,
+            )
+        };
+        self.remarks.iter().map(finding).collect()
+    }
+
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if now < *self.next_look.get_or_insert(now + VOTER_UNKNOWN.0) {
+            return;
+        }
+        self.next_look = Some(now + VOTER_UNKNOWN.1);
+        let unknown = cx.config.lease_voters.iter().filter(|voter| cx.node.member(voter).is_none());
+        let names: Vec<String> = unknown.map(|voter| quote(voter)).collect();
+        if !names.is_empty() {
+            let names = names.join(", ");
+            let text =
+                format!("voters that are no members: {names}; compare lease_voters with 'villein members'");
+            cx.log(Level::Warn, "agent", &text);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Decides when the agent tests the network by itself, so that the log names a fault before anybody asks.
+//!
+//! Signs of a fault are a member that answers only over others or only over TCP, and a connection that is not made. Then
+//! the doctor tests that member, and a second time if something is wrong, because a busy host may miss a test.
+//! Invariant: each fault is told once in [`WATCH_REMINDER`], and a member is tested at most twice in [`WATCH_PAUSE`].
+
+use super::fault::{Fault, Kind};
+use super::problems::Finding;
+use crate::cx::Cx;
+use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
+use crate::text::escape;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::exchange_error::ExchangeError;
+use villein_core::io::StreamId;
+use villein_core::member::{Member, Status};
+use villein_core::note::{Level, Note};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// Signs of faults, and what became of them.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// Connections to other agents that are not made yet.
+    dialed: BTreeMap<StreamId, (SocketAddr, Instant)>,
+    /// Members that were tested lately, with the time of the first test and the faults that it has found.
+    tested: BTreeMap<Text, (Instant, Option<Vec<Fault>>)>,
+    /// Faults that the log has told.
+    told: Vec<(Text, Fault, Instant)>,
+}
+
+impl Watch {
+    pub(super) fn on_dial(&mut self, id: StreamId, to: SocketAddr, now: Instant) {
+        self.dialed.insert(id, (to, now));
+    }
+
+    /// Records that a connection is made, has failed or is given up.
+    pub(super) fn on_dialed(&mut self, id: StreamId) {
+        self.dialed.remove(&id);
+    }
+
+    /// Member that a note of the node makes suspicious.
+    pub(super) fn on_note(&mut self, note: &Note, cx: &Cx<'_>) -> Option<Member> {
+        use ExchangeError::{Connect, ConnectTimedOut, TimedOut};
+        match note {
+            Note::ProbeRelayed { node } | Note::ProbeOnlyTcp { node } => {
+                self.choose(|member| member.name == *node, cx)
+            }
+            Note::LetterLost { to, why } | Note::PushPullFailed { with: to, why }
+                if matches!(why, Connect(_) | ConnectTimedOut | TimedOut) =>
+            {
+                self.choose(|member| addr_of(member) == *to, cx)
+            }
+            _ => None,
+        }
+    }
+
+    /// Member to which a connection takes too long.
+    pub(super) fn on_tick(&mut self, cx: &Cx<'_>) -> Option<Member> {
+        let is_late =
+            |_: &StreamId, (_, at): &mut (SocketAddr, Instant)| cx.clock.now.since(*at) >= WATCH_CONNECTION;
+        let late: Vec<_> = self.dialed.extract_if(.., is_late).map(|(_, (to, _))| to).collect();
+        late.into_iter().find_map(|to| self.choose(|member| addr_of(member) == to, cx))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.dialed.values().map(|(_, at)| *at + WATCH_CONNECTION).min()
+    }
+
+    /// Finds the live member that is to be tested, unless it was tested lately.
+    fn choose(&mut self, is_it: impl Fn(&Member) -> bool, cx: &Cx<'_>) -> Option<Member> {
+        let now = cx.clock.now;
+        self.tested.retain(|_, (at, _)| now.since(*at) < WATCH_PAUSE);
+        if cx.doubt.is_some() || self.tested.len() >= WATCH_TESTS {
+            return None;
+        }
+        let member = cx.node.members().find(is_it)?;
+        let can_answer = member.status == Status::Alive
+            && member.versions.take_calls()
+            && cx.node.absence(&member.name).is_none();
+        if !can_answer || *member.name == *cx.node.name() || self.tested.contains_key(&member.name) {
+            return None;
+        }
+        self.tested.insert(member.name.clone(), (now, None));
+        Some(member)
+    }
+
+    /// Handles the findings of a test. Returns whether the member must be tested again.
+    pub(super) fn on_tested(&mut self, name: &Text, findings: &[Finding], cx: &mut Cx<'_>) -> bool {
+        let is_of_network = |fault: &Fault| !matches!(fault.kind, Kind::Clock(_));
+        let faults: Vec<Fault> =
+            findings.iter().filter_map(|finding| finding.fault.clone()).filter(is_of_network).collect();
+        let Some((_, first)) = self.tested.get_mut(name) else { return false };
+        let Some(first) = first.take() else {
+            let is_odd = !faults.is_empty();
+            *first = is_odd.then_some(faults);
+            return is_odd;
+        };
+        let now = cx.clock.now;
+        self.told.retain(|(_, _, at)| now.since(*at) < WATCH_REMINDER);
+        for finding in findings {
+            let Some(fault) = finding.fault.as_ref().filter(|fault| is_of_network(fault)) else { continue };
+            let is_told = self.told.iter().any(|(node, known, _)| node == name && known.is_like(fault));
+            if !is_told && first.iter().any(|known| known.is_like(fault)) {
+                self.told.push((name.clone(), fault.clone(), now));
+                let text = format!("{}. Remedy: {}", finding.what, finding.remedy);
+                cx.log(Level::Warn, "agent", &escape::line(text.as_bytes()));
+            }
+        }
+        false
+    }
+}
+
+fn addr_of(member: &Member) -> SocketAddr {
+    SocketAddr::new(member.addr.ip(), member.port)
+}

@@ -1,0 +1,262 @@
+//! The side of the host: asks every live member whether it has followed, and answers its clients when all have.
+//!
+//! Agents of Serf and of older releases cannot say, so they get a time ([`HEED_MUTE`]). Invariant: each client is answered
+//! once, when its time is over at the latest.
+
+use super::{Said, Saying};
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, Ticket, Waiter};
+use crate::features::dns::Names;
+use crate::features::files::Follower;
+use crate::features::health::Work;
+use crate::limits::{HEED_CALLS, HEED_LAG, HEED_MUTE, HEED_NAMED, HEED_RETRY};
+use crate::model::peer::Words;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_core::command::{Command, Reply};
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Status};
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::response::Finding;
+use villein_rpc::{Reply as Body, request};
+
+#[derive(Debug, Default)]
+pub(crate) struct Asking {
+    clients: BTreeMap<Ticket, Client>,
+    inquiry: Option<Inquiry>,
+}
+
+/// A client that waits.
+#[derive(Debug)]
+struct Client {
+    until: Instant,
+    /// The service that it means; empty for the host.
+    service: Text,
+    /// Whether it waits until this host takes work, or until it takes none.
+    wants_work: bool,
+    /// Whether it also waits for the end of duties.
+    wants_duties: bool,
+}
+
+/// Questions to all members about one thing that this host says.
+#[derive(Debug)]
+struct Inquiry {
+    saying: Saying,
+    began: Instant,
+    /// State of the member table when it was last looked at.
+    changes: u64,
+    others: BTreeMap<Text, Other>,
+    /// Time at which all had followed.
+    heeded: Option<Instant>,
+    /// Time of the next look.
+    next: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Other {
+    to: SocketAddr,
+    step: Step,
+    /// What hinders it.
+    why: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// It cannot say.
+    Mute,
+    /// It is to be called from this time on.
+    Waiting(Instant),
+    Calling,
+    Asked(StreamId),
+    Heeded,
+}
+
+impl Asking {
+    pub(crate) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
+        let until = cx.clock.now + Duration::from_nanos(wanted.timeout);
+        let client_of = Client {
+            until,
+            service: wanted.service.clone(),
+            wants_work: wanted.work,
+            wants_duties: wanted.duties,
+        };
+        self.clients.insert(client, client_of);
+    }
+
+    pub(crate) fn awaits_work(&self) -> bool {
+        self.clients.values().any(|client| client.wants_work)
+    }
+
+    pub(crate) fn forget(&mut self, conn: u64) {
+        self.clients.retain(|client, _| client.conn != conn);
+    }
+
+    pub(crate) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
+        let other = self.inquiry.as_mut().and_then(|inquiry| inquiry.others.get_mut(name));
+        match (other.filter(|other| other.step == Step::Calling), reply) {
+            (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
+            (Some(other), _) => other.step = Step::Waiting(cx.clock.now + HEED_RETRY),
+            // What this host says has changed meanwhile.
+            (None, Reply::Calling { call }) => cx.command(Waiter::Nobody, Command::HangUp(*call)),
+            (None, _) => {}
+        }
+    }
+
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let others = self.inquiry.iter_mut().flat_map(|inquiry| inquiry.others.values_mut());
+        let Some(other) = others.into_iter().find(|other| other.step == Step::Asked(call)) else {
+            return;
+        };
+        let answer = match news {
+            CallNews::Heard { body, .. } => match Words::decode(body) {
+                Some(Words::Heeded(obstacle)) => Some(obstacle.map(str::to_owned)),
+                _ => None,
+            },
+            CallNews::Lost(_) => None,
+        };
+        match answer {
+            Some(Some(obstacle)) => {
+                other.why = obstacle;
+                return;
+            }
+            Some(None) => other.step = Step::Heeded,
+            None => {
+                "does not answer".clone_into(&mut other.why);
+                other.step = Step::Waiting(cx.clock.now + HEED_RETRY);
+            }
+        }
+        cx.command(Waiter::Nobody, Command::HangUp(call));
+    }
+
+    pub(crate) fn on_tick(
+        &mut self,
+        (follower, names): (&mut Follower, &mut Names),
+        (work, duties): (&Work, &crate::features::duties::Duties),
+        cx: &mut Cx<'_>,
+    ) {
+        if self.clients.is_empty() {
+            self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
+            return;
+        }
+        let said = super::said(&cx.node.local_member());
+        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.saying.said != said) {
+            self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
+            self.inquiry = Some(Inquiry::new(said, cx));
+        }
+        let Some(inquiry) = &mut self.inquiry else { return };
+        let now = cx.clock.now;
+        let obstacles = inquiry.obstacles((follower, names), cx);
+        inquiry.next = inquiry.next_look(now);
+        let own = |client: &Client| {
+            let running = duties
+                .running()
+                .filter(|_| client.wants_duties)
+                .map(|duty| format!("the duty {duty} still runs here"));
+            work.obstacles(&client.service, client.wants_work).into_iter().chain(running).collect::<Vec<_>>()
+        };
+        let is_over = |_: &Ticket, client: &mut Client| {
+            obstacles.is_empty() && own(client).is_empty() || client.until <= now
+        };
+        for (client, wanted) in self.clients.extract_if(.., is_over) {
+            let mut left = obstacles.clone();
+            left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
+            let finding =
+                |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
+            let left = left.into_iter().map(finding).take(HEED_NAMED).collect();
+            cx.errand(Errand::TellFound(client, Body::Findings(left)));
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let until = self.clients.values().map(|client| client.until).min()?;
+        let inquiry = self.inquiry.as_ref().and_then(|inquiry| inquiry.next);
+        Some(inquiry.map_or(until, |due| due.min(until)))
+    }
+}
+
+impl Inquiry {
+    fn new(said: Said, cx: &Cx<'_>) -> Inquiry {
+        let now = cx.clock.now;
+        let name = Text::from(cx.node.name());
+        let live = cx.node.members().filter(|member| member.status == Status::Alive && member.name != name);
+        let other = |member: villein_core::member::Member| {
+            let step = if member.versions.can_heed() { Step::Waiting(now) } else { Step::Mute };
+            let to = SocketAddr::new(member.addr.ip(), member.port);
+            (member.name, Other { to, step, why: "has not answered yet".to_owned() })
+        };
+        let others = live.map(other).collect();
+        let saying = Saying::new(name, said);
+        Inquiry { saying, began: now, changes: cx.node.changes(), others, heeded: None, next: None }
+    }
+
+    /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
+    /// services have followed as well.
+    fn obstacles(
+        &mut self,
+        (follower, names): (&mut Follower, &mut Names),
+        cx: &mut Cx<'_>,
+    ) -> Vec<(Text, String)> {
+        let now = cx.clock.now;
+        if self.changes != cx.node.changes() {
+            self.changes = cx.node.changes();
+            // A member that has failed will never know. One that comes gets the state of all members first.
+            let is_alive =
+                |name: &Text| cx.node.member(name).is_some_and(|member| member.status == Status::Alive);
+            self.others.retain(|name, _| is_alive(name));
+        }
+        self.call(cx);
+        let is_behind = |other: &Other| match other.step {
+            Step::Mute => now < self.began + HEED_MUTE,
+            step => step != Step::Heeded,
+        };
+        let behind = self.others.iter().filter(|(_, other)| is_behind(other));
+        let mut behind: Vec<(Text, String)> =
+            behind.map(|(name, other)| (name.clone(), other.why.clone())).collect();
+        let own = self.saying.obstacle(follower, names, cx);
+        behind.extend(own.map(|why| (self.saying.node.clone(), why)));
+        if !behind.is_empty() {
+            self.heeded = None;
+            return behind;
+        }
+        let heeded = *self.heeded.get_or_insert(now);
+        let is_alone = self.others.is_empty() && !follower.has_files();
+        if is_alone || heeded + HEED_LAG <= now {
+            return Vec::new();
+        }
+        vec![(self.saying.node.clone(), "services and resolvers may still follow".to_owned())]
+    }
+
+    fn call(&mut self, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        let is_called = |other: &&Other| matches!(other.step, Step::Calling | Step::Asked(_));
+        let room = HEED_CALLS.saturating_sub(self.others.values().filter(is_called).count());
+        let is_due = |other: &Other| matches!(other.step, Step::Waiting(at) if at <= now);
+        for (name, other) in self.others.iter_mut().filter(|(_, other)| is_due(other)).take(room) {
+            other.step = Step::Calling;
+            let [out, services] = self.saying.said.each_ref().map(Option::as_deref);
+            let body = Words::Heed { node: &self.saying.node, out, services }.encode();
+            cx.command(Waiter::Heed(name.clone()), Command::Call { to: other.to, body });
+        }
+    }
+
+    fn hang_up(&self, cx: &mut Cx<'_>) {
+        for other in self.others.values() {
+            if let Step::Asked(call) = other.step {
+                cx.command(Waiter::Nobody, Command::HangUp(call));
+            }
+        }
+    }
+
+    /// Time at which something changes although nobody says anything.
+    fn next_look(&self, now: Instant) -> Option<Instant> {
+        let due = |other: &Other| match other.step {
+            Step::Waiting(at) => Some(at),
+            Step::Mute => Some(self.began + HEED_MUTE),
+            _ => None,
+        };
+        // A member that waits for a free call gets it when another one has ended.
+        let others = self.others.values().filter_map(due);
+        others.chain(self.heeded.map(|heeded| heeded + HEED_LAG)).filter(|at| *at > now).min()
+    }
+}

@@ -1,0 +1,131 @@
+//! The one list of findings about the cluster: those that the hosts report, and those that only others can see.
+//!
+//! Invariant: one cause makes one finding.
+
+use super::report::{Gathered, is_there};
+use super::{duties, local};
+use crate::cx::Cx;
+use crate::cx::fanout::SILENT;
+use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
+use crate::model::problem::{Age, Finding, Placed, Weight, kind};
+use crate::ops::why::absence;
+use crate::text::time::span;
+use std::collections::BTreeSet;
+use villein_core::member::{Member, Status};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+
+/// Remedy for a failed member that nobody will start again.
+pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
+
+/// All findings. An agent that cannot know its members knows only its own host.
+pub(super) fn findings(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> {
+    let own: Text = cx.node.name().into();
+    let mut found: Vec<Placed> =
+        local::findings(cx).into_iter().map(|finding| (own.clone(), finding)).collect();
+    let Some(gathered) = gathered.filter(|_| cx.doubt.is_none()) else { return found };
+    for member in cx.node.members() {
+        let reported = match gathered.reports.get(&member.name).filter(|_| is_there(&member, cx)) {
+            Some(Ok(report)) => report
+                .findings
+                .iter()
+                .map(|finding| finding.clone().later(cx.clock.now.since(gathered.at)))
+                .collect(),
+            Some(Err(why)) => vec![silent(why)],
+            None => Vec::new(),
+        };
+        let is_overloaded = reported.iter().any(|finding| finding.kind == kind::OVERLOAD);
+        let seen =
+            of_member(&member, cx).filter(|finding| !(is_overloaded && finding.kind == kind::FLAPPING));
+        found.extend(reported.into_iter().chain(seen).map(|finding| (member.name.clone(), finding)));
+    }
+    found.extend(of_clocks(gathered, &own));
+    let of_duties = duties::findings(&gathered.duties, cx);
+    // The line of a duty on nobody has the reasons of its hosts, and that of a voter says whether it answers.
+    let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
+        of_duties
+            .iter()
+            .filter(|(_, finding)| finding.kind == kind)
+            .map(|(host, finding)| (host, &*finding.subject))
+            .collect()
+    };
+    let (nobody, stuck, voters) = (subjects(kind::NOBODY), subjects(kind::STUCK), subjects(kind::VOTER));
+    found.retain(|(host, finding)| match &*finding.kind {
+        kind::DUTY => {
+            !nobody.contains(&(&own, &finding.subject)) && !stuck.contains(&(host, &finding.subject))
+        }
+        kind::STUCK => !stuck.contains(&(host, &finding.subject)),
+        kind::SILENT => !voters.contains(&(host, "")),
+        _ => true,
+    });
+    found.extend(of_duties);
+    found
+}
+
+/// The finding of this agent about a member: it has failed, or does so again and again.
+pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
+    let name = &member.name;
+    if member.status == Status::Failed {
+        let why = cx
+            .node
+            .absence(name)
+            .map_or_else(|| cx.journal.evidence(name), |absence| format!("it {}", absence::told(absence).1));
+        let finding =
+            Finding::new(Weight::Bad, kind::FAILED, "failed", format!("look at the host; {GONE_FOR_GOOD}"));
+        return Some(
+            finding
+                .because(&why)
+                .aged(cx.node.gone_for(name).map_or(Age::Unknown, |time| Age::Ago(time.as_secs()))),
+        );
+    }
+    let (times, within) = FLAPPING;
+    let recent: Vec<Duration> =
+        cx.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
+    let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;
+    let what = format!("failed and came back {} times within {}, last", recent.len(), span(within));
+    Some(
+        Finding::new(
+            Weight::Odd,
+            kind::FLAPPING,
+            what,
+            "'villein why' says what was seen, and 'villein doctor' tests the network",
+        )
+        .aged(Age::Ago(last.as_secs())),
+    )
+}
+
+/// A member counts as alive, and has given no report.
+pub(super) fn silent(why: &str) -> Finding {
+    let why = why.strip_prefix(SILENT).map_or(why, |rest| rest.trim_start_matches([':', ' ']));
+    Finding::new(
+        Weight::Odd,
+        kind::SILENT,
+        "counts as alive, but gives no answer",
+        "'villein doctor' tests the network to it",
+    )
+    .because(why)
+}
+
+/// Hosts whose clocks differ from those of most. Of two hosts this one is believed.
+fn of_clocks(gathered: &Gathered, own: &Text) -> Vec<Placed> {
+    let (began, ended) = gathered.window;
+    let ahead = |time: i64| time.saturating_sub(time.clamp(began, ended.max(began)));
+    let others = gathered
+        .reports
+        .iter()
+        .filter_map(|(name, report)| Some((name, ahead(report.as_ref().ok()?.unix_seconds))));
+    let clocks: Vec<(&Text, i64)> = others.chain([(own, 0)]).collect();
+    let mut sorted: Vec<i64> = clocks.iter().map(|(_, ahead)| *ahead).collect();
+    sorted.sort_unstable();
+    let usual = 0.clamp(sorted[(sorted.len() - 1) / 2], sorted[sorted.len() / 2]);
+    let odd = clocks.into_iter().filter(|(_, ahead)| ahead.abs_diff(usual) >= CLOCK_DIFFERENCE);
+    let finding = |(name, ahead): (&Text, i64)| {
+        let what = format!(
+            "its clock is {} {}",
+            span(Duration::from_secs(ahead.abs_diff(usual))),
+            if ahead > usual { "ahead" } else { "behind" }
+        );
+        (name.clone(), Finding::new(Weight::Odd, kind::CLOCK, what, "let it follow a time server"))
+    };
+    odd.map(finding).collect()
+}

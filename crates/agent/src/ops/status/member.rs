@@ -1,0 +1,113 @@
+//! The view of one member: its faults, what it is and does, its changes of a day, and the evidence of its last failure.
+
+use super::cluster::{of_member, silent};
+use super::history::History;
+use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
+use crate::cx::Cx;
+use crate::limits::HISTORY_SHOWN;
+use crate::model::host::Host;
+use crate::model::peer::Report;
+use crate::model::problem::Finding;
+use crate::model::service::instance::{self, Instance};
+use crate::model::tags::OUT;
+use crate::ops::why::absence;
+use villein_core::member::Member;
+use villein_rpc::response::{Account, Status, StatusItem, verdict};
+
+/// `report` is `None` for a member that was not asked.
+pub(super) fn view(
+    member: &Member,
+    report: Option<&Result<Report, String>>,
+    account: Account,
+    history: &History,
+    cx: &Cx<'_>,
+) -> Status {
+    let (name, known) = (&member.name, report.and_then(|report| report.as_ref().ok()));
+    let mut findings: Vec<Finding> = of_member(member, cx).into_iter().collect();
+    findings.extend(report.into_iter().flat_map(|report| {
+        report.as_ref().map_or_else(|why| vec![silent(why)], |report| report.findings.clone())
+    }));
+    let (faults, notes): (Vec<Finding>, Vec<Finding>) = findings.into_iter().partition(Finding::is_fault);
+    let state = match cx.node.absence(name).filter(|absence| absence::is_expected(Some(*absence))) {
+        Some(absence) => absence::told(absence).1.to_owned(),
+        None if matches!(member.status.name(), "failed" | "left") => format!("has {}", member.status.name()),
+        None => format!("is {}", member.status.name()),
+    };
+    let (verdict, headline) = match (cx.doubt, faults.len()) {
+        (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
+        (None, 0) => (verdict::WELL, format!("Nothing is wrong. {name} {state}.")),
+        (None, 1) => (verdict::FAULTS, format!("1 fault. {name} {state}.")),
+        (None, faults) => (verdict::FAULTS, format!("{faults} faults. {name} {state}.")),
+    };
+    let details = |wanted: &'static str| {
+        let all = known.iter().flat_map(|report| &report.details).filter(|(title, ..)| title == wanted);
+        (wanted, all.map(|(_, name, text)| item(name.as_str(), text.as_str())).collect())
+    };
+    let changes = history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
+    let seen = account.traces.into_iter().filter(|trace| account.failures > 0 || trace.kind != "heard");
+    let (_, checks): (_, Vec<StatusItem>) = details("Services");
+    let lists = [
+        ("About", about(member, known, cx)),
+        ("Services", services(member, &checks)),
+        details("Checks"),
+        details("Files"),
+        details("Duties"),
+        ("Notes", notes.iter().map(|note| item(name.clone(), note.sentence())).collect()),
+        (
+            "Changes",
+            changes
+                .map(|change| timed(cx.clock.now.since(change.at), name.clone(), change.what.as_str(), cx))
+                .collect(),
+        ),
+        (
+            "Evidence",
+            seen.map(|trace| StatusItem { name: trace.by, text: trace.what, at: trace.at }).collect(),
+        ),
+    ];
+    status(
+        verdict,
+        &headline,
+        faults.iter().map(|finding| line(vec![name.clone()], finding)).collect(),
+        lists,
+        cx,
+    )
+}
+
+/// The services of a member, with what it has said of their `checks`.
+fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
+    let line = |one: Instance| {
+        let check = checks
+            .iter()
+            .find(|check| check.name == *one.service)
+            .map(|check| format!("; its check {}", check.text));
+        item(one.service, format!("port {}, {}{}", one.addr.port(), one.state, check.unwrap_or_default()))
+    };
+    instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
+}
+
+fn about(member: &Member, report: Option<&Report>, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let release = match report {
+        Some(report) => Some(report.version.as_str()),
+        None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not asked"),
+        None if !member.versions.can_heed() => Some("Villein before 0.3: not asked"),
+        None => None,
+    };
+    let out = match (member.tags.get(OUT.as_bytes()), report) {
+        (Some(reasons), Some(report)) => Some(with_age(&reasons.to_string(), report.drained)),
+        _ => out_of_service(member, None, cx).map(|item| item.text.to_string()),
+    };
+    let tags = member
+        .tags
+        .iter()
+        .filter(|(name, _)| !crate::model::tags::is_of_agent(name))
+        .map(|(name, value)| format!("{name}={value}"));
+    let rtt_ms = Host::of(member, cx.node).rtt_ms.filter(|_| *member.name != *cx.node.name());
+    let facts = [
+        ("address", Some(member.socket_addr().to_string())),
+        ("release", release.map(str::to_owned)),
+        ("round trip", rtt_ms.map(|time| format!("{time:.2} ms"))),
+        ("out of service", out),
+        ("tags", Some(tags.collect::<Vec<_>>().join(", ")).filter(|tags| !tags.is_empty())),
+    ];
+    facts.into_iter().filter_map(|(name, text)| Some(item(name, text?))).collect()
+}

@@ -1,0 +1,344 @@
+//! The state of the cluster on one screen: a headline, a line for each fault, and what else is worth knowing.
+
+use super::history::History;
+use super::report::{Gathered, is_there};
+use crate::cx::Cx;
+use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
+use crate::model::problem::{Age, Finding, Placed, Weight, folded, kind, listed};
+use crate::model::service::{self, instance};
+use crate::model::tags::{OUT, is_of_agent};
+use std::collections::{BTreeMap, BTreeSet};
+use villein_core::member::{Absence, Member, Status as State};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
+
+/// Changes that `Last` names.
+const LAST: usize = 3;
+
+pub(super) fn of_cluster(
+    findings: Vec<Placed>,
+    gathered: Option<&Gathered>,
+    history: &History,
+    cx: &Cx<'_>,
+) -> Status {
+    let is_away = |member: &Member| cx.node.absence(&member.name) == Some(Absence::Away);
+    let hosts: Vec<Member> = cx
+        .node
+        .members()
+        .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
+        .collect();
+    let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
+    let (failed, others): (Vec<Placed>, Vec<Placed>) =
+        findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
+    let (faults, notes): (Vec<_>, Vec<_>) =
+        folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
+    let mut lines = of_failed(failed, &hosts);
+    lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
+    let counted = match (alive, hosts.len()) {
+        (1, 1) => "The only host is alive.".to_owned(),
+        (alive, all) if alive == all => format!("All {all} hosts are alive."),
+        (1, all) => format!("1 of {all} hosts is alive."),
+        (alive, all) => format!("{alive} of {all} hosts are alive."),
+    };
+    let (verdict, headline) = match (cx.doubt, lines.len()) {
+        (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
+        (None, 0) => (verdict::WELL, format!("Nothing is wrong. {counted}")),
+        (None, 1) => (verdict::FAULTS, format!("1 fault. {counted}")),
+        (None, faults) => (verdict::FAULTS, format!("{faults} faults. {counted}")),
+    };
+    let notes = notes
+        .into_iter()
+        .map(|(hosts, finding)| line(hosts, &finding))
+        .map(|line| item(line.subject, line.text.to_string()));
+    let gathered = gathered.filter(|_| cx.doubt.is_none());
+    let changes = changes(history, cx);
+    let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
+    last.extend(
+        history
+            .event
+            .iter()
+            .map(|event| timed(cx.clock.now.since(event.at), "event", event.name.to_string(), cx)),
+    );
+    last.sort_by_key(|item| -item.at);
+    let out =
+        |host| out_of_service(host, gathered, cx).into_iter().chain(drained_services(host, gathered, cx));
+    let lists = [
+        ("Out of service", hosts.iter().flat_map(out).collect()),
+        ("Services", offered(&hosts)),
+        ("Duties", gathered.map(held).unwrap_or_default()),
+        ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
+        ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
+        ("Notes", notes.collect()),
+        ("Last", last),
+        ("Changes", changes),
+    ];
+    Status { alive: alive as u64, hosts: hosts.len() as u64, ..status(verdict, &headline, lines, lists, cx) }
+}
+
+/// Puts the parts together; empty lists are left out.
+pub(super) fn status<'a>(
+    verdict: &str,
+    headline: &str,
+    faults: Vec<StatusFault>,
+    lists: impl IntoIterator<Item = (&'a str, Vec<StatusItem>)>,
+    cx: &Cx<'_>,
+) -> Status {
+    let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
+    Status {
+        verdict: verdict.into(),
+        headline: headline.into(),
+        faults,
+        lists: lists.map(|(title, items)| StatusList { title: title.into(), items }).collect(),
+        time: cx.clock.unix_seconds,
+        offset: cx.clock.offset_seconds,
+        ..Status::default()
+    }
+}
+
+/// Headline of an agent that cannot know its members. It must not blame the others.
+pub(super) fn unsure((level, why): (Level, &str), cx: &Cx<'_>) -> String {
+    match cx.counters.cut_off_since.filter(|_| level == Level::Warn) {
+        Some(since) => {
+            format!("This agent has been cut off{}.", Age::For(cx.clock.now.since(since).as_secs()).told())
+        }
+        None => format!("{}{}.", why[..1].to_uppercase(), &why[1..]),
+    }
+}
+
+/// The line for a finding of these hosts.
+pub(super) fn line(hosts: Vec<Text>, finding: &Finding) -> StatusFault {
+    let (subject, text) = match (&*finding.kind, &*finding.subject) {
+        (_, "") if hosts.len() == 1 => (hosts[0].to_string(), finding.text()),
+        (_, "") => (format!("{} hosts", hosts.len()), format!("on {}: {}", listed(&hosts), finding.text())),
+        (kind::NOBODY, duty) => (duty.to_owned(), finding.text()),
+        // People know a file by its name.
+        (kind::FILE, path) => (
+            path.rsplit('/').next().unwrap_or(path).to_owned(),
+            format!("on {}: {}", listed(&hosts), finding.text()),
+        ),
+        (_, subject) => (subject.to_owned(), format!("on {}: {}", listed(&hosts), finding.text())),
+    };
+    let hosts = if finding.kind == kind::NOBODY { Vec::new() } else { hosts };
+    let (weight, kind, remedy) =
+        (finding.weight.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
+    StatusFault {
+        weight,
+        kind,
+        subject: subject.into(),
+        text: text.into(),
+        why: finding.why.as_str().into(),
+        remedy,
+        hosts,
+    }
+}
+
+/// Lines for the failed hosts. What they have in common stands before their names, because it points to the cause.
+fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
+    let mut failed: BTreeMap<Text, Finding> = failed.into_iter().collect();
+    let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
+    for host in hosts.iter().filter(|_| failed.len() >= FAILED_TOGETHER) {
+        for tag in host.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
+            tagged.entry(tag).or_default().push(&host.name);
+        }
+    }
+    let together = |subject: String, of: String, group: Vec<Placed>| {
+        let ages = group.iter().map(|(_, finding)| finding.age);
+        let (newest, oldest) =
+            (ages.clone().min().unwrap_or(Age::Unknown).told(), ages.max().unwrap_or(Age::Unknown).told());
+        let when = if newest == oldest { newest } else { format!(", the last{newest}") };
+        let (remedy, hosts) = (
+            group[0].1.remedy.as_str().into(),
+            group.into_iter().map(|(host, _)| host).collect::<Vec<Text>>(),
+        );
+        let text = format!("{of}failed{when}: {}", listed(&hosts));
+        StatusFault {
+            weight: Weight::Bad.word().into(),
+            kind: kind::FAILED.into(),
+            subject: subject.into(),
+            text: text.into(),
+            why: Text::default(),
+            remedy,
+            hosts,
+        }
+    };
+    // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
+    let share = |names: &[&Text], failed: &BTreeMap<Text, Finding>| {
+        names.iter().filter(|name| failed.contains_key(**name)).count()
+    };
+    let mut tags: Vec<_> = tagged.into_iter().collect();
+    tags.sort_by_cached_key(|(_, names)| {
+        std::cmp::Reverse((share(names, &failed) * 100 / names.len(), names.len()))
+    });
+    let mut lines = Vec::new();
+    for ((name, value), names) in tags {
+        let count = share(&names, &failed);
+        if count >= FAILED_TOGETHER && 2 * count > names.len() {
+            let of = if count == names.len() {
+                format!("all {count} hosts ")
+            } else {
+                format!("{count} of {} hosts ", names.len())
+            };
+            lines.push(together(
+                format!("{name}={value}"),
+                of,
+                names.iter().filter_map(|name| failed.remove_entry(*name)).collect(),
+            ));
+        }
+    }
+    if failed.len() > FAILED_APART {
+        lines.push(together(format!("{} hosts", failed.len()), String::new(), failed.into_iter().collect()));
+    } else {
+        lines.extend(failed.into_iter().map(|(host, finding)| line(vec![host], &finding)));
+    }
+    lines
+}
+
+/// Why a host takes no work, if that is nobody's fault.
+pub(super) fn out_of_service(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Option<StatusItem> {
+    if cx.node.absence(&host.name) == Some(Absence::Away) {
+        let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).told();
+        return Some(item(host.name.clone(), format!("shut down{ago} and expected back")));
+    }
+    let reasons = host.tags.get(OUT.as_bytes()).filter(|_| host.status == State::Alive)?.to_string();
+    let reported = || {
+        let gathered = gathered?;
+        Some(
+            gathered
+                .reports
+                .get(&host.name)?
+                .as_ref()
+                .ok()?
+                .drained?
+                .saturating_add(cx.clock.now.since(gathered.at).as_secs()),
+        )
+    };
+    let own = || u64::try_from(cx.clock.unix_seconds.saturating_sub(cx.counters.drained_at?)).ok();
+    let seconds = if *host.name == *cx.node.name() { own() } else { reported() };
+    Some(item(host.name.clone(), with_age(&reasons, seconds)))
+}
+
+fn drained_services(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let age = |name: &str| {
+        let (all, later) = if *host.name == *cx.node.name() {
+            (&super::report::drained_services(cx), 0)
+        } else {
+            let gathered = gathered?;
+            (
+                &gathered.reports.get(&host.name)?.as_ref().ok()?.drained_services,
+                cx.clock.now.since(gathered.at).as_secs(),
+            )
+        };
+        all.iter().find(|(known, _)| known == name).map(|(_, seconds)| seconds.saturating_add(later))
+    };
+    let drained = service::of(&host.tags)
+        .into_iter()
+        .filter(|one| one.state == service::State::Drained && host.status == State::Alive);
+    drained
+        .map(|one| {
+            item(host.name.clone(), format!("service {} {}", one.name, with_age("drained", age(&one.name))))
+        })
+        .collect()
+}
+
+/// For each service the number of hosts on which it gets work.
+fn offered(hosts: &[Member]) -> Vec<StatusItem> {
+    let hosts: Vec<_> = hosts
+        .iter()
+        .filter(|host| host.tags.contains_key(service::SERVICES.as_bytes()))
+        .map(crate::model::records::of_member)
+        .collect();
+    let line = |all: &[instance::Instance]| {
+        let well = all.iter().filter(|one| one.state == instance::state::WELL).count();
+        let text = match all {
+            [one] if well == 1 => format!("on {}", one.host),
+            _ if well == all.len() => format!("on {well} hosts"),
+            _ if well == 0 => "on nobody".to_owned(),
+            _ => format!("on {well} of {} hosts", all.len()),
+        };
+        item(all[0].service.as_str(), text)
+    };
+    instance::of(&hosts).chunk_by(|one, other| one.service == other.service).map(line).collect()
+}
+
+/// Adds to the reasons of a host since when it is drained.
+pub(super) fn with_age(reasons: &str, seconds: Option<u64>) -> String {
+    match (reasons.strip_prefix("drained"), seconds) {
+        (Some(rest), Some(seconds)) => format!("drained{}{rest}", Age::Ago(seconds).told()),
+        _ => reasons.to_owned(),
+    }
+}
+
+fn held(gathered: &Gathered) -> Vec<StatusItem> {
+    let held = gathered.duties.leases.iter().filter(|duty| !duty.holders.is_empty());
+    let hosts = |duty: &villein_rpc::response::Duty| {
+        listed(&duty.holders.iter().map(|holder| holder.node.clone()).collect::<Vec<_>>())
+    };
+    held.map(|duty| item(duty.name.clone(), format!("on {}", hosts(duty)))).collect()
+}
+
+/// Live hosts whose agents cannot say what is wrong there.
+fn not_asked(hosts: &[Member], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let unasked = hosts.iter().filter(|host| {
+        is_there(host, cx) && *host.name != *cx.node.name() && !gathered.reports.contains_key(&host.name)
+    });
+    let (late, old): (Vec<&Member>, Vec<&Member>) = unasked.partition(|host| host.versions.can_heed());
+    let groups = [(old, "Serf or an older release"), (late, "not reached in this round")]
+        .into_iter()
+        .filter(|(hosts, _)| !hosts.is_empty());
+    let names = |hosts: Vec<&Member>| listed(&hosts.iter().map(|host| host.name.clone()).collect::<Vec<_>>());
+    groups.map(|(hosts, why)| item(names(hosts), format!("({why})"))).collect()
+}
+
+/// The releases of the agents, if they differ.
+fn releases(gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let mut releases: BTreeMap<&str, Vec<Text>> =
+        [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
+    for (name, report) in
+        gathered.reports.iter().filter_map(|(name, report)| Some((name, report.as_ref().ok()?)))
+    {
+        releases.entry(&report.version).or_default().push(name.clone());
+    }
+    let differ = releases.len() > 1;
+    releases
+        .into_iter()
+        .filter(|_| differ)
+        .map(|(version, hosts)| item(version, format!("on {}", listed(&hosts))))
+        .collect()
+}
+
+/// The changes of members, the newest first. Those to which the same happens at about the same time share a line.
+fn changes(history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let recent: Vec<_> = history.recent(cx.clock.now).collect();
+    let bursts = recent.chunk_by(|later, earlier| {
+        later.what == earlier.what && later.at.since(earlier.at) < HISTORY_TOGETHER
+    });
+    let line = |burst: &[&super::history::Change]| {
+        let names: BTreeSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
+        let what = if names.len() > 1 { plural(&burst[0].what) } else { burst[0].what.clone() };
+        timed(cx.clock.now.since(burst[0].at), listed(&Vec::from_iter(names)), what, cx)
+    };
+    bursts.take(HISTORY_SHOWN).map(line).collect()
+}
+
+fn plural(what: &str) -> String {
+    let forms = [("was ", "were "), ("takes ", "take "), ("changed its ", "changed their ")];
+    let plural = forms.iter().find_map(|(one, many)| Some([many, what.strip_prefix(one)?].concat()));
+    plural.unwrap_or_else(|| what.to_owned())
+}
+
+pub(super) fn item(name: impl Into<Text>, text: impl Into<Text>) -> StatusItem {
+    StatusItem { name: name.into(), text: text.into(), at: 0 }
+}
+
+/// An item about something that happened this long ago.
+pub(super) fn timed(ago: Duration, name: impl Into<Text>, text: impl Into<Text>, cx: &Cx<'_>) -> StatusItem {
+    StatusItem { at: cx.clock.unix_seconds.saturating_sub_unsigned(ago.as_secs()), ..item(name, text) }
+}
+
+/// The note of `doctor` about a host that is out of service. A check that fails has a finding of its own.
+pub(super) fn takes_no_work(reasons: &str) -> Finding {
+    let remedy = if reasons.starts_with("drained") { "'villein drain -off' ends a drain" } else { "" };
+    Finding::new(Weight::Note, kind::SETTINGS, "this host takes no work", remedy).because(reasons)
+}

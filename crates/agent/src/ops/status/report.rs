@@ -1,0 +1,123 @@
+//! Reports: what each agent says about its own host, and all of them together.
+//!
+//! Invariant: what another agent reports costs a bounded amount of memory here.
+
+use super::local;
+use crate::api::rpc::stats;
+use crate::cx::Cx;
+use crate::cx::fanout::Answers;
+use crate::features::duties::Listing;
+use crate::limits::{FINDING_TEXT, REPORT_FINDINGS};
+use crate::model::peer::{Report, Words};
+use crate::model::problem::kind;
+use std::collections::BTreeMap;
+use villein_core::member::{Member, Status};
+use villein_core::note::Level;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::response::Duties;
+
+impl Report {
+    /// The report of this host.
+    pub(crate) fn new(has_details: bool, cx: &Cx<'_>) -> Report {
+        let mut findings = local::findings(cx);
+        // An agent that has just started finds its cluster within moments.
+        let is_starting = cx.doubt.is_some_and(|(level, _)| level == Level::Info) && cx.node.others_live();
+        findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
+        let mut details = Vec::new();
+        if has_details {
+            for (title, lines) in [
+                ("Checks", &cx.counters.checks),
+                ("Services", &cx.counters.services),
+                ("Files", &cx.counters.files),
+                ("Duties", &stats::duties(cx)),
+            ] {
+                details
+                    .extend(lines.iter().map(|(name, text)| (title.to_owned(), name.clone(), text.clone())));
+            }
+        }
+        let drained = cx
+            .counters
+            .drained_at
+            .map(|at| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0));
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        Report {
+            version,
+            unix_seconds: cx.clock.unix_seconds,
+            findings,
+            drained,
+            drained_services: drained_services(cx),
+            voter: None,
+            details,
+        }
+        .bounded()
+    }
+
+    /// Reads the answer of another agent, or says why there is none.
+    pub(super) fn read(answer: &Result<Box<[u8]>, String>) -> Result<Report, String> {
+        match Words::decode(answer.as_ref()?) {
+            Some(Words::Reported(report)) => Ok(Report { voter: None, ..*report }.bounded()),
+            _ => Err("its answer is none that this release knows".to_owned()),
+        }
+    }
+
+    fn bounded(mut self) -> Report {
+        self.findings.sort_by_key(|finding| finding.weight);
+        self.findings.truncate(REPORT_FINDINGS);
+        self.drained_services.retain(|(name, _)| crate::model::service::is_name(name.as_bytes()));
+        self.drained_services.truncate(REPORT_FINDINGS);
+        self.drained_services.shrink_to_fit();
+        let texts = self
+            .findings
+            .iter_mut()
+            .flat_map(|one| [&mut one.kind, &mut one.subject, &mut one.what, &mut one.why, &mut one.remedy]);
+        for text in texts.chain([&mut self.version]) {
+            text.truncate(text.floor_char_boundary(2 * FINDING_TEXT));
+            text.shrink_to_fit();
+        }
+        self
+    }
+}
+
+/// The drained services of this host, each with the seconds since then.
+pub(super) fn drained_services(cx: &Cx<'_>) -> Vec<(String, u64)> {
+    let age = |at: i64| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0);
+    cx.counters.drained_services.iter().map(|(name, at)| (name.clone(), age(*at))).collect()
+}
+
+/// Whether a member can be asked for a report now.
+pub(super) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
+    is_there(member, cx) && member.versions.can_heed() && *member.name != *cx.node.name()
+}
+
+/// Whether the agent of a member runs.
+pub(super) fn is_there(member: &Member, cx: &Cx<'_>) -> bool {
+    member.status == Status::Alive && cx.node.absence(&member.name).is_none()
+}
+
+/// The answers of all other agents.
+#[derive(Debug)]
+pub(crate) struct Gathered {
+    /// Time at which the last one came.
+    pub(super) at: Instant,
+    /// Times of day at which they were asked, and at which the last one came.
+    pub(super) window: (i64, i64),
+    pub(super) reports: BTreeMap<Text, Result<Report, String>>,
+    pub(super) duties: Duties,
+}
+
+impl Gathered {
+    pub(super) fn new(began: i64, listing: Listing, answers: &Answers, cx: &Cx<'_>) -> Gathered {
+        // Older voters were only asked about leases.
+        let reports = answers
+            .iter()
+            .filter(|(name, _)| cx.node.member(name).is_some_and(|member| member.versions.can_heed()));
+        let brief = |report| Report { details: Vec::new(), ..report };
+        Gathered {
+            at: cx.clock.now,
+            window: (began, cx.clock.unix_seconds),
+            reports: reports.map(|(name, answer)| (name.clone(), Report::read(answer).map(brief))).collect(),
+            duties: listing.merged(answers, cx),
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Words for members that have said why they went, the same in the log, `why` and `doctor`.
+
+use crate::cx::Cx;
+use crate::text::time::span;
+use villein_core::member::{Absence, Status};
+
+/// A word for programs, and the rest of a sentence that begins with the name of the member.
+pub(crate) fn told(absence: Absence) -> (&'static str, &'static str) {
+    match absence {
+        Absence::Restarting => ("restarting", "is restarting its agent"),
+        Absence::Away => ("away", "was shut down, and is expected back"),
+        Absence::NotRestarted => ("not-restarted", "has not come back from a restart of its agent"),
+        Absence::NotBack => ("not-back", "has not come back from a shutdown"),
+    }
+}
+
+/// Whether the member has gone as it said, and still has time to come back.
+pub(crate) fn is_expected(absence: Option<Absence>) -> bool {
+    matches!(absence, Some(Absence::Restarting | Absence::Away))
+}
+
+/// Says since when a member has failed, and why if it said so itself; `None` if it has not failed.
+pub(crate) fn failure(name: &[u8], cx: &Cx<'_>) -> Option<String> {
+    cx.node.member(name).filter(|member| member.status == Status::Failed)?;
+    let since = format!("failed {} ago", span(cx.node.gone_for(name)?));
+    Some(match cx.node.absence(name) {
+        Some(absence) => format!("{}, and so {since}", told(absence).1),
+        None => since,
+    })
+}

@@ -1,0 +1,402 @@
+//! Observations of this agent about failures: who accused which member, by what, and how it ended.
+//!
+//! The journal is made of the node's notes and of the times at which packets came. It keeps one day. Invariant: a
+//! member's traces are in the order of time, and each member has a bounded number of them.
+
+use super::absence::is_expected;
+use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
+use crate::model::peer::Sight;
+use crate::model::problem::listed;
+use crate::text::time::span;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use villein_core::member::Absence;
+use villein_core::note::Note;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Something that an agent saw of a member, or heard of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trace {
+    pub(crate) at: Instant,
+    /// Node that saw it.
+    pub(crate) by: Text,
+    pub(crate) what: Sight,
+}
+
+/// All traces of one day.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    /// Name of this node.
+    me: Text,
+    members: BTreeMap<Text, Record>,
+    /// Time of the last packet from each address.
+    heard: BTreeMap<SocketAddr, Instant>,
+}
+
+/// Traces of one member.
+#[derive(Debug, Default)]
+struct Record {
+    traces: VecDeque<Trace>,
+    /// Times at which it was called failed.
+    failures: VecDeque<Instant>,
+}
+
+impl Record {
+    /// Traces since the member was last there again.
+    fn open(&self) -> impl Iterator<Item = &Trace> {
+        self.traces.iter().rev().take_while(|trace| trace.what != Sight::Back)
+    }
+
+    fn add(&mut self, trace: Trace) {
+        let is_same = |known: &Trace| known.by == trace.by && known.what == trace.what;
+        let is_known = match trace.what {
+            Sight::Back => !self.open().any(|known| known.what.accuses()),
+            // The finding of a node says more than its message.
+            Sight::Accused | Sight::Told => {
+                self.open().any(|known| known.by == trace.by && known.what.accuses())
+            }
+            // This can go on for long, and the last time counts.
+            Sight::OnlyTcp | Sight::Relayed => {
+                self.traces.retain(|known| !is_same(known));
+                false
+            }
+            _ => self.open().any(is_same),
+        };
+        if is_known {
+            return;
+        }
+        if trace.what == Sight::CalledFailed {
+            self.failures.push_back(trace.at);
+            self.failures.drain(..self.failures.len().saturating_sub(WHY_FAILURES));
+        }
+        self.traces.push_back(trace);
+        self.traces.drain(..self.traces.len().saturating_sub(WHY_TRACES));
+    }
+
+    /// Traces of the last failure and of what came after it; if there was none, of the last accusation.
+    fn latest(&self) -> impl Iterator<Item = &Trace> {
+        let last = |is_it: fn(Sight) -> bool| self.traces.iter().rposition(|trace| is_it(trace.what));
+        let anchor = last(|what| what == Sight::CalledFailed).or_else(|| last(|what| what != Sight::Back));
+        let before = self.traces.iter().take(anchor.unwrap_or(0));
+        let begin = before.rev().position(|trace| trace.what == Sight::Back);
+        self.traces.iter().skip(begin.map_or(0, |distance| anchor.unwrap_or(0) - distance))
+    }
+
+    /// Nodes that alone accused this member although others reached it: it was there again without having failed, or so
+    /// soon that its agent cannot have been restarted.
+    fn wrong_accusers(&self) -> BTreeSet<&Text> {
+        let (mut wrong, mut accusers, mut failed) = (BTreeSet::new(), BTreeSet::new(), None);
+        for Trace { at, by, what } in &self.traces {
+            match what {
+                Sight::Back => {
+                    let is_back_soon = failed.take().is_none_or(|failed| at.since(failed) < WHY_RESTART);
+                    if is_back_soon && accusers.len() == 1 {
+                        wrong.append(&mut accusers);
+                    }
+                    accusers.clear();
+                }
+                Sight::CalledFailed => failed = Some(*at),
+                Sight::Accused | Sight::Silent | Sight::Refusing => drop(accusers.insert(by)),
+                _ => {}
+            }
+        }
+        wrong
+    }
+
+    fn accusers(&self) -> BTreeSet<&Text> {
+        let accuses = |what| matches!(what, Sight::Accused | Sight::Silent | Sight::Refusing);
+        self.traces.iter().filter(|trace| accuses(trace.what)).map(|trace| &trace.by).collect()
+    }
+}
+
+/// A member that stands out, with the other members that are the reason.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Standout {
+    pub(super) node: Text,
+    /// Members that it accused although others reached them.
+    pub(super) accused: Vec<Text>,
+    /// Members that accused it.
+    pub(super) accusers: Vec<Text>,
+    pub(super) failures: usize,
+}
+
+impl Journal {
+    pub(crate) fn new(me: Text) -> Journal {
+        Journal { me, members: BTreeMap::new(), heard: BTreeMap::new() }
+    }
+
+    /// Records that a packet came from this address.
+    pub(crate) fn hear(&mut self, from: SocketAddr, now: Instant) {
+        // More addresses than this are made up, unless the cluster is as large as a node can know.
+        if self.heard.len() >= WHY_HEARD && !self.heard.contains_key(&from) {
+            self.heard.clear();
+        }
+        self.heard.insert(from, now);
+    }
+
+    /// Time of the last packet from this address.
+    pub(crate) fn heard(&self, from: SocketAddr) -> Option<Instant> {
+        self.heard.get(&from).copied()
+    }
+
+    /// Another port of the same host, from which a packet came lately. Hosts with several agents have no single answer.
+    pub(crate) fn other_port(&self, addr: SocketAddr, now: Instant) -> Option<SocketAddr> {
+        let [first, last] = [0, u16::MAX].map(|port| SocketAddr::new(addr.ip(), port));
+        let recent = self.heard.range(first..=last).filter(|(_, at)| now.since(**at) < WHY_RECENT);
+        let mut ports = recent.map(|(from, _)| *from);
+        ports.next().filter(|from| from.port() != addr.port() && ports.next().is_none())
+    }
+
+    /// Records a note of the node, if it is about a failure. `absence` tells of members that have said why they go: it
+    /// is no failure that they do not answer.
+    pub(crate) fn on_note(&mut self, note: &Note, absence: impl Fn(&[u8]) -> Option<Absence>, now: Instant) {
+        let me = self.me.clone();
+        let (node, by, what) = match note {
+            Note::FoundSilent { node } => (node, &me, Sight::Silent),
+            Note::FoundRefusing { node } => (node, &me, Sight::Refusing),
+            Note::ProbeOnlyTcp { node } => (node, &me, Sight::OnlyTcp),
+            Note::ProbeRelayed { node } => (node, &me, Sight::Relayed),
+            Note::Suspected { node, from } | Note::SuspicionConfirmed { node, from } if *from == me => {
+                (node, from, Sight::Told)
+            }
+            Note::Suspected { node, from } | Note::SuspicionConfirmed { node, from } => {
+                (node, from, Sight::Accused)
+            }
+            Note::CalledDead { node, from } => (node, from, Sight::CalledFailed),
+            Note::SuspicionRefuted { node } => (node, node, Sight::Back),
+            Note::MemberFailed { name, .. } if absence(name).is_some() => (name, &me, Sight::CalledFailed),
+            Note::MemberJoined { name, .. } | Note::MemberRestarted { name }
+                if self.members.contains_key(name) =>
+            {
+                (name, name, Sight::Back)
+            }
+            _ => return,
+        };
+        if what != Sight::Back && is_expected(absence(node)) {
+            return;
+        }
+        if !self.members.contains_key(node) {
+            self.make_room(now);
+        }
+        let trace = Trace { at: now, by: by.clone(), what };
+        self.members.entry(node.clone()).or_default().add(trace);
+    }
+
+    /// Forgets what is older than a day, and the member of the oldest last trace if there are too many.
+    fn make_room(&mut self, now: Instant) {
+        if self.members.len() < WHY_MEMBERS {
+            return;
+        }
+        let last = |record: &Record| record.traces.back().map_or(Instant::ORIGIN, |trace| trace.at);
+        self.members.retain(|_, record| now.since(last(record)) < WHY_DAY);
+        let oldest = self.members.iter().min_by_key(|(_, record)| last(record)).map(|(name, _)| name.clone());
+        if self.members.len() >= WHY_MEMBERS
+            && let Some(oldest) = oldest
+        {
+            self.members.remove(&oldest);
+        }
+    }
+
+    /// Traces of the last failure of a member that is announced at `addr`, and of what came after it.
+    pub(super) fn recall(&self, node: &[u8], addr: Option<SocketAddr>, now: Instant) -> Vec<Trace> {
+        let heard = addr.and_then(|addr| self.heard(addr));
+        let heard = heard.map(|at| Trace { at, by: self.me.clone(), what: Sight::Heard });
+        let known = self.members.get(node).into_iter().flat_map(Record::latest).cloned();
+        known.chain(heard).filter(|trace| now.since(trace.at) < WHY_DAY).collect()
+    }
+
+    /// Number of times that a member was called failed in the last day.
+    pub(super) fn failures(&self, node: &[u8], now: Instant) -> usize {
+        self.failure_times(node, now).count()
+    }
+
+    /// Time since each of these failures, the first one first.
+    pub(crate) fn failure_times(
+        &self,
+        node: &[u8],
+        now: Instant,
+    ) -> impl Iterator<Item = Duration> + use<'_> {
+        let failures = self.members.get(node).into_iter().flat_map(|record| &record.failures);
+        failures.map(move |at| now.since(*at)).filter(|ago| *ago < WHY_DAY)
+    }
+
+    /// Evidence of the present failure of a member, in a few words; empty if this agent has seen nothing.
+    pub(crate) fn evidence(&self, node: &[u8]) -> String {
+        let open = || self.members.get(node).into_iter().flat_map(Record::open);
+        let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Sight::Told;
+        let accusers: BTreeSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
+        match () {
+            () if open().any(|trace| trace.what == Sight::Refusing) => {
+                "its host says that no agent listens there".to_owned()
+            }
+            () if accusers.is_empty() => String::new(),
+            () => format!("no answer to {}", listed(&Vec::from_iter(accusers))),
+        }
+    }
+
+    /// Members of which at least `many` others were accused although they were there, or that at least `many` accused.
+    pub(super) fn standouts(&self, many: usize, now: Instant) -> Vec<Standout> {
+        let is_recent =
+            |record: &&Record| record.traces.back().is_some_and(|trace| now.since(trace.at) < WHY_DAY);
+        let recent = || self.members.iter().filter(|(_, record)| is_recent(record));
+        let mut accused: BTreeMap<&Text, Vec<Text>> = BTreeMap::new();
+        for (node, record) in recent() {
+            for accuser in record.wrong_accusers() {
+                accused.entry(accuser).or_default().push(node.clone());
+            }
+        }
+        let names: BTreeSet<&Text> = accused.keys().copied().chain(recent().map(|(name, _)| name)).collect();
+        let all = names.into_iter().map(|node| Standout {
+            node: node.clone(),
+            accused: accused.get(node).filter(|nodes| nodes.len() >= many).cloned().unwrap_or_default(),
+            accusers: self.members.get(node).map(Record::accusers).into_iter().flatten().cloned().collect(),
+            failures: self.failures(node, now),
+        });
+        all.filter(|one| !one.accused.is_empty() || one.accusers.len() >= many || one.failures > 0).collect()
+    }
+
+    /// The node that noticed the present failure of a member, and its evidence, for the log.
+    pub(crate) fn told(&self, node: &Text, addr: SocketAddr, now: Instant) -> String {
+        let traces: Vec<&Trace> =
+            self.members.get(node).map(|record| record.open().collect()).unwrap_or_default();
+        let accusers: Vec<String> = traces
+            .iter()
+            .rev()
+            .filter(|trace| trace.what.accuses() && !matches!(trace.what, Sight::CalledFailed | Sight::Told))
+            .map(|trace| trace.by.to_string())
+            .collect();
+        let who = match &accusers[..] {
+            [] => match traces.iter().find(|trace| trace.what == Sight::CalledFailed) {
+                Some(trace) => format!("{} says so", trace.by),
+                None => "another member says so".to_owned(),
+            },
+            [first] => format!("{first} noticed it"),
+            [first, others @ ..] => format!("{first} noticed it, {} confirmed it", others.join(" and ")),
+        };
+        let own = traces.iter().find(|trace| trace.by == self.me && trace.what.is_found());
+        let what = match own.map(|trace| trace.what) {
+            Some(Sight::Refusing) => "; nothing listens at its address",
+            Some(_) => "; it answers no pings of this agent",
+            None => "",
+        };
+        let heard = self.heard(addr).map(|at| format!("; its last packet came {} ago", span(now.since(at))));
+        format!("{who}{what}{}", heard.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(milliseconds: u64) -> Instant {
+        Instant::ORIGIN + Duration::from_millis(milliseconds)
+    }
+
+    fn suspected(node: &str, from: &str) -> Note {
+        Note::Suspected { node: node.into(), from: from.into() }
+    }
+
+    fn dead(node: &str, from: &str) -> Note {
+        Note::CalledDead { node: node.into(), from: from.into() }
+    }
+
+    fn back(node: &str) -> Note {
+        Note::SuspicionRefuted { node: node.into() }
+    }
+
+    fn journal(notes: &[(u64, Note)]) -> Journal {
+        let mut journal = Journal::new("me".into());
+        for (time, note) in notes {
+            journal.on_note(note, |_| None, at(*time));
+        }
+        journal
+    }
+
+    fn recalled(journal: &Journal, node: &str) -> Vec<(String, Sight)> {
+        let traces = journal.recall(node.as_bytes(), None, at(100_000));
+        traces.into_iter().map(|trace| (trace.by.to_string(), trace.what)).collect()
+    }
+
+    #[test]
+    fn the_last_failure_is_recalled_with_what_led_to_it() {
+        let journal = journal(&[
+            (0, suspected("x", "early")),
+            (1, back("x")),
+            (10, Note::FoundSilent { node: "x".into() }),
+            (10, suspected("x", "me")),
+            (11, suspected("x", "a")),
+            (11, suspected("x", "a")),
+            (12, dead("x", "a")),
+            (50_000, Note::MemberJoined { name: "x".into(), ip: [127, 0, 0, 1].into() }),
+            (60_000, suspected("x", "late")),
+        ]);
+        let expected = [
+            ("me", Sight::Silent),
+            ("a", Sight::Accused),
+            ("a", Sight::CalledFailed),
+            ("x", Sight::Back),
+            ("late", Sight::Accused),
+        ];
+        assert_eq!(recalled(&journal, "x"), expected.map(|(by, what)| (by.to_owned(), what)));
+        assert_eq!(journal.failures(b"x", at(100_000)), 1);
+        assert_eq!(journal.failures(b"x", at(12) + WHY_DAY), 0);
+        assert_eq!(recalled(&journal, "y"), []);
+    }
+
+    #[test]
+    fn the_log_says_who_noticed_it_and_by_what() {
+        let addr = SocketAddr::from(([127, 0, 0, 1], 7946));
+        let refusing = Note::FoundRefusing { node: "x".into() };
+        for (notes, expected) in [
+            (vec![], "another member says so"),
+            (vec![(1, dead("x", "a"))], "a says so"),
+            (vec![(1, suspected("x", "me")), (2, dead("x", "b"))], "b says so"),
+            (vec![(1, suspected("x", "a")), (2, dead("x", "b"))], "a noticed it"),
+            (
+                vec![(1, suspected("x", "a")), (2, refusing), (3, suspected("x", "b")), (4, dead("x", "b"))],
+                "a noticed it, me and b confirmed it; nothing listens at its address",
+            ),
+        ] {
+            let mut journal = journal(&notes);
+            assert_eq!(journal.told(&"x".into(), addr, at(9000)), expected);
+            journal.hear(addr, at(5000));
+            let expected = format!("{expected}; its last packet came 4 s ago");
+            assert_eq!(journal.told(&"x".into(), addr, at(9000)), expected);
+        }
+    }
+
+    #[test]
+    fn a_host_that_accuses_many_others_stands_out() {
+        let accuse = |node: &str, time| [(time, suspected(node, "deaf")), (time + 1, back(node))];
+        let mut notes: Vec<(u64, Note)> = ["a", "b", "c"].iter().flat_map(|node| accuse(node, 10)).collect();
+        // This one was right.
+        notes.extend([(20, suspected("d", "a")), (21, dead("d", "a")), (90_000, back("d"))]);
+        let journal = journal(&notes);
+        let stands_out = |many| journal.standouts(many, at(100_000));
+        let deaf = Standout {
+            node: "deaf".into(),
+            accused: vec!["a".into(), "b".into(), "c".into()],
+            accusers: vec![],
+            failures: 0,
+        };
+        let failed = Standout { node: "d".into(), accused: vec![], accusers: vec!["a".into()], failures: 1 };
+        assert_eq!(stands_out(3), [failed, deaf]);
+        assert_eq!(stands_out(4).len(), 1);
+    }
+
+    #[test]
+    fn the_journal_is_bounded() {
+        let mut journal = Journal::new("me".into());
+        for number in 0..2 * WHY_MEMBERS as u64 {
+            journal.on_note(&suspected(&number.to_string(), "a"), |_| None, at(number));
+            journal.on_note(&suspected("busy", &number.to_string()), |_| None, at(number));
+        }
+        assert_eq!(journal.members.len(), WHY_MEMBERS);
+        assert_eq!(journal.members[&b"busy"[..]].traces.len(), WHY_TRACES);
+        for number in 0..=WHY_HEARD as u32 {
+            journal.hear(SocketAddr::from((number.to_be_bytes(), 1)), at(1));
+        }
+        assert_eq!(journal.heard.len(), 1);
+    }
+}

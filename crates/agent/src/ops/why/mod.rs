@@ -1,0 +1,259 @@
+//! `villein why`: who heard a member last, who accused it, by what, and when it was called failed.
+//!
+//! The [`journal`] holds what this agent saw and heard. A suspicion names its accuser but not the evidence, so a few other
+//! agents are asked what they saw, those that accused the member first.
+
+pub(crate) mod absence;
+pub(crate) mod journal;
+
+use self::journal::{Standout, Trace};
+use crate::cx::Cx;
+use crate::cx::effect::{Errand, Ticket, Waiter};
+use crate::cx::fanout::{Answers, Survey, Topic};
+use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
+use crate::model::peer::{Recalled, Sight, Words};
+use crate::model::problem::listed;
+use crate::text::time::span;
+use std::net::SocketAddr;
+use villein_core::command::Command;
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member, Status};
+use villein_core::rng::Rng;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::Reply as Body;
+use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
+
+/// Chooses the agents that are asked.
+#[derive(Debug)]
+pub(crate) struct Why {
+    rng: Rng,
+}
+
+/// A request of a client.
+#[derive(Debug)]
+pub(crate) struct Question {
+    node: Text,
+    failures: usize,
+    traces: Vec<Trace>,
+}
+
+impl Why {
+    pub(crate) fn new(seed: [u8; 32]) -> Why {
+        Why { rng: Rng::new(seed) }
+    }
+
+    /// Answers a client; without a name, it wants to know which members stand out.
+    pub(crate) fn begin(&mut self, client: Ticket, node: &Text, cx: &mut Cx<'_>) {
+        if node.is_empty() {
+            return cx.errand(Errand::TellFound(client, Body::Findings(findings(cx))));
+        }
+        let (question, others) = self.question(node, cx);
+        Survey::begin(
+            Topic::Why(client, question),
+            others.into_iter().map(|other| (other, Words::Recall { node })),
+            cx,
+        );
+    }
+
+    /// The evidence of this agent about a member, and the others that are to be asked.
+    pub(crate) fn question(&mut self, node: &Text, cx: &Cx<'_>) -> (Question, Vec<Member>) {
+        let now = cx.clock.now;
+        let traces = cx.journal.recall(node, addr_of(node, cx), now);
+        let mut others: Vec<Member> = cx
+            .node
+            .members()
+            .filter(|member| member.status == Status::Alive && member.versions.take_calls())
+            .filter(|member| member.name != *node && *member.name != *cx.node.name())
+            .filter(|member| cx.node.absence(&member.name).is_none())
+            .collect();
+        self.rng.shuffle(&mut others);
+        others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
+        others.truncate(WHY_ASKED);
+        (Question { node: node.clone(), failures: cx.journal.failures(node, now), traces }, others)
+    }
+
+    /// Answers another agent.
+    pub(crate) fn on_call(call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        let CallNews::Heard { body, .. } = news else { return };
+        let Some(Words::Recall { node }) = Words::decode(body) else { return };
+        let now = cx.clock.now;
+        let traces = cx.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
+            let ago_ms = u64::try_from(now.since(trace.at).as_millis()).unwrap_or(u64::MAX);
+            (trace.by.into_bytes(), trace.what, ago_ms)
+        });
+        let failures = u32::try_from(cx.journal.failures(node, now)).unwrap_or(u32::MAX);
+        let answer = Recalled { failures, traces: traces.collect() };
+        cx.command(Waiter::Nobody, Command::Say { call, body: Words::Recalled(answer).encode() });
+    }
+}
+
+impl Question {
+    /// Takes the answer of another agent.
+    fn take(&mut self, answer: Recalled, now: Instant) {
+        self.failures = self.failures.max(answer.failures as usize);
+        let before = |ago_ms| now.as_nanos().saturating_sub(Duration::from_millis(ago_ms).as_nanos() as u64);
+        let traces = answer.traces.into_iter().map(|(by, what, ago_ms)| Trace {
+            at: Instant::from_nanos(before(ago_ms)),
+            by: by.into(),
+            what,
+        });
+        self.traces.extend(traces);
+    }
+
+    /// Makes one story of the answers.
+    pub(crate) fn account(mut self, answers: &Answers, cx: &Cx<'_>) -> Account {
+        for body in answers.values().flatten() {
+            if let Some(Words::Recalled(answer)) = Words::decode(body) {
+                self.take(answer, cx.clock.now);
+            }
+        }
+        let member = cx.node.members().find(|member| member.name == self.node);
+        let record = |ago: Duration, by: Text, (kind, what): (&str, &str)| TraceRecord {
+            at: cx.clock.unix_seconds.saturating_sub_unsigned(((ago.as_millis() + 500) / 1000) as u64),
+            offset: cx.clock.offset_seconds,
+            by,
+            kind: kind.into(),
+            what: what.into(),
+        };
+        let story = merged(self.traces);
+        let is_told = story.iter().any(|trace| trace.what == Sight::CalledFailed);
+        // Of earlier failures only the times are known.
+        let first = story
+            .iter()
+            .filter(|trace| trace.what != Sight::Heard)
+            .map(|trace| cx.clock.now.since(trace.at))
+            .max();
+        let earlier = cx
+            .journal
+            .failure_times(&self.node, cx.clock.now)
+            .filter(|ago| first.is_some_and(|first| *ago > first));
+        let seen = |trace: Trace| {
+            record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.told()))
+        };
+        let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
+        traces.extend(
+            earlier
+                .map(|ago| record(ago, self.node.clone(), ("failed-before", "was called failed then too"))),
+        );
+        let gone = cx.node.gone_for(&self.node).unwrap_or_default();
+        let has_failed = member.as_ref().is_some_and(|member| member.status == Status::Failed);
+        if let Some(absence) = cx.node.absence(&self.node) {
+            traces.push(record(gone, self.node.clone(), absence::told(absence)));
+        } else if has_failed && !is_told {
+            // No agent that saw it runs any more, or it is more than a day ago.
+            traces.push(record(
+                gone,
+                cx.node.name().into(),
+                (Sight::CalledFailed.kind(), Sight::CalledFailed.told()),
+            ));
+        }
+        traces.sort_by_key(|trace| trace.at);
+        Account {
+            status: member.map(|member| member.status.name().into()).unwrap_or_default(),
+            failures: self.failures.max(usize::from(has_failed && gone < WHY_DAY)) as u64,
+            traces,
+            node: self.node,
+        }
+    }
+}
+
+/// Address that a member announces.
+fn addr_of(node: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
+    let member = cx.node.members().find(|member| *member.name == *node)?;
+    Some(SocketAddr::new(member.addr.ip(), member.port))
+}
+
+/// Makes one story of what several agents saw and heard. All of them hear the same messages, at nearly the same time.
+fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
+    traces.sort_by(|one, other| (one.at, &one.by, one.what).cmp(&(other.at, &other.by, other.what)));
+    let last_heard = traces.iter().rposition(|trace| trace.what == Sight::Heard);
+    let mut story: Vec<Trace> = Vec::new();
+    for (place, trace) in traces.iter().enumerate() {
+        let is_near = |other: &Trace| trace.at.since(other.at).max(other.at.since(trace.at)) < WHY_SAME;
+        let is_told = match trace.what {
+            Sight::Heard => Some(place) != last_heard,
+            // The accuser itself says by what.
+            Sight::Accused => traces.iter().any(|other| {
+                is_near(other) && other.by == trace.by && (other.what.is_found() && other.what.accuses())
+            }),
+            Sight::Told => {
+                traces.iter().any(|other| is_near(other) && other.what.accuses() && other != trace)
+            }
+            _ => false,
+        };
+        // Several nodes may call a member failed at the same time.
+        let is_one = |other: &Trace| other.by == trace.by || trace.what == Sight::CalledFailed;
+        let is_known = |other: &Trace| is_near(other) && other.what == trace.what && is_one(other);
+        if !is_told && !story.iter().any(is_known) {
+            story.push(trace.clone());
+        }
+    }
+    story
+}
+
+/// Members that accuse many others which are there, and members that have failed or are accused by many.
+fn findings(cx: &Cx<'_>) -> Vec<Finding> {
+    // In a small cluster two are many.
+    let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
+    let mut standouts = cx.journal.standouts(many, cx.clock.now);
+    standouts.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
+    let found = standouts.into_iter().map(|one| {
+        let Standout { node, accused, accusers, failures } = one;
+        let (weight, what, remedy) = if accused.is_empty() {
+            let failed = match failures {
+                0 => "was never called failed".to_owned(),
+                1 => "was called failed once".to_owned(),
+                _ => format!("was called failed {failures} times"),
+            };
+            let last = cx
+                .journal
+                .failure_times(&node, cx.clock.now)
+                .last()
+                .map(|ago| format!(", last {} ago", span(ago)));
+            let by = if accusers.is_empty() {
+                String::new()
+            } else {
+                format!(", accused by {}", listed(&accusers))
+            };
+            (
+                if failures > 0 { "bad" } else { "odd" },
+                failed + &by + &last.unwrap_or_default(),
+                format!("'villein why {node}' says by what"),
+            )
+        } else {
+            let what = format!("accused {}, which others reach", listed(&accused));
+            ("bad", what, format!("its own network or load is the cause: 'villein doctor' on {node}"))
+        };
+        Finding { weight: weight.into(), node, what: what.into(), remedy: remedy.into() }
+    });
+    found.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_agents_tell_one_story() {
+        let trace = |at: u64, by: &str, what| Trace { at: Instant::from_nanos(at), by: by.into(), what };
+        let traces = vec![
+            trace(5, "a", Sight::Heard),
+            trace(9, "b", Sight::Heard),
+            trace(20, "a", Sight::Silent),
+            trace(21, "a", Sight::Accused),
+            trace(22, "c", Sight::Accused),
+            trace(23, "c", Sight::Accused),
+            trace(30, "b", Sight::CalledFailed),
+            trace(31, "a", Sight::CalledFailed),
+            trace(32, "b", Sight::Told),
+        ];
+        let expected = [
+            trace(9, "b", Sight::Heard),
+            trace(20, "a", Sight::Silent),
+            trace(22, "c", Sight::Accused),
+            trace(30, "b", Sight::CalledFailed),
+        ];
+        assert_eq!(merged(traces), expected);
+    }
+}

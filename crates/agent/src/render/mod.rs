@@ -1,0 +1,99 @@
+//! Contents of a file that follows the cluster: a known format, or an operator's template.
+//!
+//! Decides which members are in the file, and how; does not decide when it is written. Everything that members announce
+//! is text of strangers: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
+
+mod ansible;
+pub(crate) mod hosts;
+pub(crate) mod members;
+pub(crate) mod prometheus;
+pub(crate) mod selector;
+pub(crate) mod template;
+
+use self::selector::Chosen;
+use self::template::Template;
+use crate::model::host::Host;
+use villein_rpc::response::Member;
+
+/// Port for Prometheus that stands for the port of each target's service.
+pub const OWN_PORT: u16 = 0;
+
+/// Form of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// A block of addresses and names in `/etc/hosts`; all else in the file stays.
+    Hosts {
+        /// Domain that is added to the names.
+        domain: Option<String>,
+    },
+    /// Targets for Prometheus (`file_sd`).
+    Prometheus {
+        /// Port of all targets, or [`OWN_PORT`].
+        port: u16,
+    },
+    /// Inventory for Ansible.
+    Ansible,
+    /// The list that `members -format=json` prints.
+    Json,
+    /// Text of the operator's template, filled in.
+    Template(Template),
+}
+
+/// New contents of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// The whole file.
+    pub bytes: Vec<u8>,
+    /// Number of members in it.
+    pub members: usize,
+    /// Members that it cannot hold, with the reasons.
+    pub left_out: Vec<String>,
+    /// Things in it that are probably not meant.
+    pub remarks: Vec<String>,
+}
+
+impl Form {
+    /// Expression for the status of the members in a file of this form, if nothing is said about it.
+    pub fn usual_status(&self) -> &'static str {
+        match self {
+            // Monitoring has to hear of hosts that failed, not of those that left.
+            Form::Prometheus { .. } => "alive|failed",
+            // A host that has failed or reboots keeps its name. Callers omit those that have left for good.
+            Form::Hosts { .. } => "",
+            Form::Ansible | Form::Json | Form::Template(_) => "alive",
+        }
+    }
+
+    /// Makes the contents from the chosen members, which must be sorted by name. `me` is the agent's own member, and
+    /// `now` what the file holds now. `Err` says why nothing can be written.
+    pub fn render(&self, members: &[Host], me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
+        match self {
+            Form::Hosts { domain } => hosts::render(members, domain.as_deref(), now.unwrap_or_default()),
+            Form::Prometheus { port } => Ok(prometheus::render(members, *port)),
+            Form::Ansible => Ok(ansible::render(members)),
+            Form::Json => {
+                let members: Vec<Member> = members.iter().map(|host| host.member.clone()).collect();
+                let bytes = [members::json(&members).as_bytes(), b"\n"].concat();
+                Ok(Contents { bytes, members: members.len(), ..Contents::default() })
+            }
+            Form::Template(template) => template::render(template, members, me),
+        }
+    }
+
+    /// The same, and a template gets the services too.
+    pub fn render_chosen(&self, chosen: &Chosen, me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
+        match self {
+            Form::Template(template) => {
+                template::render_with(template, (&chosen.members, &chosen.services), me)
+            }
+            _ => self.render(&chosen.members, me, now),
+        }
+    }
+}
+
+/// A list that grows and is written at once, in the notation of JSON.
+pub(super) fn json(value: &serde_json::Value) -> Vec<u8> {
+    let mut bytes = serde_json::to_vec_pretty(value).expect("keys are texts");
+    bytes.push(b'\n');
+    bytes
+}

@@ -1,0 +1,87 @@
+//! Targets for Prometheus, as its `file_sd_configs` and `http_sd_configs` read them: one group for each member.
+
+use super::{Contents, OWN_PORT, json};
+use crate::model::host::Host;
+use crate::model::tags::is_of_agent;
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+/// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
+/// no member can pretend to be another target, and no tag hides a label that an alarm chooses by.
+const RESERVED: [&str; 6] = ["name", "job", "instance", "status", "duty", "fault"];
+
+/// Writes the members with this port.
+pub(super) fn render(members: &[Host], port: u16) -> Contents {
+    let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port)).collect();
+    Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
+}
+
+/// Takes the groups of these members from what the file holds now. After an upgrade the agent does not know the tags of
+/// members that had failed before, and the labels of an alarm must not change.
+pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>) {
+    let groups = |bytes: &[u8]| serde_json::from_slice::<Vec<Value>>(bytes).unwrap_or_default();
+    let name = |group: &Value| group["labels"]["name"].as_str().unwrap_or_default().to_owned();
+    let mut kept = groups(now);
+    kept.retain(|group| names.contains(&name(group)));
+    if !kept.is_empty() {
+        let mut others = groups(&contents.bytes);
+        others.retain(|group| !kept.iter().any(|other| name(other) == name(group)));
+        kept.extend(others);
+        contents.members = kept.len();
+        kept.sort_by_key(name);
+        contents.bytes = json(&Value::Array(kept));
+    }
+}
+
+/// The group of one member; `None` if it has no address.
+fn group(host: &Host, port: u16) -> Option<Value> {
+    let target =
+        SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
+    let mut labels = Map::new();
+    labels.insert("name".to_owned(), host.name().into());
+    // A label that comes and goes with a drain would begin all series and alarms of the host anew.
+    for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
+        labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
+    }
+    let mut group = Map::new();
+    group.insert("targets".to_owned(), vec![target].into());
+    group.insert("labels".to_owned(), labels.into());
+    Some(group.into())
+}
+
+/// Name of the label for a tag: letters, digits and `_`. Labels that begin with `__` would change what is asked.
+fn label(tag: &str) -> String {
+    let plain = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
+    let name: String = tag.chars().map(plain).collect();
+    let is_free = name.starts_with(|first: char| first.is_ascii_alphabetic()) && !RESERVED.contains(&&*name);
+    if is_free { name } else { format!("tag_{}", name.trim_start_matches('_')) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::files::tests::host;
+
+    #[test]
+    fn a_member_is_a_group() {
+        let members = [
+            host("a", "10.0.0.1", &[("role", "web"), ("my-zone", "é\n")]),
+            host("b", "fe80::1", &[("__address__", "evil:1"), ("job", "x"), ("9", "y"), ("name", "z")]),
+        ];
+        let contents = render(&members, 9100);
+        assert_eq!(contents.members, 2);
+        let read: Value = serde_json::from_slice(&contents.bytes).expect("it is JSON");
+        assert_eq!(read[0]["targets"][0], "10.0.0.1:9100");
+        assert_eq!(read[0]["labels"].to_string(), r#"{"name":"a","my_zone":"é\n","role":"web"}"#);
+        assert_eq!(read[1]["targets"][0], "[fe80::1]:9100");
+        let labels = r#"{"name":"b","tag_9":"y","tag_address__":"evil:1","tag_job":"x","tag_name":"z"}"#;
+        assert_eq!(read[1]["labels"].to_string(), labels);
+        assert_eq!(render(&[], 1).bytes, b"[]\n");
+        let mut again = render(&members[1..], 9100);
+        keep(&mut again, &contents.bytes, &["a".to_owned()].into());
+        assert_eq!(again, contents, "a was there, and is not known now");
+        keep(&mut again, b"no JSON", &["c".to_owned()].into());
+        assert_eq!(again, contents);
+    }
+}

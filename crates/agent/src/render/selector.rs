@@ -1,0 +1,104 @@
+//! Which members a file is made of: those that its expressions match, or the hosts of one service.
+
+use super::Form;
+use crate::model::filter::Filter;
+use crate::model::host::Host;
+use crate::model::service;
+use std::collections::BTreeSet;
+use villein_core::text::Text;
+use villein_rpc::request::MemberFilter;
+use villein_rpc::response::Member;
+
+/// Expressions that choose members, and the service that these must have.
+#[derive(Debug)]
+pub struct Choice {
+    filter: Filter,
+    service: Option<Text>,
+}
+
+/// Hosts that a file is made of, in the order of the members.
+#[derive(Debug, Default)]
+pub struct Chosen {
+    /// The members; as hosts of the service, if the choice has one.
+    pub members: Vec<Host>,
+    /// Every service that the expressions match, with its name. Only templates that ask for `services` have them.
+    pub services: Vec<(String, Host)>,
+}
+
+impl Choice {
+    /// Compiles the expressions. `Err` says what is wrong with them, or with the name of the service.
+    pub fn new(filter: &MemberFilter, service: Option<&Text>) -> Result<Choice, String> {
+        Choice::with(Filter::new(filter)?, service).map_err(|why| format!("-service {why}"))
+    }
+
+    pub(crate) fn with(filter: Filter, service: Option<&Text>) -> Result<Choice, &'static str> {
+        match service {
+            Some(name) if name.is_empty() => Err("is empty; is a variable not set?"),
+            Some(name) if !service::is_name(name) => {
+                Err("is no name of a service: these have letters, digits and '-'")
+            }
+            _ => Ok(Choice { filter, service: service.cloned() }),
+        }
+    }
+
+    /// The member as it is chosen; `None` if it is not.
+    pub fn member(&self, member: &Member) -> Option<Member> {
+        match &self.service {
+            Some(name) => service::host_of(member, name).filter(|host| self.filter.matches_record(host)),
+            None => self.filter.matches_record(member).then(|| member.clone()),
+        }
+    }
+
+    /// Chooses for a file of this form. `rtt_ms` tells the distance to a member.
+    pub fn of<'a>(
+        &self,
+        form: &Form,
+        members: impl IntoIterator<Item = &'a Member>,
+        mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
+    ) -> Chosen {
+        let wants_services = matches!(form, Form::Template(template) if template.text.contains("services"));
+        // A template can show a distance without naming it, as with `to_json`.
+        let wants_rtt = matches!(form, Form::Template(_));
+        let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
+        for member in members {
+            if matches!(form, Form::Prometheus { .. }) && *member.status == *b"alive" {
+                taken.insert(member.ip());
+            }
+            let mut known = None;
+            let mut host = |member: Member| Host {
+                rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
+                member,
+            };
+            chosen.members.extend(self.member(member).map(&mut host));
+            for service in if wants_services { service::of(&member.tags) } else { Vec::new() } {
+                let member = Some(service.on(member)).filter(|member| self.filter.matches_record(member));
+                chosen.services.extend(member.map(|member| (service.name, host(member))));
+            }
+        }
+        // The figures of a live member would count for a failed one whose address it has, also if it is not chosen.
+        chosen.members.retain(|host| *host.member.status != *b"failed" || !taken.contains(&host.member.ip()));
+        chosen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_member_is_not_measured_at_the_address_of_a_live_one() {
+        let member = |name: &str, last: u8, status: &str| Member {
+            name: name.into(),
+            addr: vec![10, 0, 0, last],
+            status: status.into(),
+            ..Member::default()
+        };
+        let members = [member("db1", 1, "failed"), member("db2", 2, "failed"), member("web", 1, "alive")];
+        let choice =
+            Choice::new(&MemberFilter { name: "db.".into(), ..MemberFilter::default() }, None).unwrap();
+        let chosen =
+            |form| choice.of(&form, &members, |_| None).members.iter().map(Host::name).collect::<Vec<_>>();
+        assert_eq!(chosen(Form::Prometheus { port: 9100 }), ["db2"]);
+        assert_eq!(chosen(Form::Json), ["db1", "db2"]);
+    }
+}

@@ -1,0 +1,75 @@
+//! Fills a template in with two members that are made up, which shows faults before the agent runs.
+//!
+//! Invariant: nothing counts as a fault that the real members could make right.
+
+use super::{KEYS, Template, VARIABLES, member, values};
+use crate::limits::TEMPLATE_STEPS;
+use crate::model::host::Host;
+use std::sync::Arc;
+use villein_template::value::{Enumerator, Object};
+use villein_template::{Cause, Fault, Value};
+
+/// Filters and tests that need a tag of a certain form, which a made-up one does not have.
+const PARSERS: [&str; 7] =
+    ["from_json", "b64decode", "regex_search", "regex_findall", "ipaddr", "version(", "split"];
+
+/// Checks a template. `Err` is a fault with which no file can be written.
+pub fn rehearse(template: &Template) -> Result<(), String> {
+    review(template).map(drop)
+}
+
+/// The same, with remarks about a template that may work all the same.
+pub fn review(template: &Template) -> Result<Vec<String>, String> {
+    let mut compiled = match template.compile() {
+        Err(why) if template.is_empty() => return Ok(vec![why]),
+        compiled => compiled?,
+    };
+    if let Some(fault) = compiled.undefined(&VARIABLES) {
+        return Err(template.told(&fault));
+    }
+    let mut remarks = template.remarks(&compiled);
+    let me = made_up(1);
+    let both = vec![me.clone(), made_up(2)];
+    let members = both.iter().map(|host| (None, host.clone())).collect();
+    if let Err(fault) = compiled.fill(&values(members, &me, both), TEMPLATE_STEPS) {
+        match fault.cause {
+            Cause::Undefined if !is_misspelt(&fault) => {}
+            Cause::Undefined if template.text.contains("from_json") => {}
+            Cause::Value | Cause::Comparison if PARSERS.iter().any(|name| template.text.contains(name)) => {}
+            Cause::Comparison => remarks.push(template.told(&fault)),
+            _ => return Err(template.told(&fault)),
+        }
+    }
+    Ok(remarks)
+}
+
+/// Whether the missing value is a key that no member has. Other expressions may look for a certain member.
+fn is_misspelt(fault: &Fault) -> bool {
+    let is_word = |text: &str| text.chars().all(|character| character.is_alphanumeric() || character == '_');
+    let first = fault.part.split('|').next().unwrap_or_default().trim_end();
+    first.split_once('.').is_some_and(|(of, key)| is_word(of) && is_word(key) && !KEYS.contains(&key))
+}
+
+fn made_up(number: u8) -> Value {
+    let mut host = Host { rtt_ms: Some(0.5), ..Host::default() };
+    host.member.name = format!("example{number}").as_str().into();
+    host.member.addr = vec![192, 0, 2, number];
+    host.member.port = 7946;
+    host.member.status = "alive".into();
+    member(&host, &Value::from_object(EveryTag))
+}
+
+/// Tags of a member that has all of them.
+#[derive(Debug)]
+struct EveryTag;
+
+impl Object for EveryTag {
+    fn get_value(self: &Arc<Self>, _: &Value) -> Option<Value> {
+        // Templates take it for a text and for a number.
+        Some(Value::from("1"))
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Str(&["role"])
+    }
+}

@@ -1,0 +1,373 @@
+//! An operator's template: how its file is read, what it sees of the members, and which members it gets.
+//!
+//! The language is that of [`villein_template`]. A template sees only the members and the agent's own member, so the
+//! same members make the same file. Invariant: its work is bounded, because the agent waits for it.
+
+mod blame;
+mod dry_run;
+
+pub use self::dry_run::{rehearse, review};
+pub use villein_template::shell_word;
+
+use super::Contents;
+use crate::model::host::Host;
+use crate::model::service::SERVICES;
+use crate::text::suggest::nearest;
+use crate::text::{encoding, escape};
+use std::collections::BTreeMap;
+use std::path::Path;
+use villein_template::{Cause, Fault, Value, context};
+
+/// Variables of a template.
+const VARIABLES: [&str; 4] = ["members", "services", "self", "ansible_managed"];
+
+/// Keys of a member.
+const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
+
+/// An operator's template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Template {
+    /// Name of its file, for messages.
+    pub name: String,
+    /// Its text.
+    pub text: String,
+}
+
+impl Template {
+    /// Reads the contents of the file at `path`: UTF-8 or UTF-16, with or without a byte-order mark.
+    pub fn read(path: &Path, bytes: &[u8]) -> Result<Template, String> {
+        let (name, bytes) = (path.display().to_string(), encoding::utf8(bytes));
+        match str::from_utf8(&bytes) {
+            Ok(text) => Ok(Template { name, text: text.to_owned() }),
+            Err(error) => {
+                let line = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n').count();
+                Err(format!("{name}: is not UTF-8 in line {line}: save it as UTF-8"))
+            }
+        }
+    }
+
+    /// Whether nothing is left of the text. After a crash a file may hold only zeros.
+    fn is_empty(&self) -> bool {
+        self.text.chars().all(|character| character.is_whitespace() || character == '\0')
+    }
+
+    fn compile(&self) -> Result<villein_template::Template, String> {
+        if self.is_empty() {
+            return Err(self.remark(
+                "is empty, as after a broken copy: restore it, or write {# empty #} for an empty file",
+            ));
+        }
+        villein_template::Template::compile(&self.text).map_err(|fault| self.told(&fault))
+    }
+
+    /// Remarks about the text, whatever the members are.
+    fn remarks(&self, compiled: &villein_template::Template) -> Vec<String> {
+        let unknown = compiled.unknown().into_iter().map(|fault| self.told(&fault));
+        compiled.remarks().iter().map(|text| self.remark(text)).chain(unknown).collect()
+    }
+
+    fn remark(&self, text: &str) -> String {
+        escape::line(format!("{}: {text}", self.name).as_bytes()).into_owned()
+    }
+
+    /// `FILE:LINE: why`, with the name that was probably meant.
+    fn told(&self, fault: &Fault) -> String {
+        let meant = meant(&fault.part).filter(|_| fault.cause == Cause::Undefined);
+        let hint = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+        escape::line(format!("{}:{fault}{hint}", self.name).as_bytes()).into_owned()
+    }
+}
+
+/// The variable or key for a misspelt one, or for one of Ansible or Consul, at the beginning of an expression.
+fn meant(expression: &str) -> Option<&'static str> {
+    let path = expression.split([' ', '|', '(']).next()?;
+    let mut words = path
+        .split(|character: char| !character.is_alphanumeric() && character != '_')
+        .filter(|word| !word.is_empty());
+    Some(match (words.next()?, words.next()) {
+        ("groups", _) => "members | selectattr('tags.role', 'eq', 'NAME'), in place of Ansible's groups",
+        ("hostvars" | "ansible_play_hosts" | "play_hosts", _) => "members, each with name, addr and tags",
+        ("inventory_hostname" | "ansible_hostname" | "ansible_fqdn", _) => "self.name",
+        ("ansible_host" | "ansible_default_ipv4", _) => "self.addr",
+        ("hosts" | "nodes", None) => "members",
+        (name, None) => nearest(name, &VARIABLES).filter(|meant| *meant != name)?,
+        (_, Some(key)) => match key.to_ascii_lowercase().as_str() {
+            "ip" | "address" | "ipv4" | "ansible_host" => "addr",
+            "hostname" | "host" | "node" => "name",
+            "labels" | "meta" | "vars" => "tags",
+            "role" => "tags.role",
+            _ => nearest(key, &KEYS).filter(|meant| *meant != key)?,
+        },
+    })
+}
+
+/// A member as templates see it.
+fn seen(host: &Host) -> Value {
+    // With this tag a file that lists all tags would change with the state of every service.
+    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES);
+    member(host, &tags.map(|(name, value)| (name.to_string(), value.to_string())).collect())
+}
+
+fn member(host: &Host, tags: &Value) -> Value {
+    let (addr, status) = (host.ip().map(|ip| ip.to_string()), host.member.status.to_string());
+    context! { name => host.name(), addr, port => host.member.port, tags, status, rtt_ms => host.rtt_ms }
+}
+
+/// A host as a template sees it, in the list of this service or else in `members`.
+type Seen<'a> = (Option<&'a str>, Value);
+
+/// The variables of a template. `unknown` is the list of a service that nobody offers.
+fn values(hosts: Vec<Seen<'_>>, me: &Value, unknown: Vec<Value>) -> Value {
+    let (mut members, mut services) = (Vec::new(), BTreeMap::<String, Vec<Value>>::new());
+    for (service, host) in hosts {
+        service.map_or(&mut members, |name| services.entry(name.to_owned()).or_default()).push(host);
+    }
+    let services = villein_template::lists(services, unknown);
+    context! { members => Value::from(members), services, self => me, ansible_managed => "Ansible managed" }
+}
+
+pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
+    render_with(template, (members, &[]), me)
+}
+
+/// Fills a template in. It does not get hosts that should get no work, whose text could end a line, or at which it fails.
+pub(super) fn render_with(
+    template: &Template,
+    (members, services): (&[Host], &[(String, Host)]),
+    me: &Host,
+) -> Result<Contents, String> {
+    let mut compiled = template.compile()?;
+    let services = services.iter().map(|(name, host)| (Some(name.as_str()), host));
+    let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
+        .filter(|(_, host)| host.takes_work())
+        .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());
+    let all: Vec<Seen<'_>> = kept.iter().map(|(service, host)| (*service, seen(host))).collect();
+    let (filled, failed) =
+        blame::fill(&mut compiled, &all, &seen(me)).map_err(|fault| template.told(&fault))?;
+    let mut lengths = BTreeMap::<Option<&str>, usize>::new();
+    for (list, _) in &all {
+        *lengths.entry(*list).or_default() += 1;
+    }
+    for (place, fault) in &failed {
+        let length = lengths.entry(all[*place].0).or_default();
+        *length -= 1;
+        // A template that works for nobody in a list is itself at fault, and must not empty a balancer.
+        if *length == 0 {
+            return Err(template.told(fault));
+        }
+    }
+    let about = |(service, host): (Option<&str>, &Host), why: &str| {
+        let service = service.map(|name| format!(" with its service {name}")).unwrap_or_default();
+        format!("'{}'{service} {why}", escape::line(&host.member.name))
+    };
+    let odd =
+        odd.iter().map(|host| about(*host, "has a control character in its name or a tag, or no address"));
+    let blamed = failed
+        .iter()
+        .map(|(place, fault)| about(kept[*place], &format!("fails in {}", template.told(fault))));
+    Ok(Contents {
+        members: lengths.get(&None).copied().unwrap_or(0),
+        left_out: odd.chain(blamed).collect(),
+        remarks: filled
+            .remarks
+            .iter()
+            .map(|text| template.remark(text))
+            .chain(template.remarks(&compiled))
+            .collect(),
+        bytes: filled.text.into_bytes(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::files::tests::host;
+    use crate::model::tags::OUT;
+    use proptest::prelude::*;
+
+    fn filled(text: &str, members: &[Host]) -> Result<String, String> {
+        let template = Template { name: "x.j2".to_owned(), text: text.to_owned() };
+        let me = host("me", "10.0.0.9", &[("role", "lb")]);
+        let contents = render(&template, members, &me)?;
+        Ok(String::from_utf8(contents.bytes).expect("templates make text"))
+    }
+
+    #[test]
+    fn members_fill_a_template_as_in_ansible() {
+        let members = [host("a", "10.0.0.1", &[("port", "81")]), host("b", "fe80::1", &[])];
+        let text = "# {{ self.name }} {{ self.tags.role }}\n{% for m in members %}\n\
+                    server {{ m.name }} {{ m.addr }}:{{ m.tags.get('port', '80') }} {{ m.tags.port | default('x') }}\n\
+                    {% endfor %}\n{{ members | map(attribute='name') | join(',') }} {{ members | length }}\n";
+        let expected = "# me lb\nserver a 10.0.0.1:81 81\nserver b fe80::1:80 x\na,b 2\n";
+        assert_eq!(filled(text, &members).as_deref(), Ok(expected));
+        let json = r#"{"a":{"name":"me","addr":"10.0.0.9","port":7946,"tags":{"role":"lb"},"status":"alive","rtt_ms":null},"b":1}"#;
+        assert_eq!(
+            filled("{{ {'b': 1, 'a': self} | tojson }}", &[]).as_deref(),
+            Ok(json),
+            "as in release 0.2"
+        );
+    }
+
+    #[test]
+    fn faults_name_their_place() {
+        let members = [host("a", "10.0.0.1", &[])];
+        for (text, told) in [
+            ("a\n{{ nobody }}\n", "x.j2:2: 'nobody' is not defined"),
+            ("{% for m in members %}\n\n{{ m.tags.prt }}{% endfor %}", "x.j2:3: 'm.tags.prt' is not defined"),
+            ("{% for m in members %}", "x.j2:1: "),
+            ("{{ 'a' | nosuch }}", "x.j2:1: "),
+            (
+                "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}",
+                "takes too long",
+            ),
+        ] {
+            let why = filled(text, &members).expect_err(text);
+            assert!(why.contains(told), "{why}");
+        }
+        let rehearsed = |text: &str| rehearse(&Template { name: "t".to_owned(), text: text.to_owned() });
+        let sound = "{{ members[1].tags.port | int + 1 }}{{ self.tags.get('x', 'y') }}{% for t in self.tags %}{% endfor %}";
+        assert_eq!(rehearsed(sound), Ok(()));
+        let looks = "{{ (members | selectattr('name', 'equalto', 'b') | list)[0].addr }}";
+        assert_eq!(rehearsed(looks), Ok(()), "there may be a member b");
+        assert_eq!(
+            rehearsed("\n{{ membres | length }}"),
+            Err("t:2: 'membres' is not defined; did you mean members?".to_owned())
+        );
+        assert_eq!(
+            rehearsed("{{ self.nam | word }}"),
+            Err("t:1: 'self.nam' is not defined; did you mean name?".to_owned())
+        );
+        assert_eq!(
+            rehearsed("{{ self.nam }}"),
+            Err("t:1: 'self.nam' is not defined; did you mean name?".to_owned())
+        );
+    }
+
+    #[test]
+    fn who_should_get_no_work_or_could_end_a_line_is_left_out() {
+        let members = [
+            host("a", "10.0.0.1", &[(OUT, "drained")]),
+            host("b\nevil", "10.0.0.2", &[]),
+            host("c", "10.0.0.3", &[("x", "\u{85}")]),
+            host("d", "10.0.0.4", &[("x", "{{ 7 * 7 }}")]),
+        ];
+        assert_eq!(
+            filled("{% for m in members %}{{ m.name }}{{ m.tags.x }}{% endfor %}", &members).as_deref(),
+            Ok("d{{ 7 * 7 }}")
+        );
+    }
+
+    fn template(text: &str) -> Template {
+        Template::read(Path::new("t"), text.as_bytes()).expect("it is UTF-8")
+    }
+
+    #[test]
+    fn a_member_is_left_out_only_if_the_fault_is_its_own() {
+        let each = |body: &str| format!("{{% for m in members %}}{body}{{% endfor %}}");
+        let ports = each("{{ m.tags.p | port }}");
+        let needs_b = "{{ (members | selectattr('name', 'eq', 'b') | first).name }}";
+        // Each letter is the tag of one member; the result is the text and the members that it lacks.
+        for (text, tags, expected) in [
+            (ports.clone(), "1x3", Some("13 b")),
+            (ports.clone(), "x2-4y", Some("24 ace")),
+            (each("{{ m.name if m.tags.p > 1 }}"), "12x", Some("b c")),
+            ("{{ members | map(attribute='tags.p') | map('port') | join }}".to_owned(), "1x3", Some("13 b")),
+            (format!("{needs_b}{ports}"), "12x4y", Some("b124 ce")),
+            (format!("{{{{ members[1].name }}}}{ports}"), "12x", Some("b12 c")),
+            (format!("{needs_b}{ports}"), "1x3", None),
+            (ports.clone(), "xy", None),
+            (ports.clone(), "x", None),
+            (format!("{ports}{{{{ self.tags.q }}}}"), "1x3", None),
+            (each("{{ m.ip }}"), "123", None),
+            (each("{{ comma if not loop.last }}"), "12", None),
+            (each("{{ m.tags.q if loop.index > 2 }}"), "123", None),
+            (each("{{ m.name | nosuch if m.name == 'b' }}"), "123", None),
+            (each("{{ typo if m.name == 'b' }}"), "123", None),
+        ] {
+            let member = |(name, tag): (char, char)| {
+                host(&name.to_string(), "10.0.0.1", &[(if tag == '-' { "o" } else { "p" }, &tag.to_string())])
+            };
+            let members: Vec<Host> = ('a'..).zip(tags.chars()).map(member).collect();
+            let told = render(&template(&text), &members, &members[0]).ok().map(|contents| {
+                assert_eq!(contents.members + contents.left_out.len(), members.len());
+                let names: String = contents.left_out.iter().map(|why| &why[1..2]).collect();
+                format!("{} {names}", String::from_utf8_lossy(&contents.bytes))
+            });
+            assert_eq!(told.as_deref(), expected, "{text} {tags}");
+        }
+        let many: Vec<Host> =
+            (0..900).map(|at| host("a", "10.0.0.1", &[("p", ["1", "1", "x"][at % 3])])).collect();
+        assert_eq!(filled(&ports, &many), Ok("1".repeat(600)));
+    }
+
+    #[test]
+    fn names_of_other_tools_get_a_hint() {
+        let me = host("a", "10.0.0.1", &[]);
+        for (expression, meant) in [
+            ("self.ip", "addr"),
+            ("self.Address | ipwrap", "addr"),
+            ("self['address']", "addr"),
+            ("self.hostname", "name"),
+            ("self.Name", "name"),
+            ("self.tag.port", "tags"),
+            ("self.role == 'web'", "tags.role"),
+            ("groups['web']", "members | selectattr"),
+            ("hostvars['a'].ansible_host", "members, each"),
+            ("inventory_hostname", "self.name"),
+            ("ansible_default_ipv4.address", "self.addr"),
+        ] {
+            let why = render(&template(&format!("{{{{ {expression} }}}}")), &[], &me).expect_err(expression);
+            assert!(why.contains(&format!("did you mean {meant}")), "{why}");
+        }
+    }
+
+    #[test]
+    fn an_emptied_template_makes_no_file() {
+        for bytes in [
+            &b""[..],
+            b"\n",
+            b"\r\n",
+            b" \t\n\n",
+            b"\xef\xbb\xbf",
+            b"\xef\xbb\xbf\r\n",
+            b"\xff\xfe",
+            b"\xff\xfe\r\0\n\0",
+            b"\xfe\xff",
+            &[0; 4096],
+        ] {
+            let template = Template::read(Path::new("t"), bytes).expect("it is text");
+            let why = render(&template, &[], &Host::default()).expect_err("it is empty");
+            assert!(why.starts_with("t: is empty"), "{why}");
+            assert_eq!(review(&template), Ok(vec![why]));
+        }
+        assert_eq!(filled("{# empty #}\n", &[]).as_deref(), Ok(""));
+        assert!(Template::read(Path::new("t"), b"a\nK\xf6ln").is_err_and(|why| why.contains("line 2")));
+    }
+
+    #[test]
+    fn a_review_refuses_no_template_that_may_work() {
+        for (text, remarks) in [
+            ("{{ self.name > 1 }}", 1),
+            ("{% if false %}{{ 1 | nosuch is nothing }}{% endif %}", 2),
+            ("<%= @ip %>", 1),
+            ("# {{ ansible_managed }} {{ members.index(self) }} {{ self.tags.port | port }}", 0),
+            ("{% set all = self.tags.x | from_json %}{{ all.key }}", 0),
+            ("{{ self.name | regex_search('web(.)', '\\\\1') | first }}", 0),
+            ("{% set l = [] %}{% do l.append(self.tags | combine({'a': 1})) %}{{ l | to_yaml }}", 0),
+        ] {
+            assert_eq!(review(&template(text)).map(|all| all.len()), Ok(remarks), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn encoding_and_line_ends_mean_nothing(line in "[a-zé東😀 ]{0,9}", bom in "\u{feff}?", end in "\n|\r\n|\r") {
+            let text = format!("{bom}#!{line}\n{{% if true %}}\n{{{{ '{line}' }}}}\n{{% endif %}}\n").replace('\n', &end);
+            let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            for bytes in [text.as_bytes(), &wide(u16::to_le_bytes), &wide(u16::to_be_bytes)] {
+                let template = Template::read(Path::new("t"), bytes).expect("it is text");
+                prop_assert_eq!(filled(&template.text, &[]), Ok(format!("#!{line}\n{line}\n")));
+            }
+        }
+    }
+}

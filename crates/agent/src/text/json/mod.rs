@@ -1,0 +1,493 @@
+//! Reads JSON as Serf does. This is a separate reader because users depend on what Serf accepts and on its error
+//! messages (agent.md 4.2).
+//!
+//! Files that Serf accepts may contain bytes that are not UTF-8, halves of surrogate pairs, and anything after the
+//! first value. For files that it refuses, scripts search its messages. So `serde_json` cannot be used here. The reader
+//! keeps line numbers for messages. Invariant: whatever the bytes are, reading ends with a value or one [`Fault`].
+
+mod error;
+
+pub(crate) use self::error::Fault;
+use self::error::{Expected, Place, Why};
+use crate::limits::JSON_DEPTH;
+use crate::text::encoding;
+
+/// JSON value.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Json {
+    Null,
+    Bool(bool),
+    Number(f64),
+    /// Bytes that need not be UTF-8: see [`readable`].
+    Text(Vec<u8>),
+    List(Vec<Item>),
+    /// Entries in the order of the text; the last of equal keys counts.
+    Map(Vec<Entry>),
+}
+
+/// Element of a list.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Item {
+    /// Line on which the element begins, from 1.
+    pub(crate) line: usize,
+    pub(crate) value: Json,
+}
+
+/// Key with its value.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Entry {
+    /// Bytes that need not be UTF-8.
+    pub(crate) key: Vec<u8>,
+    /// Line of the key, from 1.
+    pub(crate) line: usize,
+    pub(crate) value: Json,
+}
+
+/// Reads the first value. If anything but white space follows it, its line is returned too.
+pub(crate) fn first(bytes: &[u8]) -> Result<(Json, Option<usize>), Fault> {
+    let bytes = encoding::utf8(bytes);
+    let mut reader = Reader::new(&bytes);
+    let value = reader.value().map_err(|why| reader.fault(&why))?;
+    reader.skip_space();
+    Ok((value, reader.peek().map(|_| reader.line())))
+}
+
+/// Reads a text that must contain a single value. A text that ends too early gets the message that Serf has for files
+/// that are read as a whole.
+pub(crate) fn only(bytes: &[u8]) -> Result<Json, Fault> {
+    let bytes = encoding::utf8(bytes);
+    let mut reader = Reader::new(&bytes);
+    let read = reader.value().and_then(|value| {
+        reader.skip_space();
+        match reader.peek() {
+            None => Ok(value),
+            Some(_) => Err(reader.unexpected(Expected::End)),
+        }
+    });
+    read.map_err(|why| {
+        let fault = reader.fault(&why);
+        match why {
+            Why::Empty | Why::Cut(_) => Fault { reason: "unexpected end of JSON input".to_owned(), ..fault },
+            _ => fault,
+        }
+    })
+}
+
+/// Converts the bytes of a text to a string. `Err` if some are not UTF-8; each of these becomes U+FFFD.
+pub(crate) fn readable(bytes: Vec<u8>) -> Result<String, String> {
+    String::from_utf8(bytes).map_err(|error| {
+        let mut text = String::new();
+        for chunk in error.as_bytes().utf8_chunks() {
+            text.push_str(chunk.valid());
+            text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+        }
+        text
+    })
+}
+
+struct Reader<'a> {
+    bytes: &'a [u8],
+    at: usize,
+    /// Lists and maps that are still open: the opening bracket, and its line.
+    open: Vec<(u8, usize)>,
+    /// Position at which the last text begins.
+    text_at: usize,
+    /// Line of the byte at `counted`.
+    line: usize,
+    counted: usize,
+}
+
+impl Reader<'_> {
+    fn new(bytes: &[u8]) -> Reader<'_> {
+        Reader { bytes, at: 0, open: Vec::new(), text_at: 0, line: 1, counted: 0 }
+    }
+
+    fn peek(&self) -> Option<u8> {
+        self.bytes.get(self.at).copied()
+    }
+
+    /// Skips the next byte if it is `byte`, and returns whether it was.
+    fn takes(&mut self, byte: u8) -> bool {
+        let there = self.peek() == Some(byte);
+        self.at += usize::from(there);
+        there
+    }
+
+    fn skip_space(&mut self) {
+        while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
+            self.at += 1;
+        }
+    }
+
+    /// Line of the next byte. Each byte is counted only once.
+    fn line(&mut self) -> usize {
+        // A single carriage return ends a line in files from old systems.
+        let ends = |at: &usize| match self.bytes[*at] {
+            b'\r' => self.bytes.get(at + 1) != Some(&b'\n'),
+            byte => byte == b'\n',
+        };
+        self.line += (self.counted..self.at).filter(ends).count();
+        self.counted = self.at;
+        self.line
+    }
+
+    fn fault(&mut self, why: &Why) -> Fault {
+        let line = self.line();
+        let place =
+            Place { bytes: self.bytes, at: self.at, open: self.open.last().copied(), text_at: self.text_at };
+        Fault::new(line, why, &place)
+    }
+
+    /// Error for a next byte that is not allowed here.
+    fn unexpected(&self, expected: Expected) -> Why {
+        if self.peek().is_none() { Why::Cut(expected) } else { Why::Unexpected(expected) }
+    }
+
+    fn value(&mut self) -> Result<Json, Why> {
+        self.skip_space();
+        let outermost = self.open.is_empty();
+        match self.peek() {
+            None if outermost => Err(Why::Empty),
+            Some(b'{' | b'[') if self.open.len() == JSON_DEPTH => Err(Why::Depth),
+            Some(bracket @ b'{') => self.nested(bracket, Reader::map),
+            Some(bracket @ b'[') => self.nested(bracket, Reader::list),
+            Some(b'"') => self.text().map(Json::Text),
+            Some(b't') => self.word("true").map(|()| Json::Bool(true)),
+            Some(b'f') => self.word("false").map(|()| Json::Bool(false)),
+            Some(b'n') => self.word("null").map(|()| Json::Null),
+            Some(b'-' | b'0'..=b'9') => self.number(),
+            _ => Err(self.unexpected(Expected::Value)),
+        }
+    }
+
+    fn nested(&mut self, bracket: u8, read: fn(&mut Self) -> Result<Json, Why>) -> Result<Json, Why> {
+        let line = self.line();
+        self.open.push((bracket, line));
+        self.at += 1;
+        let value = read(self)?;
+        self.open.pop();
+        Ok(value)
+    }
+
+    fn map(&mut self) -> Result<Json, Why> {
+        let mut entries = Vec::new();
+        self.skip_space();
+        if self.takes(b'}') {
+            return Ok(Json::Map(entries));
+        }
+        loop {
+            self.skip_space();
+            if self.peek() != Some(b'"') {
+                return Err(self.unexpected(Expected::Key));
+            }
+            let line = self.line();
+            let key = self.text()?;
+            self.skip_space();
+            if !self.takes(b':') {
+                return Err(self.unexpected(Expected::Colon));
+            }
+            let value = self.value()?;
+            entries.push(Entry { key, line, value });
+            self.skip_space();
+            if self.takes(b'}') {
+                return Ok(Json::Map(entries));
+            }
+            if !self.takes(b',') {
+                return Err(self.unexpected(Expected::NextPair));
+            }
+        }
+    }
+
+    fn list(&mut self) -> Result<Json, Why> {
+        let mut items = Vec::new();
+        self.skip_space();
+        if self.takes(b']') {
+            return Ok(Json::List(items));
+        }
+        loop {
+            self.skip_space();
+            let line = self.line();
+            items.push(Item { line, value: self.value()? });
+            self.skip_space();
+            if self.takes(b']') {
+                return Ok(Json::List(items));
+            }
+            if !self.takes(b',') {
+                return Err(self.unexpected(Expected::NextElement));
+            }
+        }
+    }
+
+    fn word(&mut self, word: &'static str) -> Result<(), Why> {
+        for byte in word.bytes() {
+            if !self.takes(byte) {
+                return Err(self.unexpected(Expected::Word(word, char::from(byte))));
+            }
+        }
+        Ok(())
+    }
+
+    fn number(&mut self) -> Result<Json, Why> {
+        let start = self.at;
+        self.takes(b'-');
+        if !self.takes(b'0') {
+            self.digits(Expected::Digit("in"))?;
+        }
+        if self.takes(b'.') {
+            self.digits(Expected::Digit("after decimal point in"))?;
+        }
+        if self.takes(b'e') || self.takes(b'E') {
+            let _signed = self.takes(b'+') || self.takes(b'-');
+            self.digits(Expected::Digit("in exponent of"))?;
+        }
+        let text = String::from_utf8_lossy(&self.bytes[start..self.at]);
+        match text.parse::<f64>() {
+            Ok(number) if number.is_finite() => Ok(Json::Number(number)),
+            _ => Err(Why::Number(text.into_owned())),
+        }
+    }
+
+    /// Reads at least one digit.
+    fn digits(&mut self, expected: Expected) -> Result<(), Why> {
+        if !self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
+            return Err(self.unexpected(expected));
+        }
+        while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
+            self.at += 1;
+        }
+        Ok(())
+    }
+
+    fn text(&mut self) -> Result<Vec<u8>, Why> {
+        let mut text = Vec::new();
+        self.text_at = self.at;
+        self.takes(b'"');
+        loop {
+            let start = self.at;
+            while self.peek().is_some_and(|byte| !matches!(byte, b'"' | b'\\' | 0..0x20)) {
+                self.at += 1;
+            }
+            text.extend_from_slice(&self.bytes[start..self.at]);
+            if self.takes(b'"') {
+                return Ok(text);
+            }
+            if !self.takes(b'\\') {
+                return Err(self.unexpected(Expected::Text));
+            }
+            let escaped = self.escape()?;
+            text.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+    }
+
+    fn escape(&mut self) -> Result<char, Why> {
+        let character = match self.peek() {
+            Some(byte @ (b'"' | b'\\' | b'/')) => char::from(byte),
+            Some(b'b') => '\x08',
+            Some(b'f') => '\x0c',
+            Some(b'n') => '\n',
+            Some(b'r') => '\r',
+            Some(b't') => '\t',
+            Some(b'u') => return self.code(),
+            _ => return Err(self.unexpected(Expected::Escape)),
+        };
+        self.at += 1;
+        Ok(character)
+    }
+
+    /// Reads the rest of an escape after the backslash: `u` and four digits. Two such escapes may form one character;
+    /// half a pair becomes U+FFFD.
+    fn code(&mut self) -> Result<char, Why> {
+        let first = self.hex()?;
+        if !(0xd800..0xdc00).contains(&first) {
+            return Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER));
+        }
+        let behind = self.at;
+        if self.takes(b'\\') && self.peek() == Some(b'u') {
+            let second = self.hex()?;
+            if (0xdc00..0xe000).contains(&second) {
+                let code = 0x1_0000 + ((first - 0xd800) << 10) + (second - 0xdc00);
+                return Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
+            }
+        }
+        self.at = behind;
+        Ok(char::REPLACEMENT_CHARACTER)
+    }
+
+    fn hex(&mut self) -> Result<u32, Why> {
+        self.takes(b'u');
+        let mut code = 0;
+        for _ in 0..4 {
+            let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
+            let Some(digit) = digit else {
+                return Err(self.unexpected(Expected::Hex));
+            };
+            code = code * 16 + digit;
+            self.at += 1;
+        }
+        Ok(code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn why(bytes: &[u8]) -> String {
+        first(bytes).expect_err("it is no JSON").reason
+    }
+
+    /// Each text is in Serf's wording, except for characters beyond ASCII, which Serf shows as several others.
+    #[test]
+    fn what_is_no_json_is_refused_in_known_words() {
+        let cases: [(&[u8], &str); 36] = [
+            (b"", "EOF"),
+            (b" \n", "EOF"),
+            (b"{\"a\"", "unexpected EOF"),
+            (b"{\"a\":", "unexpected EOF"),
+            (b"{\"a\":1,", "unexpected EOF"),
+            (b"{\"a\":1,}", "invalid character '}' looking for beginning of object key string"),
+            (b"{bad", "invalid character 'b' looking for beginning of object key string"),
+            (b"{'a':1}", "invalid character '\\'' looking for beginning of object key string"),
+            (b"{\"a\" 1}", "invalid character '1' after object key"),
+            (b"{\"a\":1 \"b\":2}", "invalid character '\"' after object key:value pair"),
+            (b"[1,]", "invalid character ']' looking for beginning of value"),
+            (b"[1", "unexpected EOF"),
+            (b"[1 2]", "invalid character '2' after array element"),
+            (b"tru", "unexpected EOF"),
+            (b"trux", "invalid character 'x' in literal true (expecting 'e')"),
+            (b"nulx", "invalid character 'x' in literal null (expecting 'l')"),
+            (b"-", "unexpected EOF"),
+            (b"-x", "invalid character 'x' in numeric literal"),
+            (b"1.", "unexpected EOF"),
+            (b"1.x", "invalid character 'x' after decimal point in numeric literal"),
+            (b"1ex", "invalid character 'x' in exponent of numeric literal"),
+            (b"1e+x", "invalid character 'x' in exponent of numeric literal"),
+            (b".5", "invalid character '.' looking for beginning of value"),
+            (b"\"abc", "unexpected EOF"),
+            (b"\"a\\x", "invalid character 'x' in string escape code"),
+            (b"\"a\\u12", "unexpected EOF"),
+            (b"\"a\\u12g4\"", "invalid character 'g' in \\u hexadecimal character escape"),
+            (b"\"a\nb\"", "invalid character '\\n' in string literal"),
+            (b"\xff", "invalid character '\\xff' looking for beginning of value"),
+            (b"\x00", "invalid character '\\x00' looking for beginning of value"),
+            (b"\\", "invalid character '\\\\' looking for beginning of value"),
+            ("“".as_bytes(), "invalid character '“' looking for beginning of value"),
+            (b"// x\n{}", "invalid character '/' looking for beginning of value"),
+            (b"[[[[", "unexpected EOF"),
+            (b"[,", "invalid character ',' looking for beginning of value"),
+            (b"1e400", "json: cannot unmarshal number 1e400 into Go value of type float64"),
+        ];
+        for (bytes, expected) in cases {
+            assert_eq!(why(bytes), expected, "{}", String::from_utf8_lossy(bytes));
+        }
+        let only = |bytes: &[u8]| only(bytes).expect_err("it is no JSON").reason;
+        assert_eq!(only(b""), "unexpected end of JSON input");
+        assert_eq!(only(b"{\"a\""), "unexpected end of JSON input");
+        assert_eq!(only(b"{} x"), "invalid character 'x' after top-level value");
+        assert_eq!(only(b"x"), "invalid character 'x' looking for beginning of value");
+    }
+
+    #[test]
+    fn texts_are_repaired() {
+        let text = |bytes: &[u8]| match first(bytes) {
+            Ok((Json::Text(text), None)) => readable(text).unwrap_or_else(|repaired| repaired),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(text(br#""a\"\\\/\b\f\n\r\t\u00e9""#), "a\"\\/\x08\x0c\n\r\té");
+        assert_eq!(text(br#""\ud83d\ude00""#), "\u{1f600}");
+        assert_eq!(text(br#""\ud800x\udc00\ud800\u0041""#), "\u{fffd}x\u{fffd}\u{fffd}A");
+        // One U+FFFD for each byte, not for each incomplete character.
+        assert_eq!(text(b"\"\xe2\x82x\xff\""), "\u{fffd}\u{fffd}x\u{fffd}");
+    }
+
+    #[test]
+    fn lines_are_known_and_the_rest_is_not_read() {
+        let (value, rest) =
+            first(b"{\"a\":\n 1,\n\"b\": [null\n, true, -1.5e1], \"b\": {}}\n\n !").expect("it is JSON");
+        let entry = |key: &str, line, value| Entry { key: key.into(), line, value };
+        let item = |line, value| Item { line, value };
+        let list =
+            Json::List(vec![item(3, Json::Null), item(4, Json::Bool(true)), item(4, Json::Number(-15.0))]);
+        let expected =
+            vec![entry("a", 1, Json::Number(1.0)), entry("b", 3, list), entry("b", 4, Json::Map(Vec::new()))];
+        assert_eq!((value, rest), (Json::Map(expected), Some(6)));
+        assert_eq!(first(b" null \n"), Ok((Json::Null, None)));
+        for text in ["{\"a\":\n\n?}", "{\"a\":\r\n\r\n?}", "{\"a\":\r\r?}"] {
+            assert_eq!(first(text.as_bytes()).expect_err("it is no JSON").line, 3, "{text:?}");
+        }
+    }
+
+    /// Whether `serde_json` reads the same value.
+    fn same(ours: &Json, theirs: &serde_json::Value) -> bool {
+        use serde_json::Value;
+        match (ours, theirs) {
+            (Json::Null, Value::Null) => true,
+            (Json::Bool(ours), Value::Bool(theirs)) => ours == theirs,
+            (Json::Number(ours), Value::Number(theirs)) => Some(*ours) == theirs.as_f64(),
+            (Json::Text(ours), Value::String(theirs)) => ours == theirs.as_bytes(),
+            (Json::List(ours), Value::Array(theirs)) => {
+                ours.len() == theirs.len()
+                    && ours.iter().zip(theirs).all(|(ours, theirs)| same(&ours.value, theirs))
+            }
+            (Json::Map(ours), Value::Object(theirs)) => {
+                let value_of = |key: &[u8]| theirs.get(str::from_utf8(key).ok()?);
+                let has = |entry: &Entry| value_of(&entry.key).is_some_and(|value| same(&entry.value, value));
+                ours.len() == theirs.len() && ours.iter().all(has)
+            }
+            _ => false,
+        }
+    }
+
+    fn values() -> impl Strategy<Value = serde_json::Value> {
+        let leaf = prop_oneof![
+            Just(serde_json::Value::Null),
+            any::<bool>().prop_map(Into::into),
+            any::<i32>().prop_map(Into::into),
+            any::<f32>().prop_filter("finite", |number| number.is_finite()).prop_map(Into::into),
+            any::<String>().prop_map(Into::into),
+        ];
+        leaf.prop_recursive(4, 32, 4, |inner| {
+            prop_oneof![
+                prop::collection::vec(inner.clone(), 0..4).prop_map(Into::into),
+                prop::collection::btree_map(any::<String>(), inner, 0..4)
+                    .prop_map(|map| serde_json::Value::Object(map.into_iter().collect())),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn good_json_is_read_as_by_others(value in values(), pretty in any::<bool>()) {
+            let text = if pretty { format!("{value:#}") } else { value.to_string() };
+            let (ours, rest) = first(text.as_bytes()).expect("it is JSON");
+            prop_assert!(same(&ours, &value) && rest.is_none(), "{text}");
+        }
+
+        #[test]
+        fn what_is_cut_or_changed_ends_with_a_value_or_a_fault(
+            value in values(),
+            cut in any::<prop::sample::Index>(),
+            byte in any::<u8>(),
+        ) {
+            let mut bytes = value.to_string().into_bytes();
+            let at = cut.index(bytes.len());
+            let cut_off = first(&bytes[..at]);
+            if matches!(value, serde_json::Value::Array(_) | serde_json::Value::Object(_)) {
+                prop_assert!(cut_off.is_err(), "a list or map ends with its last byte");
+            }
+            bytes[at] = byte;
+            if let Err(fault) = first(&bytes) {
+                prop_assert!(!fault.reason.is_empty() && !fault.remedy.is_empty() && fault.line >= 1);
+            }
+        }
+    }
+
+    #[test]
+    fn depth_is_bounded() {
+        let deep = |depth: usize| [b"[".repeat(depth), b"]".repeat(depth)].concat();
+        assert!(first(&deep(JSON_DEPTH)).is_ok());
+        assert_eq!(why(&deep(JSON_DEPTH + 1)), "exceeded max depth");
+        assert_eq!(why(&b"{\"a\":".repeat(100_000)), "exceeded max depth");
+    }
+}

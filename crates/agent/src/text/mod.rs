@@ -1,0 +1,8 @@
+//! Conversions between bytes and text: escaping, encodings, JSON, times, and suggestions for typing errors.
+
+pub(crate) mod encoding;
+pub(crate) mod escape;
+pub(crate) mod gojson;
+pub(crate) mod json;
+pub(crate) mod suggest;
+pub(crate) mod time;

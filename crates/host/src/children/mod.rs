@@ -1,0 +1,818 @@
+//! Children: `/bin/sh -c`, with bytes for stdin and one pipe for stdout and stderr (agent.md 12.2).
+//!
+//! Each child has a thread, which starts the child, reads its output, waits for it, and puts [`Arrival::ChildExited`]
+//! into the inbox, exactly once. A child has ended when its process has exited and its output is closed. If a descendant
+//! keeps the output open, the thread waits for it only for [`limits::CHILD_GRACE`]; after that it reads the output to
+//! the end and throws it away. Children are not killed when the agent ends.
+//!
+//! Invariants: a child holds its place from its start until its output is closed and its input is taken or closed. So
+//! the number of places limits processes, threads and pipes alike. A process group is told to end only while its leader
+//! is not reaped, because until then no other process can get the same number. Therefore the thread first waits for the
+//! leader without reaping it, then removes it from [`Groups`], and only then reaps it. A group that was told to end has
+//! ended when no process is left in it: the leader is mostly the shell, which ends at once, while the script still
+//! cleans up.
+
+pub(crate) mod events_file;
+mod next;
+mod orphans;
+mod output;
+mod probe;
+mod program;
+mod shell;
+
+use self::next::NextChild;
+use self::orphans::Waited;
+use self::output::BoundedOutput;
+use self::shell::Ends;
+use crate::inbox::{Arrival, Sender};
+use crate::limits;
+use crate::os::process;
+use crate::os::worker::thread_named;
+use nix::errno::Errno;
+use nix::sys::signal::{self, killpg};
+use nix::sys::wait::{self, Id, WaitPidFlag, waitid};
+use nix::unistd::Pid;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::{PidfdFlags, WaitStatus, pidfd_open};
+use std::collections::BTreeMap;
+use std::io::{self, PipeReader};
+use std::os::fd::{OwnedFd, RawFd};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use villein_agent::io::{CHILD_BEGINNING, CHILD_OUTPUT, ChildId, ChildStatus, Kill, Process, Program, Spawn};
+use villein_rpc::system::os_words;
+
+/// Starts children, up to [`limits::CHILDREN`] at once.
+#[derive(Debug)]
+pub struct Children {
+    /// Each running child holds a clone of this, so the reference count is the number of children.
+    places: Arc<()>,
+    nursery: Nursery,
+    pub(crate) next: NextChild,
+}
+
+/// State that the threads of all children share.
+#[derive(Clone, Debug)]
+struct Nursery {
+    inbox: Sender,
+    groups: Groups,
+    waited: Waited,
+    /// Descriptors that are open in the agent, and closed in a child before it runs its program.
+    private: Arc<[RawFd]>,
+}
+
+impl Children {
+    /// Makes an empty set of children. Their ends are put into `inbox`.
+    pub fn new(inbox: Sender) -> Children {
+        let (groups, waited) = (Groups::default(), Waited::new());
+        let nursery = Nursery { inbox, groups, waited, private: Arc::default() };
+        Children { places: Arc::new(()), nursery, next: NextChild::default() }
+    }
+
+    /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
+    /// before the first child is started.
+    pub fn withhold(&mut self, descriptors: Vec<RawFd>) {
+        self.nursery.private = descriptors.into();
+    }
+
+    /// Starts a child. `Err` says why it cannot be started; then nothing is put into the inbox.
+    pub fn spawn(&self, id: ChildId, spawn: &Spawn) -> Result<(), String> {
+        if self.next.withdraw(id) { self.spawn_with(id, spawn, None) } else { Ok(()) }
+    }
+
+    /// Starts a child that has an entry in the events file.
+    pub(crate) fn spawn_with(
+        &self,
+        id: ChildId,
+        spawn: &Spawn,
+        entry: Option<events_file::Entry>,
+    ) -> Result<(), String> {
+        self.has_room()?;
+        let (group, spawn) = (spawn.own_group.then(|| self.nursery.groups.expect(id)), spawn.clone());
+        let next = self.next.clone();
+        self.attend(move |nursery, place| {
+            let (mut id, mut running) = (id, nursery.start(&spawn, group, entry));
+            loop {
+                let seen = see(running, &nursery.waited);
+                // The next child inherits the place, so it starts only if nothing holds the place any longer.
+                let is_free = seen.2.as_ref().is_none_or(OpenPipes::is_free);
+                let Some((next_id, spawn)) = is_free.then(|| next.take(id)).flatten() else {
+                    return nursery.report(id, seen, place);
+                };
+                let group = spawn.own_group.then(|| nursery.groups.expect(next_id));
+                nursery.report(id, seen, place.clone());
+                (id, running) = (next_id, nursery.start(&spawn, group, None));
+            }
+        })
+    }
+
+    /// Starts a program without a shell. `Err` says why it cannot be started; then nothing is put into the inbox.
+    pub(crate) fn run(&self, id: ChildId, program: &Program) -> Result<(), String> {
+        self.has_room()?;
+        let (group, program) = (self.nursery.groups.expect(id), program.clone());
+        self.attend(move |nursery, place| {
+            let (status, [output, errors]) = match program::start(&program, &nursery.waited, &place) {
+                Ok(running) => {
+                    group.is_led_by(running.pid);
+                    (wait_for_end(running.pid, Some(group), &nursery.waited), running.printed())
+                }
+                Err(error) => (ChildStatus::NotStarted(os_words(&error)), Default::default()),
+            };
+            drop(place);
+            // This fails only when the driver ended before its children, which is fine.
+            let _ = nursery.inbox.put_blocking(Arrival::ProgramEnded { id, status, output, errors });
+        })
+    }
+
+    /// Waits for a process that an earlier agent has started, as for a child. `Err` says why that is not possible; then
+    /// nothing is put into the inbox.
+    pub(crate) fn adopt(&self, id: ChildId, process: &Process) -> Result<(), String> {
+        let (group, process) = (self.nursery.groups.expect(id), process.clone());
+        self.attend(move |nursery, place| {
+            let seen = attend_adopted(&process, &group);
+            drop(group);
+            nursery.report(id, seen, place);
+        })
+    }
+
+    /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
+    pub(crate) fn probe(&self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
+        self.has_room()?;
+        let probe = probe.clone();
+        self.attend(move |nursery, _place| {
+            probe::perform(&probe, |found| {
+                let status = ChildStatus::Exited(found.is_err().into());
+                let output = found.unwrap_or_else(String::into_bytes);
+                let output_total = output.len() as u64;
+                let _ = nursery.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
+            });
+        })
+    }
+
+    fn has_room(&self) -> Result<(), String> {
+        let has_room = Arc::strong_count(&self.places) <= limits::CHILDREN;
+        has_room.then_some(()).ok_or_else(|| {
+            "too many children are running, or hold the output of one that has ended".to_owned()
+        })
+    }
+
+    /// Starts the thread of a child, which holds a place.
+    fn attend(&self, work: impl FnOnce(Nursery, Arc<()>) + Send + 'static) -> Result<(), String> {
+        let (place, nursery) = (self.places.clone(), self.nursery.clone());
+        thread_named("child").spawn(move || work(nursery, place)).map(drop).map_err(|error| os_words(&error))
+    }
+
+    /// Waits until each child that is being started runs its own program. Until then it has copies of the descriptors
+    /// that are open in the agent.
+    pub fn settle(&self) {
+        self.nursery.waited.settle();
+    }
+
+    /// Tells the process group of a child to end. Has no effect on a child that has ended or has no group of its own.
+    pub fn kill(&self, id: ChildId, how: Kill) {
+        if let Some(group) = self.nursery.groups.lock().get_mut(&id) {
+            group.told = Some(how);
+            if let Some(leader) = group.leader {
+                tell(leader, how);
+            }
+        }
+    }
+}
+
+/// Process groups that can be told to end.
+#[derive(Clone, Debug, Default)]
+struct Groups(Arc<Mutex<BTreeMap<ChildId, Led>>>);
+
+/// A process group.
+#[derive(Clone, Copy, Debug, Default)]
+struct Led {
+    /// Process that leads the group. `None` before it is started.
+    leader: Option<Pid>,
+    /// Last order to end. It may come before the leader is started.
+    told: Option<Kill>,
+}
+
+impl Groups {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ChildId, Led>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn expect(&self, id: ChildId) -> Group {
+        self.lock().insert(id, Led::default());
+        Group { id, groups: self.clone() }
+    }
+}
+
+/// Process group of a child that is not reaped. The group can be told to end for as long as this value exists.
+#[derive(Debug)]
+struct Group {
+    id: ChildId,
+    groups: Groups,
+}
+
+impl Group {
+    fn is_led_by(&self, leader: Pid) {
+        let mut groups = self.groups.lock();
+        let group = groups.entry(self.id).or_default();
+        group.leader = Some(leader);
+        if let Some(how) = group.told {
+            tell(leader, how);
+        }
+    }
+
+    /// Waits until a group that was told to end has no process left, or is killed. Its leader has exited.
+    fn wait_for_others(&self, leader: Pid) {
+        let is_asked =
+            || self.groups.lock().get(&self.id).is_some_and(|led| led.told == Some(Kill::Politely));
+        while is_asked() && is_anybody_in(leader) {
+            thread::sleep(limits::GROUP_POLL);
+        }
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        self.groups.lock().remove(&self.id);
+    }
+}
+
+fn tell(leader: Pid, how: Kill) {
+    let signal = match how {
+        Kill::Politely => signal::SIGTERM,
+        Kill::AtOnce => signal::SIGKILL,
+    };
+    // This may fail, for instance for processes that have changed their user. They go on running.
+    let _ = killpg(leader, signal);
+}
+
+/// Whether any process still runs in a group whose leader has exited.
+fn is_anybody_in(group: Pid) -> bool {
+    process::all().any(|stat| !stat.has_ended && stat.group == group.as_raw())
+}
+
+/// A child that runs.
+struct Script {
+    pid: Pid,
+    group: Option<Group>,
+    ends: Ends,
+    entry: Option<events_file::OpenEntry>,
+}
+
+impl Script {
+    /// Notes a child that has been started. From now on its group can be told to end.
+    fn new(pid: Pid, group: Option<Group>, ends: Ends, entry: Option<events_file::OpenEntry>) -> Script {
+        if let Some(group) = &group {
+            group.is_led_by(pid);
+        }
+        Script { pid, group, ends, entry }
+    }
+}
+
+/// Descriptors that descendants of a child may keep open after its end.
+struct OpenPipes {
+    output: Option<PipeReader>,
+    feeder: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl OpenPipes {
+    fn is_free(&self) -> bool {
+        self.output.is_none() && self.feeder.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// Waits until no process holds any of the descriptors.
+    fn wait(self) {
+        if let Some(mut output) = self.output {
+            // The output is no longer used, but reading it lets the descendants go on writing.
+            while output::read(&mut output, |_| ()) {}
+        }
+        // A broken pipe only means that the child did not read all of its input, which is not a failure
+        // (agent.md 20.5).
+        let _ = self.feeder.map(JoinHandle::join);
+    }
+}
+
+impl Nursery {
+    fn start(
+        &self,
+        spawn: &Spawn,
+        group: Option<Group>,
+        entry: Option<events_file::Entry>,
+    ) -> io::Result<Script> {
+        let plain = || shell::start(spawn, &self.waited, &self.private);
+        let Some(entry) = entry else {
+            let (pid, ends) = plain()?;
+            return Ok(Script::new(pid, group, ends, None));
+        };
+        let trace = entry.wait();
+        // Where no file can be made, the script runs all the same.
+        let (pid, ends) =
+            shell::start_with(spawn, &self.waited, &self.private, Some(&trace)).or_else(|_| plain())?;
+        let entry = entry.runs(trace, pid, &ends.output);
+        Ok(Script::new(pid, group, ends, Some(entry)))
+    }
+
+    /// Reports the end of a child, and waits until all of its descriptors are closed.
+    fn report(&self, id: ChildId, seen: (ChildStatus, BoundedOutput, Option<OpenPipes>), place: Arc<()>) {
+        let (status, said, held) = seen;
+        let (first, last, total) = said.into_parts();
+        let held = held.filter(|held| !held.is_free());
+        if held.is_none() {
+            // The place must be free before the agent hears of the end, because it may then start another child.
+            drop(place);
+        }
+        let tell = |arrival| {
+            // This fails only when the driver ended before its children, which is fine.
+            let _ = self.inbox.put_blocking(arrival);
+        };
+        if !first.is_empty() {
+            tell(Arrival::ChildOutput { id, beginning: first });
+        }
+        tell(Arrival::ChildExited { id, status, output: last, output_total: total });
+        if let Some(held) = held {
+            held.wait();
+        }
+    }
+}
+
+/// Waits for the end of a child, and gathers its output.
+fn see(running: io::Result<Script>, waited: &Waited) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
+    let Script { pid, group, ends: Ends { mut output, feeder }, entry } = match running {
+        Ok(running) => running,
+        Err(error) => return (ChildStatus::NotStarted(os_words(&error)), BoundedOutput::default(), None),
+    };
+    let mut said = BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT);
+    let has_exited = || {
+        let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
+        waitid(Id::Pid(pid), flags) != Ok(wait::WaitStatus::StillAlive)
+    };
+    let is_closed = attend(exit_of(pid).as_ref(), has_exited, &mut output, &mut said);
+    let status = wait_for_end(pid, group, waited);
+    if let Some(entry) = entry {
+        entry.ended();
+    }
+    (status, said, Some(OpenPipes { output: (!is_closed).then_some(output), feeder }))
+}
+
+/// Waits until a child has exited and its group is empty if it was told to end, and only then reaps it.
+fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatus {
+    while waitid(Id::Pid(child), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) == Err(Errno::EINTR) {}
+    if let Some(group) = group {
+        group.wait_for_others(child);
+    }
+    waited.reap(child).map_or_else(|error| ChildStatus::NotStarted(os_words(&error)), end_of)
+}
+
+/// Waits for the end of a process that is no child of this agent, and gathers its output.
+fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
+    let (pid, mut said) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
+    // The descriptor is of this process if the process still runs afterwards.
+    let exit = exit_of(pid);
+    if !process::runs(process) {
+        let has_ended = events_file::take_proof(process) == Some(true);
+        return (if has_ended { ChildStatus::Unknown } else { ChildStatus::Gone }, said, None);
+    }
+    if process::leads_group(process) {
+        group.is_led_by(pid);
+    }
+    let held = process::output(process).and_then(|mut output| {
+        let is_closed = attend(exit.as_ref(), || !process::runs(process), &mut output, &mut said);
+        (!is_closed).then_some(OpenPipes { output: Some(output), feeder: None })
+    });
+    while process::runs(process) {
+        match &exit {
+            Some(exit) => drop(poll(&mut [PollFd::new(exit, PollFlags::IN)], None)),
+            None => thread::sleep(limits::GROUP_POLL),
+        }
+    }
+    group.wait_for_others(pid);
+    let was_killed = events_file::take_proof(process) == Some(false);
+    (if was_killed { ChildStatus::Gone } else { ChildStatus::Unknown }, said, held)
+}
+
+/// Descriptor that tells when a process has exited. Without one (Linux before 5.3) it has to be checked now and then.
+fn exit_of(process: Pid) -> Option<OwnedFd> {
+    let pid = rustix::process::Pid::from_raw(process.as_raw())?;
+    pidfd_open(pid, PidfdFlags::empty()).ok()
+}
+
+/// Gathers the output of a child. Returns true when the output is closed, and false when the child has exited but a
+/// descendant has held the output open for too long.
+fn attend(
+    exit: Option<&OwnedFd>,
+    has_exited: impl Fn() -> bool,
+    output: &mut PipeReader,
+    said: &mut BoundedOutput,
+) -> bool {
+    if let Some(exit) = exit {
+        // Most children end soon. Waiting for the end first saves a wake-up for the output, and so the next child
+        // starts earlier. Until then the output fits into the pipe, or the child waits a moment.
+        let _ = poll(&mut [PollFd::new(exit, PollFlags::IN)], limits::CHILD_SOON.try_into().ok().as_ref());
+    }
+    let mut give_up = None;
+    loop {
+        if give_up.is_none() && has_exited() {
+            give_up = Some(Instant::now() + limits::CHILD_GRACE);
+        }
+        let patience = match (give_up, exit) {
+            (Some(then), _) => Some(then.saturating_duration_since(Instant::now())),
+            (None, Some(_)) => None,
+            (None, None) => Some(limits::GROUP_POLL),
+        };
+        if give_up.is_some() && patience == Some(Duration::ZERO) {
+            return false;
+        }
+        let patience = patience.and_then(|time| time.try_into().ok());
+        let mut watched = vec![PollFd::new(&*output, PollFlags::IN)];
+        watched
+            .extend(exit.iter().filter(|_| give_up.is_none()).map(|exit| PollFd::new(exit, PollFlags::IN)));
+        // An interrupted wait counts as a wait without a result.
+        let _ = poll(&mut watched, patience.as_ref());
+        let has_output = !watched[0].revents().is_empty();
+        if has_output && !output::read(output, |bytes| said.push(bytes)) {
+            return true;
+        }
+    }
+}
+
+fn end_of(status: WaitStatus) -> ChildStatus {
+    match (status.exit_status(), status.terminating_signal()) {
+        (Some(code), _) => ChildStatus::Exited(code),
+        (None, Some(signal)) => ChildStatus::Signaled(signal),
+        (None, None) => unreachable!("a process that was waited for has exited or was killed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+    use crate::inbox::{Inbox, inbox};
+    use crate::os::machine;
+    use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+    use std::fs;
+    use std::os::fd::AsRawFd;
+
+    fn shell(command: &str) -> Spawn {
+        Spawn {
+            command: command.into(),
+            env: Vec::new(),
+            unset: Vec::new(),
+            stdin: Arc::default(),
+            own_group: false,
+        }
+    }
+
+    fn wait_for_arrival(inbox: &mut Inbox) -> Arrival {
+        let give_up = Instant::now() + Duration::from_mins(1);
+        while Instant::now() < give_up {
+            match inbox.take() {
+                Some(arrival) => return arrival,
+                None => thread::yield_now(),
+            }
+        }
+        panic!("the child does not end");
+    }
+
+    fn end(inbox: &mut Inbox) -> (ChildId, ChildStatus, String, u64) {
+        match wait_for_arrival(inbox) {
+            Arrival::ChildExited { id, status, output, output_total } => {
+                (id, status, String::from_utf8_lossy(&output).into_owned(), output_total)
+            }
+            other => panic!("not the end of a child: {other:?}"),
+        }
+    }
+
+    fn result(spawn: &Spawn) -> (ChildStatus, String, u64) {
+        let (sender, mut inbox) = inbox();
+        Children::new(sender).spawn(ChildId(7), spawn).expect("there is room");
+        let (id, status, output, total) = end(&mut inbox);
+        assert_eq!((id, inbox.take()), (ChildId(7), None));
+        (status, output, total)
+    }
+
+    #[test]
+    fn the_end_of_a_child() {
+        let cases = [
+            ("", ChildStatus::Exited(0), ""),
+            ("exit 3", ChildStatus::Exited(3), ""),
+            ("kill -9 $$", ChildStatus::Signaled(9), ""),
+            ("echo out; echo err >&2; echo again", ChildStatus::Exited(0), "out\nerr\nagain\n"),
+        ];
+        for (command, status, output) in cases {
+            assert_eq!(
+                result(&shell(command)),
+                (status, output.to_owned(), output.len() as u64),
+                "{command}"
+            );
+        }
+        assert_eq!(result(&shell("/nonexistent/x 2>/dev/null")).0, ChildStatus::Exited(127));
+        let status = result(&shell("a\0b")).0;
+        assert!(matches!(status, ChildStatus::NotStarted(_)), "{status:?}");
+    }
+
+    /// Runs a child with a second one queued behind it, and lets `meddle` act before the first one ends.
+    fn queued(meddle: impl FnOnce(&Children)) -> (Children, Inbox) {
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        children
+            .spawn(ChildId(1), &Spawn { own_group: true, ..shell("exec sleep 600") })
+            .expect("there is room");
+        children.spawn_next(ChildId(1), ChildId(2), &shell("echo queued"));
+        meddle(&children);
+        children.kill(ChildId(1), Kill::AtOnce);
+        assert_eq!(end(&mut inbox).0, ChildId(1));
+        (children, inbox)
+    }
+
+    #[test]
+    fn a_queued_child_starts_once_after_its_predecessor() {
+        let (children, mut inbox) = queued(|_| ());
+        assert_eq!(end(&mut inbox), (ChildId(2), ChildStatus::Exited(0), "queued\n".to_owned(), 7));
+        children.spawn(ChildId(2), &shell("echo again")).expect("it has run already");
+        assert_eq!((Arc::strong_count(&children.places), inbox.take()), (1, None));
+    }
+
+    #[test]
+    fn a_cancelled_child_does_not_start() {
+        let (children, mut inbox) = queued(|children| children.cancel(ChildId(2)));
+        children.spawn(ChildId(2), &shell("echo direct")).expect("there is room");
+        assert_eq!(end(&mut inbox).2, "direct\n");
+    }
+
+    #[test]
+    fn environment_and_input() {
+        let mut spawn = shell("echo \"$SERF_EVENT|${HOME-none}\"; cat; pwd >/dev/null");
+        spawn.env = vec![(b"SERF_EVENT".to_vec(), b"user".to_vec())];
+        spawn.unset = vec![b"HOME".to_vec()];
+        spawn.stdin = b"payload\n".as_slice().into();
+        assert_eq!(result(&spawn).1, "user|none\npayload\n");
+    }
+
+    #[test]
+    fn input_that_nobody_reads_is_nothing() {
+        for length in [limits::CHILD_PIPE, limits::CHILD_PIPE + 1] {
+            let mut spawn = shell("exit 0");
+            spawn.stdin = vec![b'x'; length].into();
+            assert_eq!(result(&spawn).0, ChildStatus::Exited(0));
+            spawn.command = b"wc -c".to_vec();
+            assert_eq!(result(&spawn).1.trim(), length.to_string());
+        }
+    }
+
+    #[test]
+    fn the_first_and_the_last_bytes_of_much_output_are_kept() {
+        const ALL: usize = CHILD_BEGINNING + CHILD_OUTPUT;
+        for (length, beginning) in
+            [(CHILD_OUTPUT, 0), (CHILD_OUTPUT + 1, 1), (ALL, CHILD_BEGINNING), (ALL + 5000, CHILD_BEGINNING)]
+        {
+            let (sender, mut inbox) = inbox();
+            let command = format!("printf begin; head -c {} /dev/zero | tr '\\0' x; echo end", length - 9);
+            Children::new(sender).spawn(ChildId(7), &shell(&command)).expect("there is room");
+            let first = (beginning > 0).then(|| match wait_for_arrival(&mut inbox) {
+                Arrival::ChildOutput { id: ChildId(7), beginning } => beginning,
+                other => panic!("not the output of the child: {other:?}"),
+            });
+            let first = first.unwrap_or_default();
+            let (_, status, last, total) = end(&mut inbox);
+            assert_eq!((status, total), (ChildStatus::Exited(0), length as u64));
+            assert_eq!((first.len(), last.len()), (beginning, CHILD_OUTPUT));
+            assert!(
+                [&first[..], last.as_bytes()].concat().starts_with(&b"beginxxx"[..beginning.clamp(1, 8)])
+            );
+            assert!(last.ends_with("xxxend\n"));
+        }
+    }
+
+    #[test]
+    fn a_descendant_with_the_output_in_its_hands_is_not_waited_for() {
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        children.spawn(ChildId(1), &shell("sleep 30 & echo $!")).expect("there is room");
+        let (_, status, output, _) = end(&mut inbox);
+        assert_eq!(status, ChildStatus::Exited(0));
+        assert_eq!(Arc::strong_count(&children.places), 2, "the sleeper holds its place");
+        result(&shell(&format!("kill {output}")));
+        while Arc::strong_count(&children.places) > 1 {
+            thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_descendant_that_keeps_much_input_to_itself_holds_its_place() {
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        let mut spawn = shell("exec 3<&0; sleep 30 <&3 >/dev/null 2>&1 & echo $!");
+        spawn.stdin = vec![b'x'; limits::CHILD_PIPE + 1].into();
+        children.spawn(ChildId(1), &spawn).expect("there is room");
+        let (_, status, output, _) = end(&mut inbox);
+        assert_eq!(status, ChildStatus::Exited(0));
+        assert_eq!(Arc::strong_count(&children.places), 2, "the sleeper holds its place");
+        result(&shell(&format!("kill {output}")));
+        while Arc::strong_count(&children.places) > 1 {
+            thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn places_are_bounded() {
+        let (sender, mut inbox) = inbox();
+        let mut children = Children::new(sender);
+        let taken: Vec<Arc<()>> = (0..limits::CHILDREN).map(|_| children.places.clone()).collect();
+        assert!(children.spawn(ChildId(1), &shell("")).is_err());
+        assert_eq!(inbox.take(), None);
+        drop(taken);
+        children.places = Arc::new(());
+        children.spawn(ChildId(2), &shell("")).expect("there is room again");
+        assert_eq!(end(&mut inbox).1, ChildStatus::Exited(0));
+    }
+
+    /// Waits until the file has content.
+    fn wait_for_file(path: &std::path::Path) {
+        let give_up = Instant::now() + Duration::from_mins(1);
+        while fs::metadata(path).map_or(0, |found| found.len()) == 0 {
+            assert!(Instant::now() < give_up, "{} is not written", path.display());
+            thread::yield_now();
+        }
+    }
+
+    /// Waits until no process holds the output of a child any more.
+    fn wait_for_places(children: &Children) {
+        let give_up = Instant::now() + Duration::from_mins(1);
+        while Arc::strong_count(&children.places) > 1 {
+            assert!(Instant::now() < give_up, "somebody lives and holds the output");
+            thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_killed_group_dies_with_its_descendants() {
+        let folder = Folder::new();
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        for (number, how, signal) in [(1, Kill::Politely, 15), (2, Kill::AtOnce, 9)] {
+            let ready = folder.at(&number.to_string());
+            let command = format!("(sleep 1000; echo survived) & echo $! >{}; wait", ready.display());
+            let spawn = Spawn { own_group: true, ..shell(&command) };
+            children.spawn(ChildId(number), &spawn).expect("there is room");
+            wait_for_file(&ready);
+            children.kill(ChildId(number), how);
+            let ended = end(&mut inbox);
+            assert_eq!(ended, (ChildId(number), ChildStatus::Signaled(signal), String::new(), 0));
+            wait_for_places(&children);
+        }
+        assert!(children.nursery.groups.lock().is_empty());
+        children.kill(ChildId(1), Kill::AtOnce);
+    }
+
+    #[test]
+    fn a_script_may_clean_up_after_its_shell_has_gone() {
+        let folder = Folder::new();
+        let (ready, cleaned) = (folder.at("ready"), folder.at("cleaned"));
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        let script = format!(
+            "trap 'sleep 0.1; echo yes >{}; exit' TERM; echo yes >{}; while :; do sleep 0.01; done",
+            cleaned.display(),
+            ready.display()
+        );
+        for command in
+            [format!("sh -c \"{script}\"; true"), format!("sh -c \"{script}\" >/dev/null 2>&1; true")]
+        {
+            children.spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }).expect("there is room");
+            wait_for_file(&ready);
+            children.kill(ChildId(1), Kill::Politely);
+            assert_eq!(end(&mut inbox).1, ChildStatus::Signaled(15));
+            assert!(cleaned.exists(), "{command}");
+            fs::remove_file(&ready).and_then(|()| fs::remove_file(&cleaned)).expect("they are ours");
+        }
+    }
+
+    #[test]
+    fn a_descendant_that_ignores_the_end_of_its_group_is_killed_after_the_child() {
+        let folder = Folder::new();
+        let ready = folder.at("ready");
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        let ready_shown = ready.display();
+        for output in ["", ">/dev/null 2>&1"] {
+            let command =
+                format!("trap '' TERM; sleep 1000 {output} & trap - TERM; echo $! >{ready_shown}; wait");
+            children.spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }).expect("there is room");
+            wait_for_file(&ready);
+            children.kill(ChildId(1), Kill::Politely);
+            let descendant: i32 =
+                fs::read_to_string(&ready).expect("it is text").trim().parse().expect("a number");
+            let leader = nix::unistd::getpgid(Some(Pid::from_raw(descendant))).expect("it is there");
+            while waitid(Id::Pid(leader), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) == Err(Errno::EINTR) {}
+            children.kill(ChildId(1), Kill::AtOnce);
+            assert_eq!(end(&mut inbox).1, ChildStatus::Signaled(15));
+            wait_for_places(&children);
+            let killed = Instant::now();
+            while is_anybody_in(leader) {
+                assert!(killed.elapsed() < Duration::from_mins(1), "{command}");
+                thread::yield_now();
+            }
+            fs::remove_file(&ready).expect("it is ours");
+        }
+    }
+
+    #[test]
+    fn a_child_can_be_killed_before_it_runs() {
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        let group = children.nursery.groups.expect(ChildId(1));
+        children.kill(ChildId(1), Kill::AtOnce);
+        let spawn = Spawn { own_group: true, ..shell("sleep 1000") };
+        let nursery = &children.nursery;
+        let (status, ..) = see(nursery.start(&spawn, Some(group), None), &nursery.waited);
+        assert_eq!((status, inbox.take()), (ChildStatus::Signaled(9), None));
+        assert!(children.nursery.groups.lock().is_empty());
+    }
+
+    /// Waits for a process that these tests have started as another agent would.
+    #[test]
+    fn a_process_of_an_earlier_agent_is_waited_for() {
+        let folder = Folder::new();
+        let (go, trace) = (folder.at("go"), folder.at("trace"));
+        let command = format!("while [ ! -e {} ]; do sleep 0.01; done; echo said", go.display());
+        for (is_killed, proof, expected) in [
+            (false, None, ChildStatus::Unknown),
+            (true, None, ChildStatus::Unknown),
+            (true, Some(""), ChildStatus::Gone),
+            (true, Some("0"), ChildStatus::Unknown),
+        ] {
+            let spawn = Spawn { own_group: true, ..shell(&command) };
+            let (pid, ends) = shell::start(&spawn, &Waited::default(), &[]).expect("it starts");
+            let process = process::describe(pid, &ends.output, &trace).expect("there is /proc");
+            drop(ends);
+            let (sender, mut inbox) = inbox();
+            let children = Children::new(sender);
+            children.adopt(ChildId(1), &process).expect("there is a thread");
+            if let Some(proof) = proof {
+                fs::write(&trace, proof).expect("the directory can be written");
+            }
+            if is_killed {
+                children.kill(ChildId(1), Kill::Politely);
+            } else {
+                // A process that ends before its thread has found it counts as gone.
+                let is_pipe = |entry: fs::DirEntry| {
+                    fs::read_link(entry.path()).is_ok_and(|to| to == *format!("pipe:[{}]", process.output))
+                };
+                while !fs::read_dir("/proc/self/fd").expect("there is /proc").flatten().any(is_pipe) {
+                    std::thread::yield_now();
+                }
+                fs::write(&go, "").expect("the directory can be written");
+            }
+            let output = if is_killed { "" } else { "said\n" };
+            assert_eq!(end(&mut inbox), (ChildId(1), expected, output.to_owned(), output.len() as u64));
+            assert!(!trace.exists());
+            let _ = fs::remove_file(&go);
+            while waitid(Id::Pid(pid), WaitPidFlag::WEXITED) == Err(Errno::EINTR) {}
+            children.adopt(ChildId(2), &process).expect("there is a thread");
+            assert_eq!(end(&mut inbox).1, ChildStatus::Gone, "it has ended long ago");
+        }
+    }
+
+    #[test]
+    fn a_child_without_a_group_is_left_alone() {
+        let folder = Folder::new();
+        let (ready, go) = (folder.at("ready"), folder.at("go"));
+        let (sender, mut inbox) = inbox();
+        let children = Children::new(sender);
+        let command = format!(
+            "echo $$ >{}; while [ ! -e {} ]; do sleep 0.01; done; exit 3",
+            ready.display(),
+            go.display()
+        );
+        children.spawn(ChildId(1), &shell(&command)).expect("there is room");
+        wait_for_file(&ready);
+        children.kill(ChildId(1), Kill::AtOnce);
+        fs::write(go, "").expect("the directory can be written");
+        assert_eq!(end(&mut inbox).1, ChildStatus::Exited(3));
+    }
+
+    #[test]
+    fn a_group_is_that_of_the_child_only_if_wanted() {
+        let group = "cut -d' ' -f5 /proc/$$/stat; echo $$";
+        for own_group in [false, true] {
+            let (status, output, _) = result(&Spawn { own_group, ..shell(group) });
+            assert_eq!(status, ChildStatus::Exited(0), "{output}");
+            let (pgid, pid) = output.trim().split_once('\n').expect("two lines");
+            assert_eq!(pgid == pid, own_group, "{output}");
+        }
+    }
+
+    #[test]
+    fn a_child_has_nothing_open_that_it_was_not_given() {
+        let (inherited, _writer) = io::pipe().expect("a pipe");
+        // Descriptors that the agent inherits do not have the flag either.
+        fcntl(&inherited, FcntlArg::F_SETFD(FdFlag::empty())).expect("it is open");
+        let name = fs::read_link(format!("/proc/self/fd/{}", inherited.as_raw_fd())).expect("it is open");
+        machine::keep_descriptors();
+        let (status, output, _) = result(&shell("ls -l /proc/self/fd"));
+        assert_eq!(status, ChildStatus::Exited(0));
+        assert!(!output.contains(&name.display().to_string()), "{output}");
+        assert!(output.contains("pipe:"), "it has its output: {output}");
+    }
+}

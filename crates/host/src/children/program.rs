@@ -1,0 +1,187 @@
+//! A program without a shell, perhaps for another user.
+//!
+//! It leads a process group of its own. Invariant: a program for another user has none of the agent's rights: it runs
+//! with the groups of that user, or not at all.
+
+use crate::children::orphans::Waited;
+use crate::children::output::{self, BoundedOutput};
+use crate::children::shell::{feed, outliving};
+use crate::limits;
+use crate::os::notify;
+use crate::os::worker::thread_named;
+use nix::unistd::{Gid, Pid, Uid, fchown, setgid, setgroups, setuid};
+use std::ffi::OsStr;
+use std::io::{self, PipeReader};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use villein_agent::io::{PROGRAM_OUTPUT, Program};
+use villein_rpc::system::os_words;
+
+/// A program that runs.
+pub(crate) struct RunningProgram {
+    pub(crate) pid: Pid,
+    /// `None` for a program that prints to the agent's standard error.
+    outputs: Option<[Output; 2]>,
+}
+
+/// An output of a program: a thread reads it to its end, also when the program has exited and a descendant holds it.
+struct Output {
+    heard: Arc<Mutex<BoundedOutput>>,
+    reader: JoinHandle<()>,
+}
+
+impl Output {
+    /// Reads until nobody holds the output any more. Until then the program keeps its `place`.
+    fn read(mut pipe: PipeReader, place: Arc<()>) -> io::Result<Output> {
+        let heard = Arc::new(Mutex::new(BoundedOutput::new(PROGRAM_OUTPUT, PROGRAM_OUTPUT)));
+        let told = heard.clone();
+        let reader = thread_named("child output").spawn(move || {
+            while output::read(&mut pipe, |bytes| lock(&told).push(bytes)) {}
+            drop(place);
+        })?;
+        Ok(Output { heard, reader })
+    }
+}
+
+fn lock(heard: &Mutex<BoundedOutput>) -> MutexGuard<'_, BoundedOutput> {
+    heard.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl RunningProgram {
+    /// What the program has printed. It has exited, and its outputs are closed soon, unless a descendant holds them.
+    pub(crate) fn printed(self) -> [(Vec<u8>, Vec<u8>, u64); 2] {
+        let Some(outputs) = self.outputs else { return Default::default() };
+        let give_up = Instant::now() + limits::CHILD_GRACE;
+        while outputs.iter().any(|output| !output.reader.is_finished()) && Instant::now() < give_up {
+            thread::sleep(Duration::from_millis(1));
+        }
+        outputs.map(|output| lock(&output.heard).clone().into_parts())
+    }
+}
+
+/// Starts a program. Its input is in the pipe, or a thread writes the rest.
+pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::Result<RunningProgram> {
+    let Some((name, words)) = program.words.split_first() else {
+        return Err(io::Error::other("no program is named"));
+    };
+    let (stdin, to_child) = io::pipe()?;
+    let ((output, stdout), (errors, stderr)) = (io::pipe()?, io::pipe()?);
+    let (stdout, stderr) = (outliving(stdout), outliving(stderr));
+    // A program need not read its input, so nobody waits for the thread that may write it.
+    feed(to_child, program.stdin.clone())?;
+    let mut command = Command::new(OsStr::from_bytes(name));
+    command.args(words.iter().map(|word| OsStr::from_bytes(word)));
+    command.process_group(0);
+    // The service manager's variables are for the agent, not for its children.
+    for name in notify::VARIABLES {
+        command.env_remove(name);
+    }
+    command.envs(program.env.iter().map(|(name, value)| (OsStr::from_bytes(name), OsStr::from_bytes(value))));
+    if let Some(user) = &program.user {
+        let user = run_as(&mut command, user)?;
+        // Scripts open /dev/stdout and /dev/stderr, which only the owner of the pipe may do.
+        for output in [&stdout, &stderr] {
+            fchown(output, Some(user), None)?;
+        }
+    }
+    command.stdin(stdin);
+    if program.prints {
+        command.stdout(io::stderr().as_fd().try_clone_to_owned()?).stderr(Stdio::inherit());
+    } else {
+        command.stdout(stdout).stderr(stderr);
+    }
+    // Dropping the child neither ends it nor waits for it.
+    let begin = || Ok(Pid::from_raw(command.spawn()?.id().cast_signed()));
+    let named = |error: io::Error| {
+        let name = String::from_utf8_lossy(name);
+        io::Error::new(error.kind(), format!("cannot run '{name}': {}", os_words(&error)))
+    };
+    let pid = waited.start(begin).map_err(named)?;
+    if program.prints {
+        return Ok(RunningProgram { pid, outputs: None });
+    }
+    let outputs = [Output::read(output, place.clone())?, Output::read(errors, place.clone())?];
+    Ok(RunningProgram { pid, outputs: Some(outputs) })
+}
+
+/// Has a command run for this user, with all of the user's groups.
+fn run_as(command: &mut Command, name: &[u8]) -> io::Result<Uid> {
+    let shown = String::from_utf8_lossy(name);
+    let user = crate::os::accounts::user_named(&shown)?;
+    let user = user.ok_or_else(|| io::Error::other(format!("this host has no user {shown}")))?;
+    command
+        .env("HOME", &user.dir)
+        .env("SHELL", &user.shell)
+        .env("USER", &user.name)
+        .env("LOGNAME", &user.name);
+    let groups = crate::os::accounts::groups_of(&user)?;
+    if Uid::effective() != user.uid {
+        become_user(command, user.uid, user.gid, groups);
+    }
+    Ok(user.uid)
+}
+
+#[expect(unsafe_code, reason = "only the child itself can give up its rights, between fork and exec")]
+fn become_user(command: &mut Command, uid: Uid, gid: Gid, groups: Vec<Gid>) {
+    let begin = move || {
+        setgroups(&groups)?;
+        setgid(gid)?;
+        setuid(uid)?;
+        Ok(())
+    };
+    // SAFETY: the three functions are system calls that neither take a lock nor allocate, so they may be called in a
+    // process that has just been forked. The list of groups was made before.
+    unsafe {
+        command.pre_exec(begin);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a program. Returns its outputs and its exit status.
+    fn run(words: &[&str], user: Option<&str>, stdin: &[u8]) -> io::Result<(String, String, Option<i32>)> {
+        let words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+        let user = user.map(|user| user.as_bytes().to_vec());
+        let waited = Waited::default();
+        let program = Program { words, user, env: Vec::new(), prints: false, stdin: Arc::from(stdin) };
+        let running = start(&program, &waited, &Arc::default())?;
+        let status = waited.reap(running.pid)?.exit_status();
+        let [output, errors] =
+            running.printed().map(|(_, last, _)| String::from_utf8(last).expect("it is text"));
+        Ok((output, errors, status))
+    }
+
+    #[test]
+    fn words_stay_words_and_outputs_apart() {
+        let script = "cat; printf '%s,' \"$@\"; echo oh >&2; exit 3";
+        let (output, errors, status) =
+            run(&["sh", "-c", script, "sh", "a b", "$HOME;", ""], None, b"in ").expect("it starts");
+        assert_eq!((&output[..], &errors[..], status), ("in a b,$HOME;,,", "oh\n", Some(3)));
+        assert!(run(&["no/such/program"], None, b"").is_err());
+        assert!(run(&[], None, b"").is_err());
+    }
+
+    #[test]
+    fn another_user_has_none_of_the_rights_of_this_one() {
+        assert!(run(&["id"], Some("nobody at all"), b"").is_err());
+        if !Uid::effective().is_root() {
+            eprintln!("SKIPPED: only root can run programs for others");
+            return;
+        }
+        let script = "id -u; id -G; echo $HOME $USER >/dev/stdout; cat /etc/shadow";
+        let (output, errors, _) = run(&["sh", "-c", script], Some("nobody"), b"").expect("it starts");
+        let user = crate::os::accounts::user_named("nobody")
+            .expect("users can be read")
+            .expect("every system has it");
+        let home = user.dir.display();
+        assert_eq!(output, format!("{}\n{}\n{home} nobody\n", user.uid, user.gid));
+        assert!(errors.contains("denied"), "{errors}");
+    }
+}

@@ -1,0 +1,213 @@
+//! `/bin/sh -c` for a child, with its arguments, environment and pipes.
+//!
+//! A child may outlive the agent. Its output is a pipe that it can read as well as write, so the pipe always has a
+//! reader: writing to it neither fails nor raises SIGPIPE when the agent is gone. The agent never reads what it printed
+//! itself, and still sees the end of the output when the last process has closed it.
+
+use crate::children::orphans::Waited;
+use crate::limits;
+use crate::os::notify;
+use crate::os::worker::thread_named;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawn};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::stat::Mode;
+use nix::unistd::Pid;
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::{CStr, CString};
+use std::fs::OpenOptions;
+use std::io::{self, PipeReader, PipeWriter, Write};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use villein_agent::io::Spawn;
+
+const PATH: &CStr = c"/bin/sh";
+
+/// Runs another shell, and writes into the trace when that came to its end, whether or not an agent is there. A shell that
+/// a signal has killed (status 129 to 192) did not.
+const PROVING: &CStr =
+    c"/bin/sh -c \"$0\"; s=$?; [ $s -gt 128 ] && [ $s -lt 193 ] || echo $s 2>/dev/null >\"$1\"; exit $s";
+
+/// File by which a script shows that it has started, if the agent is killed at that moment: then the file is there.
+#[derive(Debug)]
+pub(crate) struct Trace {
+    pub(crate) path: PathBuf,
+    /// Whether the script also shows that it came to its end: then the file has content.
+    pub(crate) proves_end: bool,
+}
+
+/// Ends of the pipes that stay in the agent.
+#[derive(Debug)]
+pub(crate) struct Ends {
+    /// Output of the shell.
+    pub(crate) output: PipeReader,
+    /// Thread that writes the shell's input, if it does not fit into the pipe at once.
+    pub(crate) feeder: Option<JoinHandle<io::Result<()>>>,
+}
+
+/// Starts a shell as [`start_with`] does, without a trace.
+pub(crate) fn start(spawn: &Spawn, waited: &Waited, private: &[RawFd]) -> io::Result<(Pid, Ends)> {
+    start_with(spawn, waited, private, None)
+}
+
+/// Starts a shell without copies of the `private` descriptors, which leaves a trace. Its input is in the pipe, or a thread writes the rest. The
+/// agent's copies of the shell's ends of the pipes are closed when this function returns.
+pub(crate) fn start_with(
+    spawn: &Spawn,
+    waited: &Waited,
+    private: &[RawFd],
+    trace: Option<&Trace>,
+) -> io::Result<(Pid, Ends)> {
+    let (stdin, to_child) = io::pipe()?;
+    let (output, stdout) = io::pipe()?;
+    let stdout = outliving(stdout);
+    let feeder = feed(to_child, spawn.stdin.clone())?;
+    let mut files = PosixSpawnFileActions::init()?;
+    if let Some(trace) = trace {
+        // The input takes the place of this descriptor.
+        files.add_open(0, &*trace.path, OFlag::O_CREAT | OFlag::O_WRONLY, Mode::S_IRUSR | Mode::S_IWUSR)?;
+    }
+    files.add_dup2(stdin.as_raw_fd(), 0)?;
+    files.add_dup2(stdout.as_raw_fd(), 1)?;
+    files.add_dup2(stdout.as_raw_fd(), 2)?;
+    // Close-on-exec would close them as well, but only after `posix_spawn` has reported that the program runs.
+    for descriptor in private {
+        files.add_close(*descriptor)?;
+    }
+    let mut attributes = PosixSpawnAttr::init()?;
+    let mut flags = PosixSpawnFlags::POSIX_SPAWN_SETSIGDEF | PosixSpawnFlags::POSIX_SPAWN_SETSIGMASK;
+    // The agent ignores SIGPIPE, and scripts would inherit that. They inherit no signal handlers.
+    attributes.set_sigdefault(&SigSet::from(Signal::SIGPIPE))?;
+    attributes.set_sigmask(&SigSet::empty())?;
+    if spawn.own_group {
+        flags |= PosixSpawnFlags::POSIX_SPAWN_SETPGROUP;
+        attributes.set_pgroup(Pid::from_raw(0))?;
+    }
+    attributes.set_flags(flags)?;
+    let (command, env) = (CString::new(&spawn.command[..])?, environment(spawn)?);
+    let mut args: Vec<&CStr> = vec![PATH, c"-c", &command];
+    let trace =
+        trace.filter(|trace| trace.proves_end).map(|trace| CString::new(trace.path.as_os_str().as_bytes()));
+    let trace = trace.transpose()?;
+    if let Some(trace) = &trace {
+        args.insert(2, PROVING);
+        args.push(trace);
+    }
+    let pid = waited.start(|| Ok(posix_spawn(PATH, &files, &attributes, &args, &env)?))?;
+    Ok((pid, Ends { output, feeder }))
+}
+
+/// Makes the child's end of its output one that it can also read. Without /proc it stays as it is, and a child that prints
+/// after the end of the agent is killed.
+pub(crate) fn outliving(stdout: PipeWriter) -> OwnedFd {
+    make_room(&stdout, limits::CHILD_PIPE);
+    let both =
+        OpenOptions::new().read(true).write(true).open(format!("/proc/self/fd/{}", stdout.as_raw_fd()));
+    both.map_or_else(|_| stdout.into(), OwnedFd::from)
+}
+
+/// Has a pipe hold this many bytes, if the system allows it. Returns whether it does.
+fn make_room(pipe: impl AsFd, bytes: usize) -> bool {
+    let size = i32::try_from(bytes).unwrap_or(i32::MAX);
+    fcntl(pipe, FcntlArg::F_SETPIPE_SZ(size)).is_ok()
+}
+
+/// Environment of the agent with the changes for this child.
+fn environment(spawn: &Spawn) -> io::Result<Vec<CString>> {
+    let mut variables: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
+    for (name, value) in env::vars_os() {
+        variables.insert(name.into_vec(), value.into_vec());
+    }
+    // The service manager's variables are for the agent, not for its children.
+    for name in
+        notify::VARIABLES.iter().map(|name| name.as_bytes()).chain(spawn.unset.iter().map(Vec::as_slice))
+    {
+        variables.remove(name);
+    }
+    for (name, value) in &spawn.env {
+        variables.insert(name.clone(), value.clone());
+    }
+    variables.into_iter().map(|(name, value)| Ok(CString::new([name, value].join(&b'='))?)).collect()
+}
+
+/// Writes the input without making the caller wait. A thread is started only if the input may not fit into the empty
+/// pipe; a child that outlives the agent lacks what that thread has not written yet.
+pub(crate) fn feed(mut pipe: PipeWriter, bytes: Arc<[u8]>) -> io::Result<Option<JoinHandle<io::Result<()>>>> {
+    /// Bytes that an empty pipe on Linux always takes.
+    const AT_ONCE: usize = 4096;
+    if bytes.len() <= AT_ONCE || (bytes.len() <= limits::CHILD_PIPE && make_room(&pipe, bytes.len())) {
+        return pipe.write_all(&bytes).map(|()| None);
+    }
+    thread_named("child input").spawn(move || pipe.write_all(&bytes)).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+    use std::io::Read;
+
+    fn spawn(command: &str) -> Spawn {
+        Spawn {
+            command: command.into(),
+            env: Vec::new(),
+            unset: Vec::new(),
+            stdin: Arc::default(),
+            own_group: false,
+        }
+    }
+
+    /// Runs a script whose output loses its only reader before it prints. Returns its exit status.
+    fn status_without_reader(command: &str) -> Option<i32> {
+        let folder = Folder::new();
+        let go = folder.at("go");
+        let command = format!("while [ ! -e {} ]; do sleep 0.01; done; {command}", go.display());
+        let waited = Waited::default();
+        let (pid, ends) = start(&spawn(&command), &waited, &[]).expect("it starts");
+        drop(ends.output);
+        std::fs::write(&go, "").expect("the directory can be written");
+        waited.reap(pid).expect("its status is there").exit_status()
+    }
+
+    #[test]
+    fn a_child_may_print_when_nobody_reads() {
+        let much = limits::CHILD_PIPE - 100;
+        let commands = [
+            "echo a; /bin/echo b >&2 && exit 7".to_owned(),
+            format!("head -c {much} /dev/zero && exit 7"),
+            "echo a | tee /dev/stdout && exit 7".to_owned(),
+            "echo a >/dev/stdout && exit 7".to_owned(),
+        ];
+        for command in commands {
+            assert_eq!(status_without_reader(&command), Some(7), "{command}");
+        }
+    }
+
+    #[test]
+    fn a_pipe_inside_a_script_still_breaks() {
+        // 141 is how a shell shows SIGPIPE.
+        let command = "{ (yes; echo $? >&3) | head -n 1 >/dev/null; } 3>&1";
+        let waited = Waited::default();
+        let (pid, mut ends) = start(&spawn(command), &waited, &[]).expect("it starts");
+        let mut said = String::new();
+        ends.output.read_to_string(&mut said).expect("it is text");
+        assert_eq!(said, "141\n");
+        assert_eq!(waited.reap(pid).expect("its status is there").exit_status(), Some(0));
+    }
+
+    #[test]
+    fn input_is_whole_even_without_the_agent() {
+        for (length, is_written) in
+            [(4096, true), (limits::CHILD_PIPE, true), (limits::CHILD_PIPE + 1, false)]
+        {
+            let (mut reader, writer) = io::pipe().expect("a pipe");
+            let feeder = feed(writer, vec![b'x'; length].into()).expect("it is written");
+            assert_eq!(feeder.is_none(), is_written, "{length}");
+            assert_eq!(reader.read_to_end(&mut Vec::new()).expect("it is there"), length);
+        }
+    }
+}

@@ -1,0 +1,789 @@
+//! Gives an agent its inputs, one at a time, and performs the agent's actions in order.
+//!
+//! The driver decides nothing. It keeps the promises that agent and runtime make to each other: the agent hears nothing
+//! more of a connection that is over, even if the runtime still reports on it; and every child, name lookup and failed
+//! datagram gets exactly one answer.
+//!
+//! Invariant: [`turn`](Driver::turn) never waits.
+
+pub(crate) mod console;
+pub(crate) mod signals;
+mod users;
+pub(crate) mod writers;
+
+use self::console::Console;
+use self::users::Users;
+use self::writers::Outlets;
+use crate::children::Children;
+use crate::inbox::{Arrival, ConnArrival, Credit, Inbox, Sender};
+use crate::limits;
+use crate::net::resolve::Resolver;
+use crate::net::sockets::Sockets;
+use crate::os::clock::Clock;
+use crate::port::Port;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::RawFd;
+use std::sync::mpsc;
+#[cfg(any(test, feature = "conformance"))]
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+use std::time::Instant;
+use villein_agent::Agent;
+use villein_agent::io::{
+    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, Socket, Surroundings,
+};
+use villein_core::time::Instant as Virtual;
+use villein_rpc::system::os_words;
+
+/// Exit status that a shell shows for a program ended by SIGPIPE. The agent ends with it when no program reads its
+/// output any more, as programs in a pipeline do.
+pub const OUTPUT_CLOSED_STATUS: u8 = 128 + 13;
+
+/// Network operations that the driver needs, implemented in [`serve`](crate::run::serve). None of them waits.
+pub trait Net {
+    /// Sends a datagram now. `Err` says why it was not sent.
+    fn send(&mut self, socket: Socket, to: SocketAddr, bytes: &[u8]) -> io::Result<()>;
+    /// Starts to connect; [`ConnArrival::Connected`] or [`ConnArrival::Failed`] follows.
+    fn connect(&mut self, conn: Conn, to: SocketAddr);
+    /// Writes these bytes after all earlier ones. Bytes for a connection that does not exist are dropped.
+    fn write(&mut self, conn: Conn, bytes: &[u8]);
+    /// Whether all written bytes have left already. If not, [`ConnArrival::Drained`] follows.
+    fn drain(&mut self, conn: Conn) -> bool;
+    /// Delivers the written bytes, within [`limits::CLOSE_LINGER`], then drops the connection.
+    fn close(&mut self, conn: Conn);
+    /// Drops the connection and all bytes that are not written yet.
+    fn abort(&mut self, conn: Conn);
+    /// Reads these sockets too; those for gossip replace the earlier ones. Returns the descriptors of all sockets.
+    fn listen(&mut self, _: Sockets) -> io::Result<Vec<RawFd>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+/// How a turn ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// Wait for the inbox or the deadline, then take the next turn.
+    Continue,
+    /// End the process with this status, after the written bytes have been delivered.
+    Exit(u8),
+}
+
+/// Agent with the machine that it runs on.
+#[derive(Debug)]
+pub struct Driver {
+    /// Boxed because an agent is large and a driver is moved a few times on its way into the event loop.
+    agent: Box<Agent>,
+    inbox: Inbox,
+    machine: Machine,
+    clock: Clock,
+    outbox: Outbox,
+    surroundings: Surroundings,
+    started: bool,
+    /// Sockets that were opened after the start, and the way for more.
+    late: (mpsc::Sender<Sockets>, mpsc::Receiver<Sockets>),
+    /// Deadline of the agent after the last turn.
+    deadline: Option<Virtual>,
+    next_overflow: Virtual,
+    /// Whether the last turn took longer than [`limits::TURN`].
+    was_long: bool,
+    /// Time at which free memory goes back to the system.
+    trim: Option<Virtual>,
+    #[cfg(any(test, feature = "conformance"))]
+    turns: Arc<AtomicU64>,
+}
+
+/// Everything that actions work on, except the network.
+#[derive(Debug)]
+struct Machine {
+    /// Answers that were known at once. They are handled before the arrivals in the inbox.
+    answers: VecDeque<Arrival>,
+    /// Connections that the agent may hear of and write to.
+    conns: BTreeMap<Conn, Reading>,
+    children: Children,
+    resolver: Resolver,
+    users: Users,
+    console: Console,
+    outlets: Outlets,
+}
+
+/// Whether the agent accepts more bytes from a connection.
+#[derive(Debug)]
+enum Reading {
+    /// The agent accepts more.
+    Goes,
+    /// The agent accepts no more for now. The credit holds up the reader; it is `None` until the reader has put bytes
+    /// into the inbox.
+    Paused(Option<Credit>),
+}
+
+impl Driver {
+    /// Makes a driver for an agent that has had no input yet. `sender` leads to `inbox`.
+    pub fn new(
+        agent: Agent,
+        clock: Clock,
+        (sender, inbox): (Sender, Inbox),
+        console: Console,
+        outlets: Outlets,
+    ) -> Driver {
+        let machine = Machine {
+            answers: VecDeque::new(),
+            conns: BTreeMap::new(),
+            children: Children::new(sender.clone()),
+            resolver: Resolver::new(sender.clone()),
+            users: Users::new(sender),
+            console,
+            outlets,
+        };
+        Driver {
+            agent: Box::new(agent),
+            inbox,
+            machine,
+            clock,
+            outbox: Outbox::new(),
+            surroundings: Surroundings::default(),
+            started: false,
+            late: mpsc::channel(),
+            deadline: None,
+            next_overflow: Virtual::ORIGIN,
+            was_long: false,
+            trim: None,
+            #[cfg(any(test, feature = "conformance"))]
+            turns: Arc::default(),
+        }
+    }
+
+    /// Names sockets of which no child may have a copy when the agent has ended.
+    pub fn withhold(&mut self, descriptors: Vec<RawFd>) {
+        self.machine.children.withhold(descriptors);
+    }
+
+    /// Way for sockets that are opened after the start.
+    pub(crate) fn late_sockets(&self) -> mpsc::Sender<Sockets> {
+        self.late.0.clone()
+    }
+
+    /// Has the sockets read that were opened since the last call.
+    fn listen(&mut self, net: &mut impl Net) {
+        while let Ok(sockets) = self.late.1.try_recv() {
+            let port = sockets.tcp.first().map_or(Port::Gossip, |(port, _)| *port);
+            match net.listen(sockets) {
+                Ok(descriptors) => self.withhold(descriptors),
+                Err(error) => {
+                    self.machine.answers.push_back(Arrival::AcceptFailed { port, why: os_words(&error) });
+                }
+            }
+        }
+    }
+
+    /// Names the surroundings of the agent. Must be called before the first turn.
+    pub fn settle_in(&mut self, surroundings: Surroundings) {
+        self.surroundings = surroundings;
+    }
+
+    /// Has the agent hear these remarks about its settings right after its start.
+    pub(crate) fn remark(&mut self, remarks: Vec<String>) {
+        self.machine.answers.extend((!remarks.is_empty()).then_some(Arrival::Remarks(remarks)));
+    }
+
+    /// Handles arrivals, up to [`limits::ARRIVALS_PER_TURN`] and for [`limits::TURN`], and a deadline that has passed.
+    pub fn turn(&mut self, net: &mut impl Net) -> Turn {
+        #[cfg(any(test, feature = "conformance"))]
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        let (mut ended, end) = (None, self.clock.now() + limits::TURN);
+        // Datagrams that arrived during a long turn come before the next long piece of work.
+        let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
+        if !self.started {
+            self.started = true;
+            let surroundings = std::mem::take(&mut self.surroundings);
+            // The clock of leases is told first too, so that the agent never counts on another one.
+            ended =
+                self.give(Input::Surroundings(surroundings), net).or_else(|| self.give(Input::Started, net));
+            if let Some(events) = self.machine.outlets.take_known_events().filter(|_| ended.is_none()) {
+                ended = self.give(Input::EventsRead(&events), net);
+            }
+        }
+        for taken in 0..limits::ARRIVALS_PER_TURN {
+            if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
+                break;
+            }
+            let datagram = if overdue > 0 { self.inbox.take_datagram() } else { None };
+            let answer = datagram.or_else(|| self.machine.answers.pop_front());
+            let Some(arrival) = answer.or_else(|| self.inbox.take()) else { break };
+            overdue = overdue.saturating_sub(1);
+            if matches!(arrival, Arrival::AddressLost { .. } | Arrival::Listening { .. }) {
+                self.listen(net);
+            }
+            ended = self.take(arrival, net);
+        }
+        let now = self.clock.now();
+        if ended.is_none() && now >= self.next_overflow {
+            ended = self.tell_overflow(now, net);
+        }
+        self.deadline = self.agent.deadline();
+        if ended.is_none() && self.deadline.is_some_and(|deadline| deadline <= now) {
+            ended = self.give(Input::Tick, net);
+            self.deadline = self.agent.deadline();
+        }
+        self.was_long = self.clock.now() >= end;
+        self.tend_memory(now, ended.is_some());
+        match ended {
+            Some(status) => Turn::Exit(status),
+            None => Turn::Continue,
+        }
+    }
+
+    /// Whether the last turn was so long that the sockets must be looked at before the next one.
+    pub fn was_long(&self) -> bool {
+        self.was_long
+    }
+
+    fn tend_memory(&mut self, now: Virtual, has_ended: bool) {
+        if self.was_long || self.machine.conns.len() > limits::TRIM_CONNECTIONS {
+            self.trim = Some(now + limits::TRIM_AFTER);
+        } else if !has_ended && self.trim.take_if(|at| *at <= now).is_some() {
+            self.outbox = Outbox::new();
+            crate::os::memory::trim();
+        }
+    }
+
+    /// Frees the files that the next agent on this machine may need, unless the disk is too slow. The agent has ended,
+    /// and the caller has closed its sockets.
+    pub fn release(&mut self) {
+        self.machine.outlets.release();
+        self.machine.children.settle();
+    }
+
+    /// Sends clients the last messages of an agent that has ended. A client that waited for them may start another
+    /// agent.
+    pub fn dismiss_clients(&mut self, net: &mut impl Net) {
+        for action in self.outbox.actions().filter(is_for_client) {
+            self.machine.perform(&action, net);
+        }
+        self.outbox.clear();
+    }
+
+    /// Waits until everything that the agent wrote and printed has reached its destination, or until the time for that
+    /// is over. The agent has ended.
+    pub fn finish(&mut self) {
+        self.machine.outlets.finish();
+        self.machine.console.finish();
+    }
+
+    /// Waits until something has arrived. The future may be dropped at any time without losing anything.
+    pub async fn ready(&mut self) {
+        if self.machine.answers.is_empty() {
+            self.inbox.ready().await;
+        }
+    }
+
+    /// Whether something has arrived and is not handled yet.
+    pub fn is_ready(&self) -> bool {
+        !self.machine.answers.is_empty() || self.inbox.is_ready()
+    }
+
+    /// Time at which the next turn is due even if nothing arrives.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.clock.system(self.deadline?)
+    }
+
+    /// Number of turns so far, which shows what an idle agent costs.
+    #[cfg(any(test, feature = "conformance"))]
+    pub fn turns(&self) -> Arc<AtomicU64> {
+        self.turns.clone()
+    }
+
+    fn take(&mut self, arrival: Arrival, net: &mut impl Net) -> Option<u8> {
+        match arrival {
+            Arrival::Datagram { socket, from, bytes } => {
+                let ended = self.give(Input::Datagram { socket, from, bytes: &bytes }, net);
+                self.inbox.recycle(bytes);
+                ended
+            }
+            Arrival::SendFailed { socket, to, why } => {
+                self.give(Input::SendFailed { socket, to, why: &why }, net)
+            }
+            Arrival::Conn { conn, event } => self.take_conn(conn, event, net),
+            Arrival::Resolved { id, result } => {
+                let result = result.as_deref().map(Cow::from).map_err(String::as_str);
+                self.give(Input::Resolved { id, result }, net)
+            }
+            Arrival::ChildExited { id, status, output, output_total } => {
+                self.give(Input::ChildExited { id, status, output: &output, output_total }, net)
+            }
+            Arrival::ProgramEnded { id, status, output, errors } => {
+                fn printed((first, last, total): &(Vec<u8>, Vec<u8>, u64)) -> Printed<'_> {
+                    Printed { first, last, total: *total }
+                }
+                let (output, errors) = (printed(&output), printed(&errors));
+                self.give(Input::ProgramEnded { id, status, output, errors }, net)
+            }
+            Arrival::ChildOutput { id, beginning } => {
+                self.give(Input::ChildOutput { id, beginning: &beginning }, net)
+            }
+            Arrival::Saved { id, result } => {
+                let result = match &result {
+                    Ok(()) => Ok(()),
+                    Err(why) => Err(why.as_str()),
+                };
+                self.give(Input::Saved { id, result }, net)
+            }
+            Arrival::File { id, result } => {
+                let result = match &result {
+                    Ok(held) => Ok(held.clone()),
+                    Err(why) => Err(why.as_str()),
+                };
+                self.give(Input::File { id, result }, net)
+            }
+            Arrival::KeepFailed(why) => self.give(Input::KeepFailed { why: &why }, net),
+            Arrival::StoreFailed(why) => self.give(Input::StoreFailed { why: &why }, net),
+            Arrival::ConfigRead(result) => {
+                let result = result.as_deref().map(Cow::from).map_err(String::as_str);
+                self.give(Input::ConfigRead(result), net)
+            }
+            Arrival::AcceptFailed { port, why } => {
+                self.give(Input::AcceptFailed { is_client: port != Port::Gossip, why: &why }, net)
+            }
+            Arrival::SinkFailed { sink, why } => self.give(Input::SinkFailed { sink, why: &why }, net),
+            Arrival::RecordingEnded(why) => {
+                self.machine.outlets.stop_recording();
+                self.give(Input::RecordingEnded(&why), net)
+            }
+            Arrival::Remarks(lines) => self.give(Input::Remarks(lines), net),
+            Arrival::Refused(by) => self.give(Input::Refused { by }, net),
+            Arrival::AddressLost { lost, now } => self.give(Input::AddressLost { lost, now }, net),
+            Arrival::AddressBack => self.give(Input::AddressBack, net),
+            Arrival::Listening { addr, is_open, line } => {
+                self.give(Input::Listening { addr, is_open, line }, net)
+            }
+            Arrival::Signal(signal) => self.give(Input::Signal(signal), net),
+            Arrival::OutputClosed => Some(OUTPUT_CLOSED_STATUS),
+        }
+    }
+
+    fn take_conn(&mut self, conn: Conn, event: ConnArrival, net: &mut impl Net) -> Option<u8> {
+        if let ConnArrival::Accepted { .. } | ConnArrival::Client { .. } = event {
+            self.machine.conns.insert(conn, Reading::Goes);
+        }
+        let is_open = self.machine.conns.contains_key(&conn);
+        match event {
+            // The agent closed or aborted the connection while this arrival was on its way.
+            _ if !is_open => None,
+            ConnArrival::Accepted { from } => self.give_conn(conn, ConnEvent::Accepted { from }, net),
+            ConnArrival::Client { from, caller } => {
+                self.give_conn(conn, ConnEvent::Client { from, caller }, net)
+            }
+            ConnArrival::Identified { name, in_group } => {
+                self.give_conn(conn, ConnEvent::Identified { name: &name, in_group }, net)
+            }
+            ConnArrival::Connected => self.give_conn(conn, ConnEvent::Connected, net),
+            ConnArrival::Data { bytes, credit } => {
+                let ended = self.give_conn(conn, ConnEvent::Data(&bytes), net);
+                self.inbox.recycle(bytes);
+                if let Some(Reading::Paused(held)) = self.machine.conns.get_mut(&conn) {
+                    *held = Some(credit);
+                }
+                ended
+            }
+            ConnArrival::End => self.give_conn(conn, ConnEvent::End, net),
+            ConnArrival::Drained => self.give_conn(conn, ConnEvent::Drained, net),
+            ConnArrival::Failed(why) => {
+                self.machine.conns.remove(&conn);
+                net.abort(conn);
+                self.give_conn(conn, ConnEvent::Failed(&why), net)
+            }
+        }
+    }
+
+    fn give_conn(&mut self, conn: Conn, event: ConnEvent<'_>, net: &mut impl Net) -> Option<u8> {
+        self.give(Input::Conn { conn, event }, net)
+    }
+
+    fn tell_overflow(&mut self, now: Virtual, net: &mut impl Net) -> Option<u8> {
+        let datagrams = self.inbox.take_dropped();
+        if datagrams == 0 {
+            return None;
+        }
+        self.next_overflow = now + limits::OVERFLOW_INTERVAL;
+        self.give(Input::Overflow { datagrams }, net)
+    }
+
+    /// Gives the agent one input and performs its actions. `Some` when the agent ends.
+    fn give(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
+        if self.started
+            && !matches!(input, Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. })
+            && let Some(ahead) = self.clock.slept()
+            && let Some(status) = self.give(Input::Boottime { ahead }, net)
+        {
+            return Some(status);
+        }
+        let clock = self.clock.read();
+        self.machine.answers.extend(self.machine.outlets.record_input(clock, &input));
+        self.agent.begin(clock, input, &mut self.outbox);
+        // A client gets the answer to its request before the agent goes on.
+        let ended = self.perform(net);
+        self.agent.finish(&mut self.outbox);
+        ended.or_else(|| self.perform(net))
+    }
+
+    fn perform(&mut self, net: &mut impl Net) -> Option<u8> {
+        self.machine.outlets.record_actions(&self.outbox);
+        let is_last = self.outbox.has_exit();
+        // The agent's last messages to clients wait until its sockets and files are free.
+        let waits = |action: &Action<'_>| is_last && is_for_client(action);
+        let ended = (self.outbox.actions().filter(|action| !waits(action)))
+            .find_map(|action| self.machine.perform(&action, net));
+        if !is_last {
+            self.outbox.clear();
+        }
+        ended
+    }
+}
+
+/// End of a child that was never started, or not waited for.
+fn without_output(id: ChildId, status: ChildStatus) -> Arrival {
+    Arrival::ChildExited { id, status, output: Vec::new(), output_total: 0 }
+}
+
+fn is_for_client(action: &Action<'_>) -> bool {
+    matches!(action, Action::Conn { conn: Conn::Rpc(_), .. })
+}
+
+impl Machine {
+    fn perform(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
+        match *action {
+            Action::Send { socket, to, bytes } => {
+                if let Err(error) = net.send(socket, to, bytes) {
+                    self.answers.push_back(Arrival::SendFailed { socket, to, why: os_words(&error) });
+                }
+            }
+            Action::Conn { conn, op } => self.perform_on(conn, op, net),
+            Action::Resolve { id, host, port, lookup } => {
+                if let Some(result) = self.resolver.resolve(id, host, port, lookup) {
+                    self.answers.push_back(Arrival::Resolved { id, result });
+                }
+            }
+            Action::Spawn { id, spawn } => {
+                let entry = self.outlets.take_entry(id);
+                if let Err(why) = self.children.spawn_with(id, spawn, entry) {
+                    self.answers.push_back(without_output(id, ChildStatus::NotStarted(why)));
+                }
+            }
+            Action::Run { id, program } => {
+                if let Err(why) = self.children.run(id, program) {
+                    let status = ChildStatus::NotStarted(why);
+                    let nothing = (Vec::new(), Vec::new(), 0);
+                    let (output, errors) = (nothing.clone(), nothing);
+                    self.answers.push_back(Arrival::ProgramEnded { id, status, output, errors });
+                }
+            }
+            Action::Adopt { id, process } => {
+                if self.children.adopt(id, process).is_err() {
+                    self.answers.push_back(without_output(id, ChildStatus::Gone));
+                }
+            }
+            Action::Probe { id, probe } => {
+                if let Err(why) = self.children.probe(id, probe) {
+                    self.answers.push_back(without_output(id, ChildStatus::NotStarted(why)));
+                }
+            }
+            Action::Keep(ref op) => self.answers.extend(self.outlets.keep(op)),
+            Action::Kill { id, how } => self.children.kill(id, how),
+            Action::Save { id, path, bytes } => self.answers.extend(self.outlets.save(id, path, bytes.0)),
+            Action::File { id, path, op } => self.answers.extend(self.outlets.work_on(id, path, op)),
+            Action::Store(op) => self.answers.extend(self.outlets.store(op)),
+            Action::ReadConfig(paths) => self.answers.extend(self.outlets.read_config(paths)),
+            Action::Report { sink, bytes } => self.answers.extend(self.outlets.report(sink, bytes)),
+            Action::Notify(states) => self.answers.extend(self.outlets.notify(states)),
+            Action::Print(bytes) => self.console.print(bytes),
+            Action::PrintError(bytes) => self.outlets.print_error(bytes),
+            Action::Exit(status) => return Some(status),
+        }
+        None
+    }
+
+    fn perform_on(&mut self, conn: Conn, op: ConnOp<'_>, net: &mut impl Net) {
+        match op {
+            ConnOp::Connect { to } => {
+                self.conns.insert(conn, Reading::Goes);
+                net.connect(conn, to);
+            }
+            ConnOp::Write(bytes) => net.write(conn, bytes),
+            ConnOp::Drain => {
+                if net.drain(conn) {
+                    self.answers.push_back(Arrival::Conn { conn, event: ConnArrival::Drained });
+                }
+            }
+            ConnOp::Pause => {
+                if let Some(reading @ Reading::Goes) = self.conns.get_mut(&conn) {
+                    *reading = Reading::Paused(None);
+                }
+            }
+            ConnOp::Resume => {
+                if let Some(reading) = self.conns.get_mut(&conn) {
+                    *reading = Reading::Goes;
+                }
+            }
+            ConnOp::Close => {
+                self.conns.remove(&conn);
+                net.close(conn);
+            }
+            ConnOp::Identify { user } => self.answers.extend(self.users.look_up(conn, user)),
+            ConnOp::Abort => {
+                self.conns.remove(&conn);
+                net.abort(conn);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conformance::{Screen, config};
+    use crate::fs::files::tests::Folder;
+    use crate::fs::snapshot::Snapshot;
+    use crate::inbox::inbox;
+    use crate::net::sinks::Sinks;
+    use std::future::Future;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+    use villein_agent::config::{Discover, Family};
+    use villein_agent::io::{ChildId, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp};
+    use villein_core::mdns::{GROUP_V4, Via};
+    use villein_core::snapshot::Restored;
+
+    /// Network that refuses every datagram, and records those and the connections that were ended.
+    #[derive(Debug, Default)]
+    struct Paper {
+        refused: Vec<SocketAddr>,
+        ended: Vec<Conn>,
+    }
+
+    impl Net for Paper {
+        fn send(&mut self, _: Socket, to: SocketAddr, _: &[u8]) -> io::Result<()> {
+            self.refused.push(to);
+            Err(io::Error::from_raw_os_error(101))
+        }
+
+        fn connect(&mut self, _: Conn, _: SocketAddr) {}
+
+        fn write(&mut self, _: Conn, _: &[u8]) {}
+
+        fn drain(&mut self, _: Conn) -> bool {
+            false
+        }
+
+        fn close(&mut self, conn: Conn) {
+            self.ended.push(conn);
+        }
+
+        fn abort(&mut self, conn: Conn) {
+            self.ended.push(conn);
+        }
+    }
+
+    struct Lab {
+        driver: Driver,
+        sender: Sender,
+        screen: Screen,
+        net: Paper,
+    }
+
+    fn peer() -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 9))
+    }
+
+    fn lab(discover: Option<Discover>) -> Lab {
+        let (clock, screen) = (Clock::new(), Screen::default());
+        let mut config = config("alpha", SocketAddr::from(([127, 0, 0, 1], 7946)), "127.0.0.1:7373");
+        config.discover = discover;
+        let agent = Agent::new(config, [7; 32], Restored::default(), clock.now());
+        let (sender, inbox) = inbox();
+        let console = Console::new(screen.clone(), sender.clone()).expect("a thread");
+        let outlets = Outlets::new(None, Sinks::default(), sender.clone()).expect("threads");
+        let driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
+        let mut lab = Lab { driver, sender, screen, net: Paper::default() };
+        assert_eq!(lab.driver.turn(&mut lab.net), Turn::Continue);
+        lab.screen.wait_for("==> Serf agent running!");
+        lab
+    }
+
+    impl Lab {
+        fn arrive(&mut self, arrival: Arrival) -> Turn {
+            self.sender.put_blocking(arrival).expect("there is room");
+            self.driver.turn(&mut self.net)
+        }
+
+        fn on_conn(&mut self, conn: Conn, event: ConnArrival) {
+            assert_eq!(self.arrive(Arrival::Conn { conn, event }), Turn::Continue);
+        }
+
+        /// Has bytes arrive and be handled. Returns whether their reader may go on.
+        fn on_data(&mut self, conn: Conn, bytes: &[u8]) -> bool {
+            let pipe = self.sender.pipe(conn);
+            let mut reader = pin!(pipe.data(bytes));
+            let cx = &mut Context::from_waker(Waker::noop());
+            assert!(reader.as_mut().poll(cx).is_pending());
+            assert_eq!(self.driver.turn(&mut self.net), Turn::Continue);
+            reader.as_mut().poll(cx).is_ready()
+        }
+    }
+
+    #[test]
+    fn signals_and_a_closed_output_end_the_agent() {
+        assert_eq!(lab(None).arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
+        assert_eq!(lab(None).arrive(Arrival::OutputClosed), Turn::Exit(OUTPUT_CLOSED_STATUS));
+    }
+
+    #[test]
+    fn the_agent_hears_nothing_of_a_connection_that_is_over() {
+        let mut lab = lab(None);
+        let conn = Conn::Rpc(5);
+        assert!(lab.on_data(conn, b"\xc1"));
+        assert_eq!(lab.net.ended, [], "it was never accepted");
+        lab.on_conn(conn, ConnArrival::Accepted { from: peer() });
+        assert!(lab.on_data(conn, b"\xc1"));
+        assert_eq!(lab.net.ended, [conn], "garbage ends it");
+        assert!(lab.on_data(conn, b"\xc1"));
+        lab.on_conn(conn, ConnArrival::Failed("late".to_owned()));
+        assert_eq!(lab.net.ended, [conn]);
+    }
+
+    #[test]
+    fn a_connection_that_failed_is_forgotten_by_the_runtime() {
+        let mut lab = lab(None);
+        let conn = Conn::Rpc(6);
+        lab.on_conn(conn, ConnArrival::Accepted { from: peer() });
+        lab.on_conn(conn, ConnArrival::Failed("connection reset by peer".to_owned()));
+        assert_eq!(lab.net.ended, [conn]);
+    }
+
+    #[test]
+    fn the_reader_of_a_client_that_does_not_read_waits() {
+        let mut lab = lab(None);
+        let conn = Conn::Rpc(7);
+        lab.on_conn(conn, ConnArrival::Accepted { from: peer() });
+        assert!(lab.on_data(conn, b"\x82\xa7Command\xa9handshake\xa3Seq\x01\x81\xa7Version\x01"));
+        let stats = b"\x82\xa7Command\xa5stats\xa3Seq\x02".repeat(limits::READ / 20);
+        let pieces = (0..100).take_while(|_| lab.on_data(conn, &stats)).count();
+        assert!((1..100).contains(&pieces), "{pieces}");
+        assert!(matches!(lab.driver.machine.conns.get(&conn), Some(Reading::Paused(Some(_)))));
+        let give_up = 100_000;
+        let drained = (0..give_up).take_while(|_| {
+            lab.on_conn(conn, ConnArrival::Drained);
+            matches!(lab.driver.machine.conns.get(&conn), Some(Reading::Paused(Some(_))))
+        });
+        assert!(drained.count() < give_up, "it goes on when the answers are read");
+        assert_eq!(lab.net.ended, []);
+    }
+
+    #[test]
+    fn a_datagram_that_is_not_sent_is_told() {
+        let families = vec![Family::V4];
+        let discover = Discover { cluster: "demo".to_owned(), host_name: "vm".to_owned(), families };
+        let mut lab = lab(Some(discover));
+        while lab.net.refused.is_empty() {
+            lab.driver.turn(&mut lab.net);
+        }
+        assert_eq!(lab.net.refused[0], GROUP_V4);
+        lab.driver.turn(&mut lab.net);
+        lab.screen.wait_for("network is unreachable");
+        assert!(!lab.driver.is_ready());
+    }
+
+    #[test]
+    fn what_the_agent_wants_of_the_machine_is_answered_once() {
+        let folder = Folder::new();
+        let (path, kept, snapshot) = (folder.with("c.json", "{}"), folder.at("tags"), folder.at("s"));
+        let mut lab = lab(None);
+        let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
+        lab.driver.machine.outlets =
+            Outlets::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
+        let spawn = Spawn {
+            command: b"sleep 1000".to_vec(),
+            env: Vec::new(),
+            unset: Vec::new(),
+            stdin: Arc::default(),
+            own_group: true,
+        };
+        let actions = [
+            Action::Spawn { id: ChildId(7), spawn: &spawn },
+            Action::Kill { id: ChildId(7), how: Kill::AtOnce },
+            Action::Save { id: SaveId(8), path: &kept, bytes: Contents(b"{}") },
+            Action::ReadConfig(std::slice::from_ref(&path)),
+            Action::Report { sink: Sink::Statsd, bytes: b"a:1|c\n" },
+            Action::Store(StoreOp::Append(b"clock: 1\n")),
+        ];
+        for action in actions {
+            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
+        }
+        assert!(lab.driver.machine.answers.is_empty(), "all of it takes time");
+        let mut arrived = Vec::new();
+        while arrived.len() < 3 {
+            match lab.driver.inbox.take() {
+                Some(arrival) => arrived.push(arrival),
+                None => std::thread::yield_now(),
+            }
+        }
+        let file = ConfigFile { path: path.display().to_string(), bytes: b"{}".to_vec() };
+        let killed = ChildStatus::Signaled(9);
+        let (output, output_total) = (Vec::new(), 0);
+        for expected in [
+            Arrival::ChildExited { id: ChildId(7), status: killed, output, output_total },
+            Arrival::Saved { id: SaveId(8), result: Ok(()) },
+            Arrival::ConfigRead(Ok(vec![file])),
+        ] {
+            assert!(arrived.contains(&expected), "{expected:?} is missing in {arrived:?}");
+        }
+        assert_eq!(lab.arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
+        assert_eq!(lab.driver.inbox.take(), None);
+    }
+
+    #[test]
+    fn what_is_to_be_kept_is_on_the_disk_at_the_end() {
+        const LINES: usize = 500;
+        let folder = Folder::new();
+        let snapshot = folder.at("s");
+        let mut lab = lab(None);
+        let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
+        lab.driver.machine.outlets =
+            Outlets::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
+        for _ in 0..LINES {
+            let action = Action::Store(StoreOp::Append(b"clock: 1\n"));
+            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
+        }
+        assert_eq!(lab.arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
+        lab.driver.finish();
+        let text = std::fs::read_to_string(&snapshot).expect("it is text");
+        assert_eq!(text.lines().filter(|line| *line == "clock: 1").count(), LINES);
+    }
+
+    #[test]
+    fn one_turn_takes_so_many_arrivals() {
+        let mut lab = lab(None);
+        for _ in 0..=limits::ARRIVALS_PER_TURN {
+            lab.sender.datagram(Socket::Mdns(Via::Group), peer(), b"?");
+        }
+        lab.driver.turn(&mut lab.net);
+        assert!(lab.driver.is_ready());
+        lab.driver.turn(&mut lab.net);
+        assert!(!lab.driver.is_ready());
+        assert_eq!(lab.driver.turns().load(Ordering::Relaxed), 3);
+    }
+
+    #[test]
+    fn dropped_datagrams_are_told() {
+        let mut lab = lab(None);
+        for _ in 0..limits::INBOX_DATAGRAMS + 5 {
+            lab.sender.datagram(Socket::Gossip, peer(), b"?");
+        }
+        lab.driver.turn(&mut lab.net);
+        lab.screen.wait_for("faster than they are handled: 5 so far");
+        assert!(lab.driver.next_overflow > Virtual::ORIGIN, "the next report comes later");
+    }
+}

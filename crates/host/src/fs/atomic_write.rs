@@ -1,0 +1,306 @@
+//! A draft: a file that replaces another one when it is complete.
+//!
+//! The draft lies beside the target; it is written, synced and renamed, so that a reader finds either the old or the new
+//! bytes at any time, even after a crash. Mode, group and owner are kept as far as the system allows. Lines that other
+//! programs add to the target meanwhile are not lost: the caller hears of them.
+//!
+//! Invariant: a file is written in place, where a crash could cut it off, only if it cannot be replaced: its directory
+//! is not writable, it is a mount of its own, as in containers, or no new file can get its ACL or label.
+
+use crate::fs::attributes;
+use crate::fs::files::{check_writable, destination, folder_of, read_shared, said};
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+/// Replaces a file that holds what is known of it.
+pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) -> Result<(), Unsaved> {
+    let (target, old) = destination(path)?;
+    if old.is_some() {
+        check_writable(path, &target)?;
+    }
+    match rename_draft(&target, bytes, (old.as_ref(), mode), known) {
+        Err(Unsaved::Failed(failure)) if old.is_some() && failure.is_about_the_place() => {
+            known.check(&target)?;
+            write_in_place(&target, bytes).map_err(Unsaved::Failed)
+        }
+        replaced => replaced,
+    }
+}
+
+fn rename_draft(
+    target: &Path,
+    bytes: &[u8],
+    (old, mode): (Option<&Metadata>, u32),
+    known: Known<'_>,
+) -> Result<(), Unsaved> {
+    let mut name = OsString::from(".");
+    name.push(target.file_name().unwrap_or_default());
+    name.push(".villein");
+    let mut draft = Draft::create(target.with_file_name(name), PRIVATE)?;
+    match old {
+        Some(old) => draft.resemble(target, old)?,
+        None => draft.allow(mode)?,
+    }
+    draft.fill(bytes)?;
+    // The disk takes a while, in which other programs may have added lines.
+    known.check(target)?;
+    match known {
+        Known::Holds(Some(_)) => draft.exchange(target, known),
+        _ => Ok(draft.put(target).map(drop)?),
+    }
+}
+
+/// Knowledge about the contents of a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Known<'a> {
+    Nothing,
+    /// `None` if there is no file.
+    Holds(Option<&'a [u8]>),
+}
+
+impl Known<'_> {
+    /// Checks whether the file at `path` still holds this.
+    fn check(self, path: &Path) -> Result<(), Unsaved> {
+        let Known::Holds(known) = self else { return Ok(()) };
+        let now = read_shared(path)?;
+        if now.as_deref() == known { Ok(()) } else { Err(Unsaved::Changed(now)) }
+    }
+}
+
+/// Why a file was not replaced.
+#[derive(Debug)]
+pub(crate) enum Unsaved {
+    /// The message says why.
+    Refused(String),
+    Failed(Failure),
+    /// Somebody else has changed it, and it holds this now; `None` if it is gone.
+    Changed(Option<Vec<u8>>),
+}
+
+impl Unsaved {
+    pub(crate) fn said(&self, path: &Path) -> String {
+        match self {
+            Unsaved::Refused(why) => why.clone(),
+            Unsaved::Failed(failure) => failure.said(path),
+            Unsaved::Changed(_) => format!("write {}: somebody else has just removed it", path.display()),
+        }
+    }
+}
+
+impl From<String> for Unsaved {
+    fn from(why: String) -> Unsaved {
+        Unsaved::Refused(why)
+    }
+}
+
+impl From<Failure> for Unsaved {
+    fn from(failure: Failure) -> Unsaved {
+        Unsaved::Failed(failure)
+    }
+}
+
+/// Mode of a new file that only its owner may read.
+pub(crate) const PRIVATE: u32 = 0o600;
+
+/// Failed operation with its reason.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    verb: &'static str,
+    error: io::Error,
+}
+
+impl Failure {
+    /// Makes the failure of an operation named `verb`.
+    pub(crate) fn of(verb: &'static str) -> impl FnOnce(io::Error) -> Failure {
+        move |error| Failure { verb, error }
+    }
+
+    /// Whether the error means that no file can be created or renamed there. The existing file may still be writable.
+    pub(crate) fn is_about_the_place(&self) -> bool {
+        use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+        matches!(self.error.kind(), PermissionDenied | ReadOnlyFilesystem | ResourceBusy)
+    }
+
+    /// Message with the path that the operator knows.
+    pub(crate) fn said(&self, path: &Path) -> String {
+        said(self.verb, path, &self.error)
+    }
+}
+
+/// File that replaces another one when it is complete, and is removed otherwise.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    path: PathBuf,
+    file: Option<File>,
+}
+
+impl Draft {
+    /// Creates an empty draft, and removes one that a crash has left. Writes append to it.
+    pub(crate) fn create(path: PathBuf, mode: u32) -> Result<Draft, Failure> {
+        // If an old draft cannot be removed, creating the new one fails and reports it.
+        let _ = fs::remove_file(&path);
+        let file = OpenOptions::new().append(true).create_new(true).mode(mode).open(&path);
+        Ok(Draft { path, file: Some(file.map_err(Failure::of("open"))?) })
+    }
+
+    /// Takes over the attributes of the old file, and its mode, group and owner if it may. If the group cannot be kept, the
+    /// new group gets only the rights of all others, because the group's rights were meant for the old one.
+    pub(crate) fn resemble(&self, path: &Path, old: &Metadata) -> Result<(), Failure> {
+        let file = self.file();
+        let own = file.metadata().map_err(Failure::of("stat"))?;
+        let mut mode = old.mode() & 0o7777;
+        if own.gid() != old.gid() && fchown(file, None, Some(old.gid())).is_err() {
+            mode &= !0o070 | (mode & 0o007) << 3;
+        }
+        attributes::copy(path, file).map_err(|errno| {
+            let error = io::Error::from(errno);
+            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+            // A refusal has the old file written in place, where it keeps its attributes.
+            Failure::of("setxattr")(if is_full { error } else { Errno::EPERM.into() })
+        })?;
+        file.set_permissions(Permissions::from_mode(mode)).map_err(Failure::of("chmod"))?;
+        if own.uid() != old.uid() {
+            // Only root can change the owner. For other users the file belongs to them from now on.
+            let _ = fchown(file, Some(old.uid()), None);
+        }
+        Ok(())
+    }
+
+    /// Gives the file this mode, whatever the umask is.
+    pub(crate) fn allow(&self, mode: u32) -> Result<(), Failure> {
+        self.file().set_permissions(Permissions::from_mode(mode)).map_err(Failure::of("chmod"))
+    }
+
+    /// Writes all bytes, and waits until they are on the disk.
+    pub(crate) fn fill(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        let mut file = self.file();
+        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(Failure::of("write"))
+    }
+
+    /// Renames the draft to `target`.
+    pub(crate) fn put(mut self, target: &Path) -> Result<File, Failure> {
+        fs::rename(&self.path, target).map_err(Failure::of("rename"))?;
+        // Some file systems cannot sync a directory. The new content is there in any case.
+        let _ = File::open(folder_of(target)).and_then(|folder| folder.sync_all());
+        Ok(self.file.take().expect("a draft has its file until it is put"))
+    }
+
+    /// Puts the draft in the place of `target`, unless somebody has changed that in the last moment: the two files are
+    /// exchanged, and exchanged again if the old one does not hold what is known of it.
+    fn exchange(self, target: &Path, known: Known<'_>) -> Result<(), Unsaved> {
+        let exchange = || renameat2(AT_FDCWD, &self.path, AT_FDCWD, target, RenameFlags::RENAME_EXCHANGE);
+        if exchange().is_err() {
+            // Not every file system can do that.
+            return Ok(self.put(target).map(drop)?);
+        }
+        if let Err(changed) = known.check(&self.path) {
+            exchange().map_err(|errno| Failure::of("rename")(errno.into()))?;
+            return Err(changed);
+        }
+        let _ = File::open(folder_of(target)).and_then(|folder| folder.sync_all());
+        Ok(())
+    }
+
+    pub(crate) fn file(&self) -> &File {
+        self.file.as_ref().expect("a draft has its file until it is put")
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        if self.file.is_some() {
+            // If this fails, the next draft removes the file first.
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Overwrites a file, and then cuts off the rest, so that a reader never finds it empty. If that fails, the old bytes
+/// come back.
+fn write_in_place(target: &Path, bytes: &[u8]) -> Result<(), Failure> {
+    let mut file = OpenOptions::new().read(true).write(true).open(target).map_err(Failure::of("open"))?;
+    let mut old = Vec::new();
+    file.read_to_end(&mut old).map_err(Failure::of("read"))?;
+    // On a full disk nothing may be touched. Not every file system can reserve space.
+    let length = bytes.len().max(1) as i64;
+    let reserved = fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, length);
+    if let Err(full @ (Errno::ENOSPC | Errno::EDQUOT)) = reserved {
+        return Err(Failure::of("write")(full.into()));
+    }
+    let mut write = |bytes: &[u8]| {
+        file.rewind()?;
+        file.write_all(bytes)?;
+        file.set_len(bytes.len() as u64)?;
+        file.sync_all()
+    };
+    let written = write(bytes).map_err(Failure::of("write"));
+    if written.is_err() {
+        // The first failure is the one to report.
+        let _ = write(&old);
+    }
+    written
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+    use crate::fs::files::{exchange, read};
+
+    #[test]
+    fn lines_that_others_add_meanwhile_stay() {
+        let folder = Folder::new();
+        let path = folder.with("hosts", "one\n");
+        let exchanged =
+            |old: Option<&str>, new: &str| exchange(&path, old.map(str::as_bytes), new.as_bytes(), 0o644);
+        assert_eq!(exchanged(Some("one\n"), "two\n"), Ok(None));
+        assert_eq!(exchanged(Some("one\n"), "three\n"), Ok(Some(b"two\n".to_vec())));
+        assert_eq!(exchanged(None, "three\n"), Ok(Some(b"two\n".to_vec())));
+        // The last moment: the file was looked at, and then a line came.
+        let draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let changed = draft.exchange(&path, Known::Holds(Some(b"")));
+        assert!(matches!(changed, Err(Unsaved::Changed(Some(now))) if now == b"two\n"));
+        assert_eq!((folder.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
+        fs::remove_file(&path).expect("it is there");
+        assert!(exchanged(Some("two\n"), "x").expect_err("it is gone").ends_with("has just removed it"));
+    }
+
+    #[test]
+    fn a_place_that_takes_no_new_file_may_still_have_one_that_can_be_written() {
+        for (errno, is_about_the_place) in [
+            (Errno::EACCES, true),
+            (Errno::EPERM, true),
+            (Errno::EROFS, true),
+            (Errno::EBUSY, true),
+            // Written in place on a full disk, the old content would be lost.
+            (Errno::ENOSPC, false),
+            (Errno::ENOENT, false),
+        ] {
+            let failure = Failure { verb: "open", error: errno.into() };
+            assert_eq!(failure.is_about_the_place(), is_about_the_place, "{errno}");
+        }
+        let folder = Folder::new();
+        let path = folder.with("tags.json", "a longer text");
+        write_in_place(&path, b"short").expect("it is ours");
+        assert_eq!(read(&path), Ok(Some(b"short".to_vec())));
+    }
+
+    #[test]
+    fn a_draft_that_is_not_put_leaves_nothing() {
+        let folder = Folder::new();
+        let target = folder.with("target", "old");
+        let mut draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        draft.fill(b"new").expect("there is room");
+        drop(draft);
+        assert_eq!(folder.names(), ["target"]);
+        let draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let failure = draft.put(&folder.at("nodir/x")).expect_err("there is no such directory");
+        assert_eq!(failure.said(&target), format!("rename {}: no such file or directory", target.display()));
+        assert_eq!((folder.names(), read(&target)), (vec!["target".to_owned()], Ok(Some(b"old".to_vec()))));
+    }
+}

@@ -1,0 +1,144 @@
+//! Lists the files that a configuration directory stands for (agent.md 4.1), and the files that only look like
+//! configuration.
+//!
+//! Files whose names end in `.json` are read, in byte order. Programs leave files of their own beside the real ones,
+//! and editors save files under other names than they show. Neither kind is read, and both are reported. Invariant: a
+//! report changes nothing about the files that are read.
+
+use crate::fs::files::said;
+use crate::limits;
+use std::fs;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
+
+/// Beginnings of names that programs give to files of their own, and the reason for such files.
+const LEFT: [(&[u8], &str); 2] = [
+    (b"._", "macOS leaves such files beside those that it copies"),
+    (b".#", "editors leave such files while the real one is open"),
+];
+
+/// Ends of names that other programs use for configuration, or that editors make of `.json`.
+const LIKELY: [&str; 11] =
+    [".json", ".json.txt", ".jsonc", ".json5", ".yaml", ".yml", ".conf", ".cfg", ".ini", ".toml", ".hcl"];
+
+/// Number of names that are reported for one directory.
+const TOLD: usize = 5;
+
+/// Files that a path of the configuration stands for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// The files, in the order in which they are merged.
+    pub files: Vec<PathBuf>,
+    /// Files that look like configuration but are not read: `PATH: why`.
+    pub passed_over: Vec<String>,
+}
+
+impl Listing {
+    /// Lists the files in this directory, without directories, devices and the like. Whether they can be read shows
+    /// later.
+    pub(crate) fn of(folder: &Path) -> Result<Listing, String> {
+        let failed = |error: io::Error| said("open", folder, &error);
+        let shown: PathBuf = folder.components().filter(|part| *part != Component::CurDir).collect();
+        let (mut read, mut left, mut likely) = (Vec::new(), Vec::new(), Vec::new());
+        for entry in fs::read_dir(folder).map_err(failed)? {
+            let name = entry.map_err(failed)?.file_name();
+            let path = shown.join(&name);
+            if !name.as_bytes().ends_with(b".json") {
+                if is_likely(&name.to_string_lossy())
+                    && fs::metadata(&path).is_ok_and(|found| found.is_file())
+                {
+                    likely.push(name.to_string_lossy().into_owned());
+                }
+            } else if let Some((_, why)) = LEFT.iter().find(|(start, _)| name.as_bytes().starts_with(start)) {
+                left.push(format!("{}: is not read: {why}", path.display()));
+            } else if read.len() == limits::CONFIG_FILES {
+                let bound = limits::CONFIG_FILES;
+                return Err(format!("it holds more than {bound} configuration files"));
+            } else {
+                read.push(path);
+            }
+        }
+        read.sort_unstable();
+        read.retain(|path| fs::metadata(path).map_or(true, |found| found.is_file()));
+        left.sort_unstable();
+        likely.sort_unstable();
+        let folder = folder.display();
+        if read.is_empty() {
+            left.push(format!("{folder}: no file in this directory ends in .json"));
+        }
+        if !likely.is_empty() {
+            left.push(format!("{folder}: {} not read, because only names in .json count", several(&likely)));
+        }
+        Ok(Listing { files: read, passed_over: left })
+    }
+}
+
+/// Whether a file with this name may be meant as configuration. Hidden files, and copies such as `a.json~`, are not.
+fn is_likely(name: &str) -> bool {
+    let name = name.trim_end().to_lowercase();
+    !name.starts_with('.') && LIKELY.iter().any(|end| name.ends_with(end))
+}
+
+/// Formats names as in `'a', 'b' and 3 more are`.
+fn several(names: &[String]) -> String {
+    let told: Vec<String> = names.iter().take(TOLD).map(|name| format!("'{name}'")).collect();
+    let told = told.join(", ");
+    match names.len().saturating_sub(TOLD) {
+        0 if names.len() == 1 => format!("{told} is"),
+        0 => format!("{told} are"),
+        more => format!("{told} and {more} more are"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+    use std::os::unix::fs::symlink;
+
+    fn listed(folder: &Folder) -> (Vec<String>, Vec<String>) {
+        let Listing { files, passed_over } = Listing::of(&folder.0).expect("it can be read");
+        let base = folder.0.display().to_string();
+        let short = |text: String| text.replace(&format!("{base}/"), "").replace(&base, "DIR");
+        let files = files.iter().map(|path| short(path.display().to_string())).collect();
+        (files, passed_over.into_iter().map(short).collect())
+    }
+
+    #[test]
+    fn what_other_programs_leave_is_not_read() {
+        let folder = Folder::new();
+        for name in
+            ["agent.json", ".hidden.json", "._agent.json", "agent.json~", ".agent.json.swp", "a.json.bak"]
+        {
+            folder.with(name, "{}");
+        }
+        symlink("me@host.1:2", folder.at(".#agent.json")).expect("a link can be made");
+        let expected = [
+            ".#agent.json: is not read: editors leave such files while the real one is open",
+            "._agent.json: is not read: macOS leaves such files beside those that it copies",
+        ];
+        let (files, passed_over) = listed(&folder);
+        assert_eq!(files, [".hidden.json", "agent.json"]);
+        assert_eq!(passed_over, expected);
+    }
+
+    #[test]
+    fn what_may_be_meant_is_told() {
+        let folder = Folder::new();
+        let none = "DIR: no file in this directory ends in .json";
+        assert_eq!(listed(&folder), (Vec::new(), vec![none.to_owned()]));
+        fs::create_dir(folder.at("d.conf")).expect("a directory can be made");
+        for name in ["gone.sh", "notes.txt", ".x.yaml", "agent.JSON"] {
+            folder.with(name, "{}");
+        }
+        let one = "DIR: 'agent.JSON' is not read, because only names in .json count";
+        assert_eq!(listed(&folder).1, [none, one]);
+        for name in ["a.json", "agent.json.txt", "b.yml", "c.conf", "d.json ", "e.toml", "f.HCL"] {
+            folder.with(name, "{}");
+        }
+        let seven = "DIR: 'agent.JSON', 'agent.json.txt', 'b.yml', 'c.conf', 'd.json ' and 2 more are not read, \
+                     because only names in .json count";
+        assert_eq!(listed(&folder), (vec!["a.json".to_owned()], vec![seven.to_owned()]));
+    }
+}

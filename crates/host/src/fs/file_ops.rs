@@ -1,0 +1,83 @@
+//! Operations on files that other programs or other agents use too.
+
+use super::files::{
+    check_distinct, destination, exchange, read, read_shared, read_whole, remove, said, save,
+};
+use crate::limits;
+use std::fs::{File, TryLockError};
+use std::io;
+use std::path::Path;
+use villein_agent::io::FileOp;
+
+/// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
+/// that somebody else has changed, so that it was not replaced.
+pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
+    match op {
+        FileOp::Read => {
+            // Opening a pipe may take for ever, and other files wait.
+            destination(path)?;
+            return read_shared(path);
+        }
+        FileOp::ReadTemplate { target } => {
+            destination(path)?;
+            check_distinct(path, target)?;
+            return read(path);
+        }
+        FileOp::Keep(bytes) => save(path, bytes.0)?,
+        FileOp::Replace { old, new, mode } => return exchange(path, old.map(|old| old.0), new.0, mode),
+        FileOp::Remove => remove(path)?,
+        FileOp::Take => {
+            destination(path)?;
+            let found = read(path)?;
+            remove(path)?;
+            return Ok(found);
+        }
+        FileOp::ReadLocked => return read_locked(path),
+    }
+    Ok(None)
+}
+
+/// Reads a file if a process has a lock on it; `None` if nobody has, or there is no file.
+fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    destination(path)?;
+    match File::open(path) {
+        // This lock is gone when the file is closed.
+        Ok(file) if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) => {
+            read_whole(&file, path, limits::FILE).map(Some)
+        }
+        Ok(_) => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(said("open", path, &error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+    use crate::os::alone::alone;
+    use std::fs;
+
+    #[test]
+    fn a_file_is_taken_once_and_shows_whether_its_owner_lives() {
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.at("f");
+            assert_eq!(
+                [work_on(&path, FileOp::Take), work_on(&path, FileOp::ReadLocked)],
+                [Ok(None), Ok(None)]
+            );
+            fs::write(&path, "x").expect("the folder can be written");
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
+            let owner = File::open(&path).expect("it is there");
+            owner.lock().expect("nobody else has one");
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(Some(b"x".to_vec())));
+            drop(owner);
+            assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
+            assert_eq!(
+                [work_on(&path, FileOp::Take), work_on(&path, FileOp::Take)],
+                [Ok(Some(b"x".to_vec())), Ok(None)]
+            );
+        });
+    }
+}

@@ -1,0 +1,398 @@
+//! Reads configuration files, and replaces whole files of the agent (agent.md 4.1, 13 and 14).
+//!
+//! Decides where a file is: symbolic links stay and lead to the new file. A [draft](crate::fs::atomic_write) replaces it, and
+//! [`Listing`] decides which files of a configuration directory are read. Invariant: only regular files are replaced.
+
+pub use super::file_ops::work_on;
+use crate::fs::atomic_write::{Known, PRIVATE, Unsaved, replace};
+pub use crate::fs::config_dir::Listing;
+use crate::limits;
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access};
+use std::fs::{self, File, Metadata, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use villein_agent::io::ConfigFile;
+use villein_rpc::system::os_words;
+
+/// Configuration files with their content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConfigRead {
+    /// The files, in the order in which they are merged.
+    pub files: Vec<ConfigFile>,
+    /// Files that look like configuration but were not read: `PATH: why`.
+    pub passed_over: Vec<String>,
+}
+
+/// Reads these files, and the files in directories whose names end in `.json`, in the order of agent.md 4.1. `Err` is
+/// the message for the operator.
+pub fn read_config(paths: &[PathBuf]) -> Result<ConfigRead, String> {
+    let mut read = ConfigRead::default();
+    let mut total = 0;
+    for path in paths {
+        let Listing { files, passed_over } = config_files(path).map_err(|why| unread(path, &why))?;
+        read.passed_over.extend(passed_over);
+        for path in files {
+            let bytes = read_existing(&path).map_err(|why| unread(&path, &why))?;
+            total += bytes.len();
+            if total > limits::CONFIG_BYTES {
+                let bound = limits::CONFIG_BYTES;
+                return Err(unread(&path, &format!("all files together are larger than {bound} bytes")));
+            }
+            read.files.push(ConfigFile { path: path.display().to_string(), bytes });
+        }
+    }
+    Ok(read)
+}
+
+/// Lists the files that `path` stands for: the file itself, or the configuration files in a directory. `Err` is for
+/// instance `open PATH: permission denied`.
+pub fn config_files(path: &Path) -> Result<Listing, String> {
+    let found = fs::metadata(path).map_err(|error| said("open", path, &error))?;
+    if found.is_dir() {
+        return Listing::of(path);
+    }
+    Ok(Listing { files: vec![path.to_owned()], ..Listing::default() })
+}
+
+/// Whether every user of this host may read a file.
+pub(crate) fn is_for_everybody(path: &Path) -> bool {
+    let Ok(path) = fs::canonicalize(path) else { return false };
+    let allows = |path: &Path, bit| fs::metadata(path).is_ok_and(|found| found.mode() & bit != 0);
+    allows(&path, 0o004) && path.ancestors().skip(1).all(|folder| allows(folder, 0o001))
+}
+
+fn unread(path: &Path, why: &str) -> String {
+    format!("Error reading '{}': {why}", path.display())
+}
+
+/// Reads at most `bytes` bytes from the beginning of a regular file; `None` if it cannot be read.
+pub fn beginning(path: &Path, bytes: usize) -> Option<Vec<u8>> {
+    // Opening a pipe may take for ever.
+    let file = fs::metadata(path).ok().filter(Metadata::is_file).and_then(|_| File::open(path).ok())?;
+    let mut read = Vec::new();
+    file.take(bytes as u64).read_to_end(&mut read).ok()?;
+    Some(read)
+}
+
+/// Reads a file as [`read`] does, but the file must exist.
+pub fn read_existing(path: &Path) -> Result<Vec<u8>, String> {
+    read(path)?.ok_or_else(|| said("open", path, &Errno::ENOENT.into()))
+}
+
+/// Reads a whole file of at most [`limits::FILE`] bytes; `None` if it does not exist. `Err` is for instance
+/// `read PATH: is a directory`.
+pub fn read(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    read_up_to(path, limits::FILE)
+}
+
+/// The same for a file that other programs write too, which may be much larger.
+pub(crate) fn read_shared(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    read_up_to(path, limits::SHARED_FILE)
+}
+
+/// Checks that writing `target` leaves `template` as it is, whatever links lead to them.
+pub fn check_distinct(template: &Path, target: &Path) -> Result<(), String> {
+    let identity = |path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    if template == target || identity(template).is_some_and(|one| identity(target) == Some(one)) {
+        let name = template.display();
+        return Err(format!(
+            "{name} would be overwritten by its own output: keep the template in another file"
+        ));
+    }
+    Ok(())
+}
+
+fn read_up_to(path: &Path, bound: usize) -> Result<Option<Vec<u8>>, String> {
+    match File::open(path) {
+        Ok(file) => read_whole(&file, path, bound).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(said("open", path, &error)),
+    }
+}
+
+/// Reads the rest of `file`. Messages call it `path`.
+pub(crate) fn read_whole(file: &File, path: &Path, bound: usize) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    file.take(bound as u64 + 1).read_to_end(&mut bytes).map_err(|error| said("read", path, &error))?;
+    if bytes.len() > bound {
+        return Err(format!("read {}: larger than {bound} bytes", path.display()));
+    }
+    Ok(bytes)
+}
+
+/// Replaces the file at `path`. A reader finds either the old or the new bytes. A new file is readable by its owner
+/// only. `Err` is for instance `open PATH: permission denied`; the old bytes are then still there, unless the file had
+/// to be written in place.
+pub fn save(path: &Path, bytes: &[u8]) -> Result<(), String> {
+    replace(path, bytes, PRIVATE, Known::Nothing).map_err(|unsaved| unsaved.said(path))
+}
+
+/// Replaces the file at `path` as [`save`] does, unless it no longer holds `old`; `None` if there was none. Then it stays,
+/// and its contents are returned. A new file gets this mode.
+pub fn exchange(path: &Path, old: Option<&[u8]>, new: &[u8], mode: u32) -> Result<Option<Vec<u8>>, String> {
+    match replace(path, new, mode, Known::Holds(old)) {
+        Err(Unsaved::Changed(Some(now))) => Ok(Some(now)),
+        replaced => replaced.map(|()| None).map_err(|unsaved| unsaved.said(path)),
+    }
+}
+
+/// Removes a file, if it exists.
+pub fn remove(path: &Path) -> Result<(), String> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(said("remove", path, &error)),
+        _ => Ok(()),
+    }
+}
+
+/// Checks whether [`save`] can succeed. `Err` is for instance `open PATH: permission denied`.
+pub fn check_savable(path: &Path) -> Result<(), String> {
+    let (target, old) = destination(path)?;
+    if old.is_some() {
+        return check_writable(path, &target);
+    }
+    access(folder_of(&target), AccessFlags::W_OK | AccessFlags::X_OK)
+        .map_err(|errno| said("open", path, &errno.into()))
+}
+
+/// Checks that the file itself is writable. A read-only file could still be replaced, but its owner wants it to stay as
+/// it is.
+pub(crate) fn check_writable(path: &Path, target: &Path) -> Result<(), String> {
+    let opened = OpenOptions::new().write(true).open(target);
+    opened.map(drop).map_err(|error| said("open", path, &error))
+}
+
+/// Follows the symbolic links from `path`, and returns the target with its metadata, if it exists. Only a regular file
+/// is accepted: a rename would turn a device into a file.
+pub(crate) fn destination(path: &Path) -> Result<(PathBuf, Option<Metadata>), String> {
+    let refused = |error: &io::Error| said("open", path, error);
+    let target = follow(path).map_err(|error| refused(&error))?;
+    match fs::metadata(&target) {
+        Ok(old) if old.is_file() => Ok((target, Some(old))),
+        Ok(old) if old.is_dir() => Err(refused(&Errno::EISDIR.into())),
+        Ok(_) => Err(format!("open {}: not a regular file", path.display())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok((target, None)),
+        Err(error) => Err(refused(&error)),
+    }
+}
+
+/// Follows the last part of `path` while it is a symbolic link. The system follows links in the other parts.
+fn follow(path: &Path) -> io::Result<PathBuf> {
+    let mut target = path.to_owned();
+    for _ in 0..limits::LINKS {
+        match fs::read_link(&target) {
+            Ok(next) => target = folder_of(&target).join(next),
+            // This is not a link, or it does not exist. Opening it later reports any error.
+            Err(_) => return Ok(target),
+        }
+    }
+    Err(Errno::ELOOP.into())
+}
+
+pub(crate) fn folder_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(folder) if folder.as_os_str().is_empty() => Path::new("."),
+        Some(folder) => folder,
+        None => path,
+    }
+}
+
+/// Formats an error as in `open PATH: permission denied`.
+pub(crate) fn said(verb: &str, path: &Path, error: &io::Error) -> String {
+    format!("{verb} {}: {}", path.display(), os_words(error))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use nix::unistd::{Uid, setfsuid};
+    use std::fs::Permissions;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::{env, process};
+
+    /// Directory for a single test, removed at the end.
+    pub(crate) struct Folder(pub(crate) PathBuf);
+
+    impl Folder {
+        pub(crate) fn new() -> Folder {
+            static COUNT: AtomicU32 = AtomicU32::new(0);
+            let number = COUNT.fetch_add(1, Ordering::Relaxed);
+            let path = env::temp_dir().join(format!("villein-host-{}-{number}", process::id()));
+            fs::create_dir(&path).expect("there is no such directory yet");
+            Folder(path)
+        }
+
+        pub(crate) fn at(&self, name: &str) -> PathBuf {
+            self.0.join(name)
+        }
+
+        pub(crate) fn with(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
+            let path = self.at(name);
+            fs::write(&path, bytes).expect("a file can be written");
+            path
+        }
+
+        pub(crate) fn names(&self) -> Vec<String> {
+            let entries = fs::read_dir(&self.0).expect("it is a directory");
+            let names = entries.map(|entry| entry.expect("it can be read").file_name());
+            let mut names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();
+            names.sort();
+            names
+        }
+    }
+
+    impl Drop for Folder {
+        fn drop(&mut self) {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    pub(crate) fn mode(path: &Path) -> u32 {
+        fs::metadata(path).expect("it is there").mode() & 0o7777
+    }
+
+    fn chmod(path: &Path, mode: u32) {
+        fs::set_permissions(path, Permissions::from_mode(mode)).expect("it is ours");
+    }
+
+    #[test]
+    fn configuration_is_read_in_the_order_of_the_paths_and_of_the_names() {
+        let folder = Folder::new();
+        let single = folder.with("single", "0");
+        fs::create_dir_all(folder.at("d/sub.json")).expect("a directory can be made");
+        for name in ["b.json", "B.json", ".hidden.json", "a.json", "c.JSON", "ignored.txt", "json", "é.json"]
+        {
+            folder.with(&format!("d/{name}"), name);
+        }
+        symlink("../single", folder.at("d/link.json")).expect("a link can be made");
+        symlink("sub.json", folder.at("d/linked-sub.json")).expect("a link can be made");
+        symlink("/dev/null", folder.at("d/masked.json")).expect("a link can be made");
+        let paths = [single.clone(), folder.at("d/./"), folder.at("d/a.json")];
+        let files = read_config(&paths).expect("all can be read").files;
+        let base = folder.0.display();
+        let shown: Vec<_> = files.iter().map(|file| file.path.replace(&format!("{base}/"), "")).collect();
+        let sorted = ["d/.hidden.json", "d/B.json", "d/a.json", "d/b.json", "d/link.json", "d/é.json"];
+        assert_eq!(shown[0], "single");
+        assert_eq!(shown[1..7], sorted);
+        assert_eq!(shown[7..], ["d/a.json"]);
+        assert_eq!(files[5].bytes, b"0");
+        assert_eq!(files[2].bytes, b"B.json");
+        assert_eq!(read_config(&[folder.at("d/sub.json")]).map(|read| read.files), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_named() {
+        let folder = Folder::new();
+        let (absent, below) = (folder.at("absent"), folder.with("file", "").join("x"));
+        symlink("nowhere", folder.at("x.json")).expect("a link can be made");
+        symlink("loop", folder.at("loop")).expect("a link can be made");
+        let cases = [
+            (absent.clone(), &absent, "no such file or directory"),
+            (below.clone(), &below, "not a directory"),
+            (folder.at("loop"), &folder.at("loop"), "too many levels of symbolic links"),
+            (folder.0.clone(), &folder.at("x.json"), "no such file or directory"),
+        ];
+        for (path, shown, why) in cases {
+            let shown = shown.display();
+            assert_eq!(read_config(&[path]), Err(format!("Error reading '{shown}': open {shown}: {why}")));
+        }
+        let words = "Error reading '': open : no such file or directory";
+        assert_eq!(read_config(&[PathBuf::new()]), Err(words.to_owned()));
+        assert_eq!(read(&absent), Ok(None));
+        assert_eq!(read(&folder.0), Err(format!("read {}: is a directory", folder.0.display())));
+    }
+
+    #[test]
+    fn configuration_is_bounded() {
+        let folder = Folder::new();
+        let large = folder.with("large", vec![b' '; limits::FILE + 1]);
+        let why = read_config(&[large]).expect_err("it is too large");
+        assert!(why.ends_with("larger than 4194304 bytes"), "{why}");
+        let full = folder.with("full", vec![b' '; limits::FILE]);
+        let few = vec![full; limits::CONFIG_BYTES / limits::FILE];
+        assert_eq!(read_config(&few).map(|read| read.files.len()), Ok(few.len()));
+        let why = read_config(&[few, vec![folder.with("more", "1")]].concat()).expect_err("it is too much");
+        assert!(why.contains("more': all files together"), "{why}");
+        fs::create_dir(folder.at("d")).expect("a directory can be made");
+        for number in 0..=limits::CONFIG_FILES {
+            folder.with(&format!("d/{number}.json"), "");
+        }
+        let why = read_config(&[folder.at("d")]).expect_err("there are too many");
+        assert!(why.contains("more than 1000 configuration files"), "{why}");
+    }
+
+    #[test]
+    fn a_saved_file_is_new_and_alone() {
+        let folder = Folder::new();
+        let path = folder.at("tags.json");
+        save(&path, b"one").expect("the directory can be written");
+        assert_eq!((read(&path), mode(&path)), (Ok(Some(b"one".to_vec())), 0o600));
+        chmod(&path, 0o640);
+        let mut reader = File::open(&path).expect("it is there");
+        // A crash in the middle of the last save leaves such a file.
+        folder.with(".tags.json.villein", "half of someth");
+        save(&path, b"two").expect("the directory can be written");
+        assert_eq!((read(&path), mode(&path)), (Ok(Some(b"two".to_vec())), 0o640));
+        let mut text = String::new();
+        reader.read_to_string(&mut text).expect("it was text");
+        assert_eq!(text, "one", "who reads the old file gets all of it");
+        assert_eq!(folder.names(), ["tags.json"]);
+    }
+
+    #[test]
+    fn links_stay_and_lead_to_the_new_file() {
+        let folder = Folder::new();
+        fs::create_dir(folder.at("d")).expect("a directory can be made");
+        folder.with("d/real", "old");
+        symlink("d/second", folder.at("link")).expect("a link can be made");
+        symlink("real", folder.at("d/second")).expect("a link can be made");
+        symlink("d/new", folder.at("dangling")).expect("a link can be made");
+        for (link, real) in [("link", "d/real"), ("dangling", "d/new")] {
+            save(&folder.at(link), b"new").expect("the directory can be written");
+            assert_eq!(read(&folder.at(real)), Ok(Some(b"new".to_vec())));
+            assert!(folder.at(link).is_symlink() && !folder.at(real).is_symlink());
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_saved_is_named_and_left_alone() {
+        let folder = Folder::new();
+        symlink("loop", folder.at("loop")).expect("a link can be made");
+        symlink("/dev/null", folder.at("null")).expect("a link can be made");
+        let cases = [
+            ("nodir/tags.json", "no such file or directory"),
+            ("", "is a directory"),
+            ("loop", "too many levels of symbolic links"),
+            ("null", "not a regular file"),
+        ];
+        for (name, why) in cases {
+            let path = folder.at(name);
+            let expected = Err(format!("open {}: {why}", path.display()));
+            assert_eq!(save(&path, b"x"), expected);
+            assert_eq!(check_savable(&path), expected);
+        }
+        assert_eq!(folder.names(), ["loop", "null"]);
+        assert_eq!(check_savable(&folder.at("tags.json")), Ok(()));
+        assert_eq!(folder.names(), ["loop", "null"], "a check changes nothing");
+    }
+
+    #[test]
+    fn a_protected_file_stays_as_it_is() {
+        let folder = Folder::new();
+        chmod(&folder.0, 0o777);
+        let path = folder.with("keys.json", "old");
+        chmod(&path, 0o400);
+        let (root, other) = (Uid::from_raw(0), Uid::from_raw(65534));
+        // Root may write everything. For this thread the system now checks the rights of another user.
+        let was_root = setfsuid(other) == root;
+        let results = [save(&path, b"new"), check_savable(&path)];
+        if was_root {
+            setfsuid(root);
+        }
+        let refused = Err(format!("open {}: permission denied", path.display()));
+        assert_eq!(results, [refused.clone(), refused]);
+        assert_eq!((folder.names(), read(&path)), (vec!["keys.json".to_owned()], Ok(Some(b"old".to_vec()))));
+    }
+}

@@ -1,0 +1,9 @@
+//! Files: the configuration, the snapshot, recordings, and atomic replacement of generated files.
+
+mod atomic_write;
+mod attributes;
+pub(crate) mod config_dir;
+pub(crate) mod file_ops;
+pub(crate) mod files;
+pub(crate) mod recorder;
+pub(crate) mod snapshot;

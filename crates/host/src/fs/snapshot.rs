@@ -1,0 +1,647 @@
+//! The snapshot file on the disk: it is opened, locked, appended to and replaced here (agent.md 15, gossip.md 15).
+//!
+//! Decides which agent may use the file, and what a failure leaves behind; the contents are decided in the core. If the
+//! file cannot be opened, the start fails, unless the disk is full or read-only: then the agent starts with what can be
+//! read, and is told that nothing can be written. A failed append leaves no partial line, and a failed replacement
+//! leaves the old file. The core answers a failure with a later replacement. So of the failures before that replacement
+//! only the first is reported, but every failed replacement is.
+//!
+//! Invariant: as long as a snapshot is open, its file is locked (flock), and no other agent uses it.
+
+use crate::fs::atomic_write::{Draft, Failure};
+use crate::fs::files::{destination, folder_of, read_whole, said};
+use crate::inbox::{Arrival, Sender};
+use crate::limits;
+use crate::os::worker::{Ending, Jobs, Worker, thread_named};
+use nix::unistd::{AccessFlags, access};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Instant;
+use villein_agent::io::StoreOp;
+
+/// What differs between the files that are written like a snapshot.
+#[derive(Clone, Copy, Debug)]
+struct Kind {
+    /// Mode of a new file.
+    mode: u32,
+    /// Largest size in bytes.
+    bound: usize,
+    /// The file as messages call it.
+    noun: &'static str,
+}
+
+/// The snapshot has the mode that Serf's agent gives it.
+const SNAPSHOT: Kind = Kind { mode: 0o644, bound: limits::SNAPSHOT, noun: "a snapshot" };
+
+/// Events hold the payloads of others.
+const EVENTS: Kind = Kind { mode: 0o600, bound: limits::EVENTS, noun: "an events file" };
+
+/// An open snapshot file that no other agent uses.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// Path as the operator wrote it.
+    shown: PathBuf,
+    /// Path of the file after all symbolic links.
+    target: PathBuf,
+    kind: Kind,
+    hold: Hold,
+}
+
+/// Open snapshot file of an agent.
+#[derive(Debug)]
+enum Hold {
+    /// The file can be appended to.
+    Fit(File),
+    /// The file must be replaced first, for this reason. If there is a file, it holds the lock.
+    Unfit(Option<File>, String),
+}
+
+impl Snapshot {
+    /// Opens or creates the file and reads all of it. `Err` is for instance `open PATH: permission denied`.
+    pub fn open(path: &Path) -> Result<(Snapshot, Vec<u8>), String> {
+        Snapshot::open_kind(path, SNAPSHOT)
+    }
+
+    /// Opens or creates an events file in the same way. A new one is readable by its owner only.
+    pub fn open_events(path: &Path) -> Result<(Snapshot, Vec<u8>), String> {
+        Snapshot::open_kind(path, EVENTS)
+    }
+
+    fn open_kind(path: &Path, kind: Kind) -> Result<(Snapshot, Vec<u8>), String> {
+        Snapshot::open_by(path, kind, |target| {
+            OpenOptions::new().read(true).append(true).create(true).mode(kind.mode).open(target)
+        })
+    }
+
+    /// Reads the same bytes as [`open`](Snapshot::open), or says why it would fail. Nothing is created, changed or
+    /// locked. Whether another agent uses the file is not checked, because it may be the agent that is to be restarted.
+    pub fn look(path: &Path) -> Result<Vec<u8>, String> {
+        let (target, old) = destination(path)?;
+        let refused = |error: &io::Error| said("open", path, error);
+        let opened = match old {
+            Some(_) => OpenOptions::new().read(true).append(true).open(&target).map(Some),
+            None => access(folder_of(&target), AccessFlags::W_OK | AccessFlags::X_OK)
+                .map(|()| None)
+                .map_err(io::Error::from),
+        };
+        let file = match opened {
+            Err(error) if is_the_disks(&error) => readable(&target),
+            opened => opened,
+        };
+        file.map_err(|error| refused(&error))?.map_or(Ok(Vec::new()), |file| read_all(&file, path, SNAPSHOT))
+    }
+
+    fn open_by(
+        path: &Path,
+        kind: Kind,
+        open: impl Fn(&Path) -> io::Result<File>,
+    ) -> Result<(Snapshot, Vec<u8>), String> {
+        let (target, _) = destination(path)?;
+        let refused = |error: &io::Error| said("open", path, error);
+        for _ in 0..limits::SNAPSHOT_ATTEMPTS {
+            let (file, unfit) = match open(&target) {
+                Ok(file) => (Some(file), None),
+                Err(error) if is_the_disks(&error) => {
+                    (readable(&target).map_err(|error| refused(&error))?, Some(refused(&error)))
+                }
+                Err(error) => return Err(refused(&error)),
+            };
+            let mut bytes = Vec::new();
+            if let Some(file) = &file {
+                lock(file, path, kind)?;
+                if !is_at(file, &target) {
+                    // Another agent replaced the file before it was locked here.
+                    continue;
+                }
+                bytes = read_all(file, path, kind)?;
+            }
+            let hold = match (file, unfit) {
+                (Some(file), None) => Hold::Fit(file),
+                (file, unfit) => Hold::Unfit(file, unfit.unwrap_or_default()),
+            };
+            let snapshot = Snapshot { shown: path.to_owned(), target, kind, hold };
+            // A crash may have left this file; usually there is none.
+            let _ = fs::remove_file(compact(&snapshot.target));
+            return Ok((snapshot, bytes));
+        }
+        Err(format!("open {}: somebody replaces it again and again", path.display()))
+    }
+
+    /// The path as the operator wrote it.
+    pub(crate) fn path(&self) -> &Path {
+        &self.shown
+    }
+
+    /// Why the file cannot be written now, if it cannot.
+    pub(crate) fn trouble(&self) -> Option<&str> {
+        match &self.hold {
+            Hold::Fit(_) => None,
+            Hold::Unfit(_, why) => Some(why),
+        }
+    }
+
+    /// Appends these bytes, or nothing if that fails.
+    pub(crate) fn append(&mut self, lines: &[u8]) -> Result<(), String> {
+        self.append_by(|mut file| file.write_all(lines))
+    }
+
+    /// Appends the bytes that `write` writes, or nothing if it fails.
+    fn append_by(&mut self, write: impl FnOnce(&File) -> io::Result<()>) -> Result<(), String> {
+        let file = match &self.hold {
+            Hold::Fit(file) => file,
+            Hold::Unfit(_, why) => return Err(why.clone()),
+        };
+        let failed = |error: &io::Error| said("write", &self.shown, error);
+        let before = file.metadata().map_err(|error| failed(&error))?.len();
+        if !is_at(file, &self.target) {
+            return Err(format!("write {}: the file has been moved or removed", self.shown.display()));
+        }
+        let Err(error) = write(file) else { return Ok(()) };
+        let why = failed(&error);
+        if file.set_len(before).is_err() {
+            // The file may now end with a partial line, which would spoil the next one.
+            self.make_unfit(why.clone());
+        }
+        Err(why)
+    }
+
+    /// Replaces the whole content with a few bytes, which a crash may lose.
+    pub(crate) fn restart(&mut self, bytes: &[u8]) -> Result<(), String> {
+        if let Hold::Fit(file) = &self.hold {
+            file.set_len(0).map_err(|error| said("write", &self.shown, &error))?;
+        }
+        self.append(bytes)
+    }
+
+    /// Lets the next agent use the file, even while a child that is just being started has a copy of the descriptor.
+    pub(crate) fn unlock(&self) {
+        if let Hold::Fit(file) | Hold::Unfit(Some(file), _) = &self.hold {
+            // Without locks there is none to give back.
+            let _ = file.unlock();
+        }
+    }
+
+    /// Replaces the whole content with these lines.
+    pub(crate) fn replace(&mut self, lines: &[u8]) -> Result<(), String> {
+        let renamed = self.renamed(lines);
+        self.take_over(renamed, lines)
+    }
+
+    fn take_over(&mut self, renamed: Result<File, Failure>, lines: &[u8]) -> Result<(), String> {
+        match (renamed, &self.hold) {
+            (Ok(file), _) => {
+                self.hold = Hold::Fit(file);
+                Ok(())
+            }
+            // The directory accepts no new file, or the file is a mount of its own. Without overwriting it would grow
+            // without end.
+            (Err(failure), Hold::Fit(file)) if failure.is_about_the_place() && is_at(file, &self.target) => {
+                let result = overwrite(file, lines).map_err(|error| said("write", &self.shown, &error));
+                if let Err(why) = &result {
+                    self.make_unfit(why.clone());
+                }
+                result
+            }
+            (Err(failure), _) => Err(failure.said(&compact(&self.shown))),
+        }
+    }
+
+    /// Writes a new file beside the old one, and renames it to the old name.
+    fn renamed(&self, lines: &[u8]) -> Result<File, Failure> {
+        let mut draft = Draft::create(compact(&self.target), self.kind.mode)?;
+        if let Ok(old) = fs::metadata(&self.target) {
+            draft.resemble(&self.target, &old)?;
+        }
+        draft.fill(lines)?;
+        // The file is locked before other agents can see it. This can fail only on a file system without locks, where
+        // the old file was not locked either.
+        let _ = draft.file().try_lock();
+        draft.put(&self.target)
+    }
+
+    fn sync(&self) -> Result<(), String> {
+        match &self.hold {
+            Hold::Fit(file) => file.sync_data().map_err(|error| said("sync", &self.shown, &error)),
+            Hold::Unfit(_, why) => Err(why.clone()),
+        }
+    }
+
+    fn make_unfit(&mut self, why: String) {
+        self.hold = match std::mem::replace(&mut self.hold, Hold::Unfit(None, String::new())) {
+            Hold::Fit(file) => Hold::Unfit(Some(file), why),
+            Hold::Unfit(file, _) => Hold::Unfit(file, why),
+        };
+    }
+}
+
+/// Whether the error is about the state of the disk, which may improve, and not about the operator's settings.
+fn is_the_disks(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+    matches!(error.kind(), ReadOnlyFilesystem | StorageFull | QuotaExceeded)
+}
+
+fn read_all(file: &File, path: &Path, kind: Kind) -> Result<Vec<u8>, String> {
+    read_whole(file, path, kind.bound)
+        .map_err(|why| format!("{why} (move the file away to start without it)"))
+}
+
+fn readable(target: &Path) -> io::Result<Option<File>> {
+    match File::open(target) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+fn lock(file: &File, path: &Path, kind: Kind) -> Result<(), String> {
+    // An agent that was killed while it started a script leaves the lock to that child, until it runs its own program.
+    let give_up = Instant::now() + limits::LOCK_PATIENCE;
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) && Instant::now() < give_up {
+        thread::sleep(limits::LOCK_POLL);
+    }
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            let (path, noun) = (path.display(), kind.noun);
+            Err(format!("open {path}: another agent uses this file (each needs {noun} of its own)"))
+        }
+        // Some network file systems have no locks. Serf's agent works there, so this one must work too.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(()),
+    }
+}
+
+/// Whether `target` is still the path of `file`.
+fn is_at(file: &File, target: &Path) -> bool {
+    let (Ok(ours), Ok(there)) = (file.metadata(), fs::metadata(target)) else { return false };
+    (ours.dev(), ours.ino()) == (there.dev(), there.ino())
+}
+
+/// Path for the new content while it is written; Serf's agent uses the same name.
+fn compact(path: &Path) -> PathBuf {
+    let mut name = OsString::from(path);
+    name.push(".compact");
+    name.into()
+}
+
+fn overwrite(mut file: &File, lines: &[u8]) -> io::Result<()> {
+    file.set_len(0)?;
+    file.write_all(lines)?;
+    file.sync_all()
+}
+
+/// Thread that writes a snapshot.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    worker: Worker<Job>,
+    /// Whether a lack of room has been reported. It is reported only once until there is room again.
+    crowded: bool,
+}
+
+#[derive(Debug)]
+enum Job {
+    Append(Vec<u8>),
+    Replace(Vec<u8>),
+    Sync,
+}
+
+impl Writer {
+    /// Starts the thread. Failures are put into `inbox`.
+    pub(crate) fn start(snapshot: Snapshot, inbox: Sender) -> io::Result<Writer> {
+        let worker = Worker::start(thread_named("snapshot"), limits::STORE_JOBS, move |jobs| {
+            write_all(snapshot, &jobs, &inbox);
+        })?;
+        Ok(Writer { worker, crowded: false })
+    }
+
+    /// Queues a change of the file. If there is no room, the failure to report is returned.
+    pub(crate) fn store(&mut self, op: StoreOp<'_>) -> Option<Arrival> {
+        let job = match op {
+            StoreOp::Append(lines) => Job::Append(lines.to_vec()),
+            StoreOp::Replace(lines) => Job::Replace(lines.to_vec()),
+            StoreOp::Sync => Job::Sync,
+        };
+        let refused = self.worker.give(job).err();
+        let was_crowded = std::mem::replace(&mut self.crowded, refused.is_some());
+        match refused {
+            None => None,
+            Some(Job::Append(_) | Job::Sync) if was_crowded => None,
+            Some(_) => {
+                Some(Arrival::StoreFailed("the disk is too slow for what is to be written".to_owned()))
+            }
+        }
+    }
+
+    /// Closes the writer. Everything queued is still written.
+    pub(crate) fn close(self) -> Ending {
+        self.worker.close()
+    }
+}
+
+fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
+    let tell = |why: String| {
+        // This fails only when the driver is gone. Everything queued is still written.
+        let _ = inbox.put_blocking(Arrival::StoreFailed(why));
+    };
+    let mut told = false;
+    if let Hold::Unfit(_, why) = &snapshot.hold {
+        told = true;
+        tell(why.clone());
+    }
+    while let Some(job) = jobs.next() {
+        let (result, is_whole) = match job {
+            Job::Append(lines) => (snapshot.append(&lines), false),
+            Job::Replace(lines) => (snapshot.replace(&lines), true),
+            Job::Sync => (snapshot.sync(), false),
+        };
+        let failed = result.is_err();
+        if let Err(why) = result
+            && (is_whole || !told)
+        {
+            tell(why);
+        }
+        told = failed || (told && !is_whole);
+    }
+    // Everything is written, so the next agent may use the file, even while the disk still works.
+    snapshot.unlock();
+    // An error can no longer be reported to anyone.
+    let _ = snapshot.sync();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::{Folder, mode};
+    use crate::inbox::{Inbox, inbox};
+    use crate::os::alone::alone;
+    use std::os::unix::fs::symlink;
+    use std::time::Duration;
+
+    /// Opens a snapshot. It may have to wait, because children of other tests hold the lock from their fork until they
+    /// run their own program.
+    fn open(path: &Path) -> (Snapshot, Vec<u8>) {
+        let give_up = Instant::now() + Duration::from_mins(1);
+        loop {
+            match Snapshot::open(path) {
+                Err(why) if why.contains("another agent") && Instant::now() < give_up => thread::yield_now(),
+                opened => return opened.expect("nobody else has it"),
+            }
+        }
+    }
+
+    fn read(path: &Path) -> String {
+        fs::read_to_string(path).expect("it is text")
+    }
+
+    /// Opens a snapshot that can be read but not written, as on a full disk.
+    fn without_room(path: &Path) -> Snapshot {
+        let file = File::open(path).expect("it is there");
+        Snapshot { shown: path.to_owned(), target: path.to_owned(), kind: SNAPSHOT, hold: Hold::Fit(file) }
+    }
+
+    /// Returns the arrivals that the writer causes while it does all of these operations.
+    fn written(snapshot: Snapshot, ops: &[StoreOp<'_>]) -> Vec<Arrival> {
+        let (sender, mut inbox) = inbox();
+        let mut writer = Writer::start(snapshot, sender).expect("a thread");
+        for op in ops {
+            assert_eq!(writer.store(*op), None);
+        }
+        writer.close().wait(Instant::now() + Duration::from_mins(1));
+        arrivals(&mut inbox)
+    }
+
+    fn arrivals(inbox: &mut Inbox) -> Vec<Arrival> {
+        std::iter::from_fn(|| inbox.take()).collect()
+    }
+
+    #[test]
+    fn what_is_stored_is_there_in_its_order() {
+        let folder = Folder::new();
+        let path = folder.at("s");
+        let (snapshot, bytes) = open(&path);
+        assert_eq!(bytes, b"");
+        let ops = [
+            StoreOp::Append(b"a\n"),
+            StoreOp::Replace(b"b\n"),
+            StoreOp::Append(b"c\n"),
+            StoreOp::Sync,
+            StoreOp::Append(b"d\n"),
+        ];
+        assert_eq!(written(snapshot, &ops), []);
+        assert_eq!(read(&path), "b\nc\nd\n");
+        let (snapshot, bytes) = open(&path);
+        assert_eq!(bytes, b"b\nc\nd\n");
+        assert_eq!(written(snapshot, &[StoreOp::Append(b"e\n")]), []);
+        assert_eq!((read(&path), folder.names()), ("b\nc\nd\ne\n".to_owned(), vec!["s".to_owned()]));
+    }
+
+    #[test]
+    fn a_look_changes_nothing_and_locks_nothing() {
+        let folder = Folder::new();
+        fs::create_dir(folder.at("d")).expect("a directory can be made");
+        let path = folder.with("s", "alive: a 10.0.0.1:7946\n");
+        let (_open, bytes) = Snapshot::open(&path).expect("it can be opened");
+        assert_eq!(Snapshot::look(&path), Ok(bytes));
+        assert_eq!(Snapshot::look(&folder.at("new")), Ok(Vec::new()));
+        for (name, why) in [("none/s", "no such file or directory"), ("d", "is a directory")] {
+            let path = folder.at(name);
+            let expected = format!("open {}: {why}", path.display());
+            assert_eq!(Snapshot::look(&path), Err(expected.clone()));
+            assert_eq!(Snapshot::open(&path).map(|(_, bytes)| bytes), Err(expected));
+        }
+        assert_eq!(folder.names(), ["d", "s"]);
+    }
+
+    #[test]
+    fn one_agent_has_it_before_and_after_a_replacement() {
+        let folder = Folder::new();
+        let path = folder.at("s");
+        let refusal = format!("open {}: another agent uses this file", path.display());
+        let (mut snapshot, _) = open(&path);
+        for _ in 0..2 {
+            let why = Snapshot::open(&path).expect_err("it is locked");
+            assert!(why.starts_with(&refusal), "{why}");
+            snapshot.replace(b"a\n").expect("there is room");
+        }
+        drop(snapshot);
+        assert_eq!(open(&path).1, b"a\n");
+    }
+
+    #[test]
+    fn a_file_that_was_replaced_before_it_was_locked_is_opened_again() {
+        let folder = Folder::new();
+        let path = folder.with("s", "old\n");
+        let replaced = std::cell::Cell::new(false);
+        let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, |target| {
+            let file = OpenOptions::new().read(true).append(true).open(target)?;
+            if !replaced.replace(true) {
+                fs::rename(folder.with("new", "new\n"), target)?;
+            }
+            Ok(file)
+        })
+        .expect("nobody has it");
+        assert_eq!(bytes, b"new\n");
+        assert!(matches!(&snapshot.hold, Hold::Fit(file) if is_at(file, &path)));
+    }
+
+    #[test]
+    fn a_replacement_keeps_the_mode_and_the_links() {
+        use std::os::unix::fs::PermissionsExt;
+        let folder = Folder::new();
+        let (real, link) = (folder.at("real"), folder.at("link"));
+        symlink("real", &link).expect("a link can be made");
+        let (mut snapshot, _) = open(&link);
+        let umask = 0o644 & !mode(&real);
+        assert_eq!(mode(&real) | umask, SNAPSHOT.mode);
+        fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).expect("it is ours");
+        // A crash in the middle of a replacement leaves such a file.
+        folder.with("real.compact", "half of a l");
+        snapshot.replace(b"a\n").expect("there is room");
+        assert_eq!((read(&real), mode(&real), link.is_symlink()), ("a\n".to_owned(), 0o640, true));
+        drop(snapshot);
+        folder.with("real.compact", "half of a l");
+        open(&link);
+        assert_eq!(folder.names(), ["link", "real"]);
+    }
+
+    #[test]
+    fn what_cannot_be_opened_ends_the_start() {
+        let folder = Folder::new();
+        for (name, why) in [("nodir/s", "no such file or directory"), ("", "is a directory")] {
+            let path = folder.at(name);
+            let error = Snapshot::open(&path).expect_err("it cannot be opened");
+            assert_eq!(error, format!("open {}: {why}", path.display()));
+        }
+        let why = Snapshot::open(Path::new("/dev/null")).expect_err("it is no file");
+        assert_eq!(why, "open /dev/null: not a regular file");
+        let path = folder.at("huge");
+        File::create(&path)
+            .and_then(|file| file.set_len(limits::SNAPSHOT as u64 + 1))
+            .expect("a file of holes");
+        let why = Snapshot::open(&path).expect_err("it is too large");
+        assert!(why.contains("huge: larger than 104857600 bytes (move the file away"), "{why}");
+    }
+
+    #[test]
+    fn a_disk_that_cannot_be_written_is_told_and_waited_for() {
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.with("s", "a\n");
+            for errno in [30, 28] {
+                let refused = |_: &Path| Err(io::Error::from_raw_os_error(errno));
+                let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, refused).expect("it can be read");
+                assert_eq!(bytes, b"a\n");
+                assert!(Snapshot::open(&path).is_err(), "it is locked all the same");
+                let why = os_words_of(&path, errno);
+                assert_eq!(
+                    written(snapshot, &[StoreOp::Append(b"x\n"), StoreOp::Sync]),
+                    [Arrival::StoreFailed(why)]
+                );
+                let absent = folder.at("absent");
+                let (snapshot, bytes) =
+                    Snapshot::open_by(&absent, SNAPSHOT, refused).expect("there is nothing to read");
+                assert_eq!(bytes, b"");
+                let why = os_words_of(&absent, errno);
+                let ops = [StoreOp::Append(b"x\n"), StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n")];
+                assert_eq!(written(snapshot, &ops), [Arrival::StoreFailed(why)]);
+                assert_eq!(read(&absent), "b\nc\n", "the disk can be written again");
+                fs::remove_file(&absent).expect("it is there");
+            }
+            let denied = Snapshot::open_by(&path, SNAPSHOT, |_| Err(io::ErrorKind::PermissionDenied.into()));
+            assert_eq!(
+                denied.expect_err("the operator's fault"),
+                format!("open {}: permission denied", path.display())
+            );
+        });
+    }
+
+    fn os_words_of(path: &Path, errno: i32) -> String {
+        said("open", path, &io::Error::from_raw_os_error(errno))
+    }
+
+    #[test]
+    fn of_failures_in_a_row_the_first_is_told_and_every_failed_replacement() {
+        let folder = Folder::new();
+        let path = folder.with("s", "a\n");
+        let failed = Arrival::StoreFailed(format!("write {}: bad file descriptor", path.display()));
+        let lost = [StoreOp::Append(b"b\n"), StoreOp::Append(b"c\n"), StoreOp::Sync];
+        assert_eq!(written(without_room(&path), &lost), [failed]);
+        assert_eq!(read(&path), "a\n");
+        fs::create_dir_all(folder.at("s.compact/x")).expect("it is in the way");
+        let in_the_way = || Arrival::StoreFailed(format!("open {}.compact: file exists", path.display()));
+        let ops = [StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n"), StoreOp::Replace(b"d\n")];
+        assert_eq!(written(open(&path).0, &ops), [in_the_way(), in_the_way()]);
+        assert_eq!(read(&path), "a\nc\n");
+    }
+
+    #[test]
+    fn a_file_that_was_moved_or_removed_is_told_and_made_again() {
+        let folder = Folder::new();
+        let (path, aside) = (folder.at("s"), folder.at("aside"));
+        for is_moved in [false, true] {
+            let (snapshot, _) = open(&path);
+            fs::rename(&path, &aside).expect("it is there");
+            if !is_moved {
+                fs::remove_file(&aside).expect("it is there");
+            }
+            let why = format!("write {}: the file has been moved or removed", path.display());
+            let ops = [StoreOp::Append(b"a\n"), StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n")];
+            assert_eq!(written(snapshot, &ops), [Arrival::StoreFailed(why)]);
+            assert_eq!(read(&path), "b\nc\n");
+        }
+        assert_eq!(read(&aside), "b\nc\n", "whoever moved it has it as it was");
+    }
+
+    #[test]
+    fn an_append_is_whole_or_nothing() {
+        let folder = Folder::new();
+        let path = folder.at("s");
+        let (mut snapshot, _) = open(&path);
+        snapshot.append(b"a\n").expect("there is room");
+        let half = snapshot.append_by(|mut file| {
+            file.write_all(b"alive: hal")?;
+            Err(io::Error::from_raw_os_error(28))
+        });
+        assert_eq!(half, Err(format!("write {}: no space left on device", path.display())));
+        snapshot.append(b"b\n").expect("there is room");
+        assert_eq!(read(&path), "a\nb\n");
+    }
+
+    #[test]
+    fn a_queue_without_room_is_told_once_and_for_every_replacement() {
+        let (sender, _inbox) = inbox();
+        let (go, wait) = std::sync::mpsc::channel::<()>();
+        let worker = Worker::start(thread_named("test"), 1, move |jobs| {
+            wait.recv().expect("it is told");
+            drop(jobs);
+        });
+        drop(sender);
+        let mut writer = Writer { worker: worker.expect("a thread"), crowded: false };
+        let told: Vec<bool> = [
+            StoreOp::Append(b"a\n"),
+            StoreOp::Append(b"b\n"),
+            StoreOp::Append(b"c\n"),
+            StoreOp::Sync,
+            StoreOp::Replace(b"d\n"),
+        ]
+        .map(|op| writer.store(op).is_some())
+        .into();
+        assert_eq!(told, [false, true, false, false, true]);
+        go.send(()).expect("it waits");
+    }
+
+    #[test]
+    fn a_file_is_overwritten_where_no_other_can_be_made() {
+        let folder = Folder::new();
+        let path = folder.with("s", "a longer text\n");
+        let (mut snapshot, _) = open(&path);
+        let failure = |errno| Err(Failure::of("open")(io::Error::from_raw_os_error(errno)));
+        let full = format!("open {}.compact: no space left on device", path.display());
+        assert_eq!(snapshot.take_over(failure(28), b"b\n"), Err(full));
+        assert_eq!(read(&path), "a longer text\n");
+        assert_eq!(snapshot.take_over(failure(13), b"b\n"), Ok(()));
+        snapshot.append(b"c\n").expect("there is room");
+        assert_eq!(read(&path), "b\nc\n");
+    }
+}

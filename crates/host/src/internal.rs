@@ -1,0 +1,49 @@
+//! What the other crates of this workspace use. It is outside the compatibility promise, and may change in any release.
+//!
+//! The paths are those of the source tree.
+
+pub use villein_rpc::system::os_words;
+
+pub mod fs {
+    pub mod config_dir {
+        pub use crate::fs::config_dir::*;
+    }
+
+    pub mod file_ops {
+        pub use crate::fs::file_ops::*;
+    }
+
+    pub mod files {
+        pub use crate::fs::files::*;
+    }
+
+    pub mod recorder {
+        pub use crate::fs::recorder::*;
+    }
+}
+
+pub mod net {
+    pub mod resolve {
+        pub use crate::net::resolve::*;
+    }
+}
+
+pub mod os {
+    pub use crate::os::*;
+
+    pub mod clock {
+        pub use crate::os::clock::*;
+    }
+
+    pub mod machine {
+        pub use crate::os::machine::*;
+    }
+
+    pub mod notify {
+        pub use crate::os::notify::*;
+    }
+
+    pub mod process {
+        pub use crate::os::process::*;
+    }
+}

@@ -1,0 +1,184 @@
+//! Listening sockets: TCP, and Unix sockets, which are files.
+//!
+//! A connection of either kind is a descriptor that is read, written and shut down in the same way. So accepted Unix
+//! connections go on as a [`TcpStream`], and an event loop needs to know only one kind; what only TCP has (`TCP_NODELAY`)
+//! fails on them and is not needed. Invariant: the file of a Unix socket is gone when the socket is.
+
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::chown;
+use std::fs;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use villein_rpc::system::os_words;
+
+/// Mark before the path of a Unix socket.
+pub const UNIX: &str = "unix:";
+
+/// Group whose users may connect to a Unix socket, if this host has it.
+pub(crate) const GROUP: &str = "villein";
+
+/// Longest path of a Unix socket (unix(7)).
+const SOCKET_PATH: usize = 107;
+
+/// A listening socket.
+#[derive(Debug)]
+pub enum Listener {
+    /// On an address and port.
+    Tcp(TcpListener),
+    /// On a file.
+    Unix(UnixListener, SocketFile),
+}
+
+/// File of a Unix socket. It is removed with the socket.
+#[derive(Debug)]
+pub struct SocketFile {
+    path: PathBuf,
+    /// Device and number of the file.
+    identity: Option<(u64, u64)>,
+}
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        // Somebody may have replaced the file, and another agent may listen there.
+        if identity(&self.path) == self.identity {
+            // If this fails, the next agent finds that nobody listens, and removes the file.
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::symlink_metadata(path).ok().map(|found| (found.dev(), found.ino()))
+}
+
+impl Listener {
+    /// Accepts a connection. A client on a Unix socket has the address `0.0.0.0:0`.
+    pub fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Listener::Tcp(listener) => listener.accept(),
+            Listener::Unix(listener, _) => {
+                let (stream, _) = listener.accept()?;
+                Ok((OwnedFd::from(stream).into(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))))
+            }
+        }
+    }
+
+    /// Listens on a Unix socket, which its owner and the group [`GROUP`] may use. A file that a dead agent has left is
+    /// replaced. `Err` says why that cannot be.
+    pub fn unix(path: &Path) -> Result<Listener, String> {
+        let failed =
+            |what: &str, error: &io::Error| format!("{what} {}: {}", path.display(), os_words(error));
+        check_place(path)?;
+        if path.exists() {
+            if UnixStream::connect(path).is_ok() {
+                return Err(format!("another program listens on {}", path.display()));
+            }
+            fs::remove_file(path).map_err(|error| failed("remove", &error))?;
+        }
+        if let Some(folder) = path.parent().filter(|folder| folder.parent().is_some_and(Path::exists)) {
+            // Without systemd nobody makes the folder below /run. If this fails, listening does too, and says why.
+            let _ = fs::create_dir(folder);
+        }
+        // The file must never exist with more rights, not even for a moment.
+        let before = umask(Mode::from_bits_truncate(0o117));
+        let bound = UnixListener::bind(path);
+        umask(before);
+        let listener = bound.map_err(|error| failed("listen on", &error))?;
+        let file = SocketFile { path: path.to_owned(), identity: identity(path) };
+        listener.set_nonblocking(true).map_err(|error| failed("listen on", &error))?;
+        if let Some(gid) = crate::os::accounts::group_named(GROUP) {
+            // Only root, or a member of the group, can do that. Otherwise the socket is for the agent's own group.
+            let _ = chown(path, None, Some(gid));
+        }
+        Ok(Listener::Unix(listener, file))
+    }
+}
+
+/// Checks that a Unix socket may be made or replaced at this path. `Err` says why not.
+pub(crate) fn check_place(path: &Path) -> Result<(), String> {
+    if !path.is_absolute() {
+        let shown = path.display().to_string();
+        let remedy = match shown.strip_prefix("unix:/") {
+            Some(rest) => format!("write /{}", rest.trim_start_matches('/')),
+            None => "write the whole path, from the first / on".to_owned(),
+        };
+        return Err(format!("'{shown}' is no absolute path: {remedy}"));
+    }
+    if path.as_os_str().len() > SOCKET_PATH {
+        return Err(format!(
+            "{} is longer than the {SOCKET_PATH} bytes that a socket may have",
+            path.display()
+        ));
+    }
+    match fs::symlink_metadata(path) {
+        Ok(found) if !found.file_type().is_socket() => {
+            Err(format!("{} is there, and is no socket", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Listener {
+        Listener::Tcp(listener)
+    }
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Listener::Tcp(listener) => listener.as_fd(),
+            Listener::Unix(listener, _) => listener.as_fd(),
+        }
+    }
+}
+
+impl AsRawFd for Listener {
+    fn as_raw_fd(&self) -> RawFd {
+        self.as_fd().as_raw_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::{Folder, mode};
+    use crate::os::alone::alone;
+    use std::io::{Read, Write};
+
+    #[test]
+    fn a_socket_is_for_its_group_and_gone_with_its_listener() {
+        alone(|| {
+            let folder = Folder::new();
+            let path = folder.at("s");
+            let listener = Listener::unix(&path).expect("it is free");
+            assert_eq!(mode(&path), 0o660);
+            let why = Listener::unix(&path).expect_err("somebody listens");
+            assert!(why.contains("another program listens"), "{why}");
+            // The second listener has found the first one by a connection.
+            listener.accept().expect("the second listener has come");
+            let mut client = UnixStream::connect(&path).expect("somebody listens");
+            let (mut stream, from) = listener.accept().expect("a client has come");
+            assert_eq!(from.port(), 0);
+            client.write_all(b"x").expect("it is open");
+            let mut byte = [0];
+            stream.read_exact(&mut byte).expect("a byte has come");
+            drop(listener);
+            assert!(!path.exists());
+            drop(UnixListener::bind(&path).expect("it is free"));
+            let first = Listener::unix(&path).expect("the file of a dead listener is replaced");
+            fs::remove_file(&path).expect("it is there");
+            let second = UnixListener::bind(&path).expect("it is free");
+            drop(first);
+            assert!(path.exists(), "it belongs to somebody else");
+            drop(second);
+            assert!(Listener::unix(&path).is_ok(), "the file of a dead listener is replaced");
+            let file = folder.with("f", "text");
+            assert!(Listener::unix(&file).is_err() && file.exists());
+        });
+    }
+}

@@ -1,0 +1,17 @@
+//! Addresses, sockets and name resolution.
+
+pub(crate) mod address;
+pub(crate) mod advertise;
+pub(crate) mod bind;
+pub(crate) mod bind_plan;
+pub(crate) mod datagrams;
+mod hosts;
+pub(crate) mod interface;
+pub(crate) mod listener;
+pub(crate) mod multicast;
+pub(crate) mod peer_uid;
+pub(crate) mod resolve;
+mod routes;
+pub(crate) mod sinks;
+pub(crate) mod sockets;
+mod srv_lookup;

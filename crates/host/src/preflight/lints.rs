@@ -1,0 +1,107 @@
+//! [Remarks](villein_agent::internal::config::lint) about settings, with those that only this machine can give.
+//!
+//! The start, a reload and `validate` all ask here. Invariant: nothing is run or changed, and no host name is looked up.
+
+use super::runnable;
+use crate::net::address::{GOSSIP_PORT, HostPort};
+use crate::net::bind;
+use crate::os::accounts::{user_named, user_numbered};
+use crate::os::machine;
+use nix::unistd::Uid;
+use std::net::IpAddr;
+use villein_agent::config::File;
+use villein_agent::config::decode::{Problem, decode};
+use villein_agent::config::origin::Origins;
+use villein_agent::internal::config::entry::exec;
+use villein_agent::internal::config::lint::command::Line;
+use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
+use villein_agent::io::ConfigFile;
+use villein_agent::limits::REMARKS;
+use villein_core::text::Text;
+
+/// Remarks about merged settings. `is_here` says that their agent runs on this machine.
+pub(super) fn of(file: &File, is_here: bool) -> Vec<Problem> {
+    if !is_here {
+        return lint::remarks(file);
+    }
+    let node_name = file.node_name.clone().or_else(|| Some(machine::host_name().into()));
+    let mut found = lint::remarks(&File { node_name, ..file.clone() });
+    found.extend(of_machine(file));
+    found
+}
+
+/// Remarks for the log of an agent with these sources, each with its file and line.
+pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
+    let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
+    // A file that cannot be read has a message of its own.
+    let Some(decoded) = decoded.collect() else { return Vec::new() };
+    let origins = Origins::new(decoded, flags);
+    let mut remarks = of(&origins.merged(), true).into_iter().chain(origins.other_voters());
+    let mut lines: Vec<String> = remarks.by_ref().take(REMARKS).map(|remark| origins.told(remark)).collect();
+    lines.extend(
+        remarks.next().map(|_| "'villein validate' shows more remarks about the settings".to_owned()),
+    );
+    lines
+}
+
+/// Judges a command line for a shell of this machine, by its text and by its programs.
+pub fn command_flaw(text: &str) -> Option<Flaw> {
+    let line = Line::read(text);
+    line.flaw.clone().or_else(|| Some(Flaw::new(format!("cannot run: {}", runnable::of_line(&line)?), "")))
+}
+
+fn of_machine(file: &File) -> Vec<Problem> {
+    let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
+    found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
+    found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
+    found
+}
+
+/// Judges the programs of a command, unless a mistake in its text explains why they are not found.
+fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
+    let why = match kind {
+        Kind::Command => runnable::of_line(&Some(Line::read(text)).filter(|line| line.flaw.is_none())?)?,
+        Kind::Words if lint::command::without_shell(text).is_none() => {
+            runnable::trouble(&exec::words(text).iter().map(String::as_str).collect::<Vec<_>>())?
+        }
+        _ => return None,
+    };
+    let what =
+        if key.starts_with("event_handlers") { format!("event handler '{text}' ") } else { String::new() };
+    Some(Flaw::new(format!("{what}cannot run: {why}"), "").at(key))
+}
+
+fn user(name: &Text) -> Option<Flaw> {
+    let name = name.to_string();
+    if user_named(&name).ok()?.is_some() {
+        return None;
+    }
+    let first = name.split(':').next().unwrap_or_default().trim();
+    let meant = match first.parse() {
+        Ok(number) => user_numbered(Uid::from_raw(number)),
+        Err(_) => user_named(&first.to_lowercase()),
+    };
+    let remedy = match meant {
+        Ok(Some(user)) => format!("write {}", user.name),
+        _ => "add the user, or name another one".to_owned(),
+    };
+    Some(Flaw::new(format!("this host has no user {name}"), remedy))
+}
+
+/// Judges an agent that keeps files, and after a restart has no way to know that there are other members.
+fn joins_itself(file: &File) -> Option<Flaw> {
+    let has_other_way =
+        file.snapshot_path.is_some() || file.discover.is_some() || !file.start_join.is_empty();
+    if has_other_way || file.files.is_empty() || file.retry_join.is_empty() {
+        return None;
+    }
+    let own = HostPort::parse(&file.bind.as_ref().map(Text::to_string).unwrap_or_default()).ok()?;
+    let bound = own.host.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
+    let is_own = |text: &Text| {
+        let Ok(HostPort { host, port }) = HostPort::parse(&text.to_string()) else { return false };
+        let is_here = |ip| bound.map_or_else(|| bind::is_here(ip).is_ok(), |bound| bound == ip);
+        port.is_none_or(|port| port == own.port.unwrap_or(GOSSIP_PORT)) && host.parse().is_ok_and(is_here)
+    };
+    let reason = "names only this host, so after a restart its files lack the others until one of them calls";
+    file.retry_join.iter().all(is_own).then(|| Flaw::new(reason, "name a second host, or set snapshot_path"))
+}

@@ -1,0 +1,143 @@
+//! Finds out whether this machine can run a program: it exists, is executable, and has its interpreter.
+//!
+//! Invariant: nothing is run.
+
+use crate::fs::files;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+use villein_agent::internal::config::lint::command::Line;
+use villein_agent::internal::config::lint::shebang::{self, Needed};
+use villein_rpc::system::os_words;
+
+/// Programs whose first argument is a script, each with whether a carriage return in the script does harm.
+const INTERPRETERS: [(&str, bool); 5] =
+    [("sh", true), ("bash", true), ("python3", false), ("perl", false), ("ruby", false)];
+
+/// Reason why a command line cannot run.
+pub(super) fn of_line(line: &Line) -> Option<String> {
+    line.programs().iter().find_map(|words| trouble(words))
+}
+
+/// Reason why a program cannot run with these arguments.
+pub(super) fn trouble(words: &[&str]) -> Option<String> {
+    let (program, arguments) = words.split_first()?;
+    let Some(path) = find(Path::new(program)) else {
+        return Some(match () {
+            () if program.contains(' ') => format!("'{program}' is one word: leave out the quotes"),
+            () if Path::new(program).is_file() => {
+                format!("{program} is in no directory of PATH: write ./{program}")
+            }
+            () => format!("{program} is in no directory of PATH"),
+        });
+    };
+    // Without a PATH the shell has directories of its own.
+    if !path.as_os_str().as_bytes().contains(&b'/') {
+        return None;
+    }
+    if program.contains(" -") && !path.exists() {
+        return Some(format!("'{program}' is one word: leave out the quotes"));
+    }
+    of_file(&path).or_else(|| {
+        let (_, minds_line_ends) = INTERPRETERS.iter().find(|(name, _)| path.ends_with(name))?;
+        let script = Path::new(arguments.first().filter(|word| !word.starts_with(['-', '+']))?);
+        absent(script).or_else(|| {
+            let beginning = files::beginning(script, shebang::BEGINNING)
+                .filter(|bytes| *minds_line_ends && bytes.contains(&b'\r'))?;
+            Some(format!("{}: {}", script.display(), shebang::needed(&beginning).err()?))
+        })
+    })
+}
+
+/// The file for a program; `None` if it is looked for in PATH, and is not there.
+fn find(program: &Path) -> Option<PathBuf> {
+    match env::var_os("PATH").filter(|_| !program.as_os_str().as_bytes().contains(&b'/')) {
+        None => Some(program.to_owned()),
+        Some(folders) => {
+            let found = env::split_paths(&folders).map(|folder| folder.join(program));
+            found.filter(|path| path.is_file()).min_by_key(|path| !is_executable(path))
+        }
+    }
+}
+
+fn is_executable(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o111 != 0)
+}
+
+fn absent(path: &Path) -> Option<String> {
+    let shown = path.display();
+    match fs::metadata(path).err()? {
+        error if error.kind() == io::ErrorKind::NotFound => Some(format!("{shown} does not exist")),
+        error => Some(format!("{shown}: {}", os_words(&error))),
+    }
+}
+
+fn of_file(path: &Path) -> Option<String> {
+    let shown = path.display();
+    absent(path).or_else(|| match () {
+        () if path.is_dir() => Some(format!("{shown} is a directory")),
+        () if !is_executable(path) => Some(format!("{shown} is not executable: chmod +x")),
+        () => {
+            let needed = shebang::needed(&files::beginning(path, shebang::BEGINNING)?);
+            Some(format!("{shown}: {}", needed.map_or_else(Some, |needed| missing(&needed))?))
+        }
+    })
+}
+
+/// Names the interpreter that a script needs and that this machine does not have.
+fn missing(needed: &Needed) -> Option<String> {
+    let interpreter = Path::new(OsStr::from_bytes(&needed.interpreter));
+    if !needed.interpreter.is_empty() && !interpreter.exists() {
+        return Some(format!("its interpreter {} does not exist", interpreter.display()));
+    }
+    let program = Path::new(OsStr::from_bytes(needed.program.as_ref()?));
+    find(program)
+        .is_none()
+        .then(|| format!("its interpreter {} is in no directory of PATH", program.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_that_cannot_run() {
+        for (words, expected) in [
+            (&["sh", "-c", "true"][..], None),
+            (&["/bin/sh", "/etc/passwd"], None),
+            (&["/etc/passwd", "x"], Some("/etc/passwd is not executable: chmod +x")),
+            (&["/etc/"], Some("/etc/ is a directory")),
+            (&["/none/東京.sh"], Some("/none/東京.sh does not exist")),
+        ] {
+            assert_eq!(trouble(words).as_deref(), expected, "{words:?}");
+        }
+    }
+
+    #[test]
+    fn scripts_whose_first_line_is_wrong() {
+        let folder = env::temp_dir().join(format!("villein-scripts-{}", std::process::id()));
+        fs::create_dir(&folder).expect("there is no such directory yet");
+        let cases = [
+            ("#!/bin/sh\n", None),
+            ("#!/bin/sh\r\n", Some("its first line ends with a carriage return")),
+            ("#!/none/bash\n", Some("its interpreter /none/bash does not exist")),
+            ("#!/usr/bin/env sh\n", None),
+            (
+                "#!/usr/bin/env no-such-shell\n",
+                Some("its interpreter no-such-shell is in no directory of PATH"),
+            ),
+        ];
+        for (text, expected) in cases {
+            let path = folder.join("x.sh");
+            fs::write(&path, text).expect("the directory is ours");
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+            let trouble = of_file(&path);
+            let expected = expected.map(|why| format!("{}: {why}", path.display()));
+            assert_eq!(trouble.is_some(), expected.is_some(), "{trouble:?}");
+            assert!(trouble.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
+        }
+        fs::remove_dir_all(&folder).expect("the directory is ours");
+    }
+}

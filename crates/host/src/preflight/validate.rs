@@ -1,0 +1,283 @@
+//! Finds everything that is wrong with settings, without starting an agent. `validate` shows it.
+//!
+//! Decides which findings keep an agent from starting, and which make it do something else than the settings say. It
+//! also calls the functions of the start, so it misses nothing that they refuse. Invariant: no port and no lock is
+//! taken, and no file is made or changed.
+
+use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
+use super::{lints, warnings};
+use crate::fs::files;
+use crate::fs::recorder::Recording;
+use crate::fs::snapshot::Snapshot;
+use crate::net::address::HostPort;
+use crate::net::listener::{UNIX, check_place};
+use crate::net::{bind_plan, multicast, resolve, sinks};
+use crate::os::machine;
+use std::path::Path;
+use villein_agent::config::decode::Problem;
+use villein_agent::config::{Family, File, RPC_ADDR, kept, settings as check};
+use villein_agent::internal::config::entry::join;
+use villein_agent::internal::render::template::{self, Template};
+use villein_core::text::Text;
+
+/// Findings about settings.
+#[derive(Debug, Default)]
+pub struct Rehearsal {
+    /// Faults that keep an agent from starting.
+    pub refusals: Vec<Problem>,
+    /// Faults with which an agent starts, but something does not work.
+    pub mistakes: Vec<Problem>,
+    /// Mistakes for which only `validate -strict` fails.
+    pub remarks: Vec<Problem>,
+    /// Oddities that may be intended.
+    pub warnings: Vec<Problem>,
+    /// Findings about other files that the settings name.
+    pub kept: Vec<FileFindings>,
+}
+
+/// Findings about a file of tags or keys.
+#[derive(Debug, Default)]
+pub struct FileFindings {
+    /// Path of the file, as it is shown.
+    pub path: String,
+    /// Faults that keep an agent from starting.
+    pub mistakes: Vec<Problem>,
+    /// Oddities that may be intended.
+    pub warnings: Vec<Problem>,
+}
+
+/// Checks the settings of an agent. `is_here` says that the agent is to run on this machine, which is then checked too.
+pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
+    let mut found =
+        Rehearsal { mistakes: mistakes(file), remarks: lints::of(file, is_here), ..Rehearsal::default() };
+    found.take_settings(file);
+    found.warnings.extend(check::notices(file).into_iter().map(|(key, reason)| about(key, reason)));
+    let host_name = is_here.then(machine::host_name).unwrap_or_default();
+    let name = file.node_name.clone().unwrap_or_else(|| Text::from(host_name));
+    found.warnings.extend(warnings::of_node(file, &name, open_rpc(file).as_deref()));
+    if !is_here {
+        found.refusals.extend(addresses(file));
+        found.refusals.extend(clashes(file));
+        return found;
+    }
+    found.warnings.extend(warnings::of_machine(file));
+    found.refusals.extend(clashes(file));
+    found.refusals.extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| about(key, reason)));
+    if let Ok(Some(_)) = check::syslog(file) {
+        found.refuse("enable_syslog", sinks::syslog_available());
+    }
+    if let Some(path) = &file.snapshot_path {
+        let known = Snapshot::look(path);
+        found.refuse("snapshot_path", known.and_then(|known| check_snapshot(path, &known)));
+    }
+    if let Some(path) = file.events_file.as_deref().filter(|path| path.as_os_str() != "/dev/null") {
+        let known = Snapshot::look(path);
+        found.refuse("events_file", known.and_then(|known| check_events(path, &known)));
+    }
+    found.refuse("record", file.record.as_deref().map_or(Ok(()), Recording::check));
+    found.take_kept(file);
+    found.take_written(file);
+    found.take_templates(file);
+    if found.refusals.is_empty() && found.kept.iter().all(|kept| kept.mistakes.is_empty()) {
+        // Finds any other reason why the agent would not start.
+        match check_settings(file, |_| ()) {
+            Err(why) => found.refuse("", Err(why)),
+            Ok(checked) => {
+                found.refuse("", prepare(file, &checked).map(drop));
+                let interface = checked.place.discovery();
+                let check = |families: &[Family]| multicast::check(interface.as_ref(), families);
+                found.refuse("discover", checked.families.as_deref().map_or(Ok(()), check));
+            }
+        }
+    }
+    found
+}
+
+impl Rehearsal {
+    fn refuse(&mut self, key: &str, result: Result<(), String>) {
+        self.refusals.extend(result.err().map(|why| about(key, why)));
+    }
+
+    /// Checks the settings alone, without the machine.
+    fn take_settings(&mut self, file: &File) {
+        let logs = file.enable_syslog == Some(true);
+        for problem in check::problems(file).into_iter().chain(check::conflicts(file)) {
+            // The facility has no effect unless the agent logs to syslog.
+            let has_effect = logs || problem.key != "syslog_facility";
+            let list = if has_effect { &mut self.refusals } else { &mut self.warnings };
+            list.push(problem);
+        }
+    }
+
+    /// Finds files that follow the cluster and cannot be written.
+    fn take_written(&mut self, file: &File) {
+        for (index, path) in
+            file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
+        {
+            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
+            let missing = folder.map(|folder| format!("there is no folder {}", folder.display()));
+            let why = missing.map_or_else(|| files::check_savable(path), Err);
+            self.mistakes.extend(why.err().map(|why| about(&format!("files[{index}].path"), why)));
+        }
+    }
+
+    /// Fills each template in with members that are made up.
+    fn take_templates(&mut self, file: &File) {
+        for (index, spec) in file.files.iter().enumerate() {
+            let Some(path) = &spec.template else { continue };
+            let about = |why| about(&format!("files[{index}].template"), why);
+            // This stops only its own entry, so it must not keep `systemctl reload` from the others.
+            if let Some(Err(why)) = spec.path.as_ref().map(|target| files::check_distinct(path, target)) {
+                self.remarks.push(about(why));
+                continue;
+            }
+            match files::read_existing(path)
+                .and_then(|bytes| template::review(&Template::read(path, &bytes)?))
+            {
+                Ok(remarks) => self.remarks.extend(remarks.into_iter().map(about)),
+                Err(why) => self.mistakes.push(about(why)),
+            }
+        }
+    }
+
+    /// Checks the files of tags and keys, if they exist.
+    fn take_kept(&mut self, file: &File) {
+        if let Some(path) = &file.tags_file {
+            match files::read(path) {
+                Err(why) => self.refuse("tags_file", Err(why)),
+                Ok(None) => {}
+                Ok(Some(bytes)) => {
+                    let kept = kept::kept_tags(&bytes).map(|kept| (kept.mistakes, kept.warnings));
+                    let (mistakes, warnings) = kept.unwrap_or_else(|why| (vec![why.problem], Vec::new()));
+                    self.kept.push(FileFindings { path: path.display().to_string(), mistakes, warnings });
+                }
+            }
+        }
+        let Some(path) = &file.keyring_file else { return };
+        let key = check::key(file).ok().flatten();
+        let Ok(bytes) = files::read_existing(path) else {
+            // The start makes the file from the key, unless the key itself was refused.
+            if key.as_ref().is_none_or(Result::is_ok) {
+                self.refuse("keyring_file", keyring(path, key.as_ref(), &mut Vec::new()).map(drop));
+            }
+            return;
+        };
+        match kept::kept_keys(&bytes) {
+            Err(why) => {
+                let (path, mistakes) = (path.display().to_string(), vec![why.problem]);
+                self.kept.push(FileFindings { path, mistakes, ..FileFindings::default() });
+            }
+            Ok(keyring) => {
+                let ignored = check::ignored_key(key.as_ref(), &keyring, path);
+                self.warnings.extend(ignored.map(|text| about("encrypt_key", text)));
+            }
+        }
+    }
+}
+
+fn about(key: &str, reason: String) -> Problem {
+    Problem { key: key.to_owned(), reason, ..Problem::default() }
+}
+
+/// Finds addresses that cannot work, as far as that can be known without a name lookup.
+fn mistakes(file: &File) -> Vec<Problem> {
+    let joins = [("start_join", &file.start_join), ("retry_join", &file.retry_join)];
+    let joins = joins.into_iter().flat_map(|(key, texts)| {
+        let wrong = move |(index, text): (usize, &Text)| {
+            let place = text.to_string();
+            let place = HostPort::parse(place.rsplit('/').next().unwrap_or_default());
+            // `address::check` reports all other faults of the text.
+            let host = || place.map_or(Ok(()), |place| can_be_host(&place.host));
+            Some(about(&format!("{key}[{index}]"), join::check(text).and_then(|()| host()).err()?))
+        };
+        texts.iter().enumerate().filter_map(wrong)
+    });
+    let metrics = [("statsite_addr", &file.statsite_addr, true), ("statsd_addr", &file.statsd_addr, true)];
+    joins.chain(unread(metrics)).collect()
+}
+
+/// Finds addresses of the agent itself that no machine can have.
+fn addresses(file: &File) -> Vec<Problem> {
+    let given = [
+        ("bind", &file.bind, false),
+        ("advertise", &file.advertise, false),
+        ("dns_addr", &file.dns_addr, true),
+    ];
+    let rpc = file.rpc_addr.iter().map(|text| ("rpc_addr".to_owned(), text));
+    let http = file.http_addr.iter().enumerate().map(|(index, text)| (format!("http_addr[{index}]"), text));
+    let for_clients = rpc.chain(http).filter_map(|(key, text)| {
+        let text = text.to_string();
+        let checked = match text.strip_prefix(UNIX) {
+            Some(path) => check_place(Path::new(path)),
+            None => check_address(&text, true),
+        };
+        Some(about(&key, checked.err()?))
+    });
+    let socket =
+        file.rpc_socket.iter().filter_map(|path| Some(about("rpc_socket", check_place(path).err()?)));
+    unread(given).chain(for_clients).chain(socket).collect()
+}
+
+/// Finds addresses that two parts of the agent would listen on.
+fn clashes(file: &File) -> Vec<Problem> {
+    let text =
+        |text: &Option<Text>, usual: &str| text.as_ref().map_or_else(|| usual.to_owned(), Text::to_string);
+    let mut given = vec![
+        ("bind".to_owned(), text(&file.bind, "0.0.0.0:7946")),
+        ("rpc_addr".to_owned(), text(&file.rpc_addr, RPC_ADDR)),
+    ];
+    let socket = file.rpc_socket.iter().map(|path| format!("{UNIX}{}", path.display()));
+    given.extend(socket.map(|text| ("rpc_socket".to_owned(), text)));
+    given.extend(file.dns_addr.iter().map(|text| ("dns_addr".to_owned(), text.to_string())));
+    given.extend(
+        file.http_addr.iter().zip(0..).map(|(text, at)| (format!("http_addr[{at}]"), text.to_string())),
+    );
+    let usual = |key: &str| if key == "bind" { 7946 } else { 0 };
+    let place = |(key, text): &(String, String)| {
+        let HostPort { host, port } = HostPort::parse(text).ok().filter(|_| !text.starts_with(UNIX))?;
+        // Port 0 is any free one.
+        let port = port.unwrap_or(usual(key));
+        let is_any = matches!(host.as_str(), "" | "0.0.0.0" | "::" | "private");
+        (port != 0).then_some((port, host, is_any))
+    };
+    let clashes = |one: &(String, String), other: &(String, String)| {
+        if one.0.starts_with("http") && other.0.starts_with("http") && one.1 == other.1 {
+            return false;
+        }
+        let places = place(one).zip(place(other));
+        one.1 == other.1 && one.1.starts_with(UNIX)
+            || places.is_some_and(|(one, other)| one.0 == other.0 && (one.1 == other.1 || one.2 || other.2))
+    };
+    let found = (1..given.len()).filter_map(|last| {
+        let (key, _) = given[..last].iter().find(|earlier| clashes(earlier, &given[last]))?;
+        Some(about(&given[last].0, format!("{} is the address of '{key}' as well", given[last].1)))
+    });
+    found.collect()
+}
+
+/// Finds addresses that cannot be parsed. The flag says whether the address needs a port.
+fn unread<const N: usize>(given: [(&'static str, &Option<Text>, bool); N]) -> impl Iterator<Item = Problem> {
+    given.into_iter().filter_map(|(key, text, needs_port)| {
+        Some(about(key, check_address(&text.as_ref()?.to_string(), needs_port).err()?))
+    })
+}
+
+fn check_address(text: &str, needs_port: bool) -> Result<(), String> {
+    let parsed = HostPort::parse(text)?;
+    can_be_host(&parsed.host)?;
+    if needs_port { parsed.needed_port(text).map(drop) } else { Ok(()) }
+}
+
+/// Checks that this is an address, or a name that a resolver may know.
+fn can_be_host(host: &str) -> Result<(), String> {
+    // After a `%` stands the name of an interface, which may exist on another machine only.
+    let is_plain = !host.is_empty() && !host.contains('%');
+    let answer = is_plain.then(|| resolve::without_asking(host, 0)).flatten();
+    answer.transpose().map(drop)
+}
+
+/// Address at which other machines reach the RPC port, as far as that can be known without a name lookup.
+fn open_rpc(file: &File) -> Option<String> {
+    let text = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
+    warnings::is_open(&text).then_some(text)
+}

@@ -1,0 +1,150 @@
+//! Warnings about settings that are allowed but may surprise (agent.md 20.2, 20.5).
+//!
+//! Every warning is one line in the log. `validate` shows it with the key of its setting. No warning changes what the
+//! agent does.
+
+use crate::fs::files;
+use crate::net::address::HostPort;
+use crate::net::listener::UNIX;
+use std::net::IpAddr;
+use std::path::Path;
+use villein_agent::config::File;
+use villein_agent::config::decode::Problem;
+use villein_agent::config::table::Slot;
+use villein_core::text::Text;
+use villein_core::{character, limits};
+
+/// Warning about a file with a key or a token.
+const EXPOSED: &str = "every user of this host may read the file, and with it control the cluster: chmod o-r";
+
+/// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
+pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Problem> {
+    let mut warnings = Vec::new();
+    let mut warn = |key: &str, reason| warnings.push(about(key, reason));
+    if let Some(why) = name_trouble(name) {
+        warn("node_name", format!("the node name {why}; other programs may trip over it"));
+    }
+    if let Some(shown) = open_rpc.filter(|_| file.rpc_auth.is_none()) {
+        let why = "anybody who reaches this address controls this agent";
+        warn("rpc_addr", format!("RPC listens on '{shown}' without rpc_auth: {why}"));
+    }
+    let has_token = file.rpc_auth.is_some() || file.http_read_token.is_some();
+    if let Some(shown) = file.http_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token) {
+        let why =
+            "without a token other hosts see nothing but whether this agent is ready: set http_read_token";
+        warn("http_addr", format!("HTTP listens on '{shown}': {why}"));
+    }
+    let encrypts = file.encrypt_key.is_some() || file.keyring_file.is_some();
+    let verified = [
+        ("gossip_verify_outgoing", file.gossip_verify_outgoing, "this agent sends in plain text"),
+        ("gossip_verify_incoming", file.gossip_verify_incoming, "this agent accepts plain text"),
+    ];
+    for (setting, verified, effect) in verified {
+        if encrypts && verified == Some(false) {
+            warn(setting, format!("{setting} is false: {effect} although it has keys"));
+        }
+    }
+    warnings
+}
+
+/// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
+pub(crate) fn of_machine(file: &File) -> Vec<Problem> {
+    let kept = [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
+    let kept = kept.into_iter().filter_map(|(key, what, path)| {
+        let why = path.as_deref().and_then(|path| files::check_savable(path).err())?;
+        Some(about(key, format!("the {what} file cannot be written: {why}")))
+    });
+    let exposed = file.keyring_file.as_deref().filter(|path| files::is_for_everybody(path));
+    let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
+    let unreachable = crate::net::bind_plan::doubts(file).map(|(key, why)| about(key, why));
+    kept.chain(exposed).chain(unreachable).collect()
+}
+
+/// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
+/// may read.
+pub fn exposed(path: &Path, file: &File) -> Option<Problem> {
+    let mut file = file.clone();
+    let is_secret = |slot: Slot<'_>| matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty());
+    let key = file.slots().find_map(|(setting, slot)| is_secret(slot).then_some(setting.key))?;
+    files::is_for_everybody(path).then(|| about(key, EXPOSED.to_owned()))
+}
+
+/// Whether other machines reach an address for clients, as far as that can be known without a name lookup.
+pub(super) fn is_open(text: &str) -> bool {
+    let is_other = |host: String| host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
+    !text.starts_with(UNIX) && HostPort::parse(text).is_ok_and(|parsed| is_other(parsed.host))
+}
+
+fn about(key: &str, reason: String) -> Problem {
+    Problem { key: key.to_owned(), reason, ..Problem::default() }
+}
+
+fn name_trouble(name: &[u8]) -> Option<&'static str> {
+    let Ok(text) = str::from_utf8(name) else { return Some("is not UTF-8") };
+    // White space at the ends of the name gets its own warning where the name is read.
+    let has = |odd: fn(char) -> bool| character::trimmed(text).chars().any(odd);
+    if has(char::is_control) {
+        Some("contains control characters")
+    } else if has(char::is_whitespace) {
+        Some("contains white space")
+    } else if has(|character| matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')) {
+        Some("contains characters that cannot be seen")
+    } else if has(|character| !character.is_ascii() && character::plain(character) == Some('"')) {
+        Some("contains typographic quotes")
+    } else if has(|character| matches!(character, '/' | '|')) {
+        Some("contains '/' or '|'")
+    } else if name.len() > limits::PLAIN_NAME {
+        Some("is longer than 128 bytes, which strict members refuse")
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reasons(warnings: Vec<Problem>) -> Vec<String> {
+        warnings.into_iter().map(|warning| warning.reason).collect()
+    }
+
+    #[test]
+    fn keys_that_are_not_insisted_on() {
+        let open = File {
+            gossip_verify_outgoing: Some(false),
+            gossip_verify_incoming: Some(false),
+            ..File::default()
+        };
+        let about = |file: &File| reasons(of_node(file, &Text::from("a"), None));
+        assert_eq!(about(&open), [""; 0], "without keys there is nothing to insist on");
+        let keyed = File { encrypt_key: Some("key".into()), ..open };
+        let wanted = [
+            "gossip_verify_outgoing is false: this agent sends in plain text although it has keys",
+            "gossip_verify_incoming is false: this agent accepts plain text although it has keys",
+        ];
+        assert_eq!(about(&keyed), wanted);
+    }
+
+    #[test]
+    fn names_that_cause_trouble() {
+        let long = "x".repeat(200);
+        let cases: [(&[u8], bool); 13] = [
+            (b"alpha-1.example", false),
+            ("ünï".as_bytes(), false),
+            (b"-x", false),
+            (b"quote'd", false),
+            (b"with space", true),
+            ("with\u{3000}space".as_bytes(), true),
+            ("web\u{feff}-1".as_bytes(), true),
+            ("“web-1”".as_bytes(), true),
+            (b"new\nline", true),
+            (b"a/b", true),
+            (b"a|b", true),
+            (b"\xff", true),
+            (long.as_bytes(), true),
+        ];
+        for (name, expected) in cases {
+            assert_eq!(name_trouble(name).is_some(), expected, "{}", String::from_utf8_lossy(name));
+        }
+    }
+}

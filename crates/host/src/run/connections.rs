@@ -1,0 +1,359 @@
+//! TCP connections on any event loop. Each has one task with two halves: one reads into the inbox, the other writes the
+//! driver's bytes.
+//!
+//! Invariants: the driver can no longer reach a connection that it has closed or aborted. The work that is left for a
+//! closed one (to deliver the last bytes, and to wait until the peer has taken them) is limited by
+//! [`limits::CLOSE_LINGER`], and ends early when a new connection needs the place. A reader has at most one piece of
+//! bytes in the inbox.
+
+use crate::event_loop::EventLoop;
+use crate::inbox::{ConnArrival, Pipe, Sender};
+use crate::limits;
+use crate::port::Port;
+use async_channel::{Receiver, RecvError, Sender as Bytes};
+use async_executor::{LocalExecutor, Task};
+use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, future};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::future::Future;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use villein_agent::io::Conn;
+use villein_rpc::system::os_words;
+
+/// All connections that the driver can reach, on one event loop.
+pub(crate) struct Links<L: EventLoop> {
+    executor: Rc<LocalExecutor<'static>>,
+    inbox: Sender,
+    pub(crate) open: RefCell<BTreeMap<Conn, Link<L::Stream>>>,
+    /// Tasks of connections that are closed and may still deliver bytes, oldest first, by the port that accepted them;
+    /// the key is `None` for dialled connections.
+    lingering: RefCell<BTreeMap<Option<Port>, VecDeque<Task<()>>>>,
+    pub(crate) unwritten: Rc<Unwritten>,
+}
+
+pub(crate) struct Link<S> {
+    /// Stream of the connection, once it is established.
+    stream: Rc<OnceCell<Shared<S>>>,
+    /// Bytes that could not be written at once.
+    waiting: Bytes<Waiting>,
+    share: Rc<Share>,
+    /// Dropping it tells the task that the driver has closed the connection.
+    _closed: Bytes<Infallible>,
+    task: Task<()>,
+}
+
+/// Next work for the writing half of a connection's task.
+enum Waiting {
+    Bytes(Vec<u8>),
+    /// Report that all earlier bytes are written.
+    Drain,
+}
+
+/// Stream that the driver and both halves of the connection's task use.
+struct Shared<S> {
+    stream: Rc<RefCell<S>>,
+    /// Error of a write by the driver. The system reports the end of a broken connection only once, and later reads look
+    /// like an orderly end.
+    lost: Rc<RefCell<Option<io::Error>>>,
+}
+
+impl<S> Shared<S> {
+    fn new(stream: S) -> Shared<S> {
+        Shared { stream: Rc::new(RefCell::new(stream)), lost: Rc::default() }
+    }
+}
+
+impl<S> Clone for Shared<S> {
+    fn clone(&self) -> Shared<S> {
+        Shared { stream: self.stream.clone(), lost: self.lost.clone() }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Shared<S> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        match Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, buffer) {
+            Poll::Ready(Ok(0)) => Poll::Ready(self.lost.take().map_or(Ok(0), Err)),
+            read => read,
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Shared<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_flush(cx)
+    }
+
+    fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.stream.borrow_mut()).poll_close(cx)
+    }
+}
+
+/// Limited number of accepted connections that exist at the same time.
+pub(crate) struct Places {
+    pub(crate) taken: Rc<()>,
+    limit: usize,
+}
+
+impl Places {
+    pub(crate) fn new(limit: usize) -> Places {
+        Places { taken: Rc::new(()), limit }
+    }
+
+    /// Takes a place, which is free again when the returned value is dropped. `None` if all are taken.
+    pub(crate) fn take(&self) -> Option<Rc<()>> {
+        (Rc::strong_count(&self.taken) <= self.limit).then(|| self.taken.clone())
+    }
+}
+
+/// Number of bytes that wait to be written, on all connections together.
+pub(crate) struct Unwritten {
+    pub(crate) bytes: Cell<usize>,
+    is_zero: (Bytes<()>, Receiver<()>),
+}
+
+/// Number of waiting bytes of one connection, which the driver and the task share. When the connection is gone, they no
+/// longer count.
+struct Share {
+    bytes: Cell<usize>,
+    all: Rc<Unwritten>,
+}
+
+impl Share {
+    fn add(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get() + bytes);
+        self.all.bytes.set(self.all.bytes.get() + bytes);
+    }
+
+    fn subtract(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get() - bytes);
+        self.all.bytes.set(self.all.bytes.get() - bytes);
+        if self.all.bytes.get() == 0 {
+            // If the channel is full, a signal is there already, and one is enough.
+            let _ = self.all.is_zero.0.try_send(());
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.subtract(self.bytes.get());
+    }
+}
+
+impl<L: EventLoop> Links<L> {
+    pub(crate) fn new(executor: Rc<LocalExecutor<'static>>, inbox: Sender) -> Links<L> {
+        let unwritten = Rc::new(Unwritten { bytes: Cell::new(0), is_zero: async_channel::bounded(1) });
+        Links { executor, inbox, open: RefCell::default(), lingering: RefCell::default(), unwritten }
+    }
+
+    /// Takes a place for a connection accepted on `port`. If none is free, connections that are closed and still
+    /// deliver bytes are dropped, oldest first.
+    pub(crate) async fn place(&self, port: Port, places: &Places) -> Option<Rc<()>> {
+        loop {
+            if let Some(place) = places.take() {
+                return Some(place);
+            }
+            let oldest = self.lingering.borrow_mut().get_mut(&Some(port)).and_then(VecDeque::pop_front);
+            oldest?.cancel().await;
+        }
+    }
+
+    /// Serves the stream that `opening` returns, and keeps the second value for as long as the connection exists.
+    pub(crate) fn open<K: 'static>(
+        &self,
+        conn: Conn,
+        opening: impl Future<Output = io::Result<(L::Stream, K)>> + 'static,
+    ) {
+        let (waiting, to_write) = async_channel::unbounded();
+        let (closed, closing) = async_channel::bounded(1);
+        let share = Rc::new(Share { bytes: Cell::new(0), all: self.unwritten.clone() });
+        let (inbox, share_of_task) = (self.inbox.clone(), share.clone());
+        let there = Rc::<OnceCell<_>>::default();
+        let is_there = there.clone();
+        let task = self.executor.spawn(async move {
+            let talk = async {
+                let (stream, _kept) = opening.await?;
+                // Requests and answers are small, and the peer waits for them. If the system refuses the option, they
+                // are only slower.
+                let _ = L::set_nodelay(&stream);
+                let stream = is_there.get_or_init(|| Shared::new(stream));
+                let reading = read(stream.clone(), &closing, inbox.pipe(conn));
+                let writing = write(conn, stream.clone(), &to_write, &share_of_task, &inbox);
+                future::try_zip(reading, writing).await
+            };
+            let said = async {
+                if let Err(error) = talk.await {
+                    let _ = inbox.conn(conn, ConnArrival::Failed(os_words(&error))).await;
+                }
+            };
+            let too_late = async {
+                let Err(RecvError) = closing.recv().await;
+                L::sleep(limits::CLOSE_LINGER).await;
+            };
+            future::or(said, too_late).await;
+        });
+        self.open.borrow_mut().insert(conn, Link { stream: there, waiting, share, _closed: closed, task });
+    }
+
+    pub(crate) fn connect(&self, conn: Conn, to: SocketAddr) {
+        let inbox = self.inbox.clone();
+        self.open(conn, async move {
+            let stream = L::connect(to).await?;
+            let _ = inbox.conn(conn, ConnArrival::Connected).await;
+            Ok((stream, ()))
+        });
+    }
+
+    /// Writes these bytes after all earlier ones.
+    pub(crate) fn write(&self, conn: Conn, mut bytes: &[u8]) {
+        let mut open = self.open.borrow_mut();
+        let Some(link) = open.get_mut(&conn) else { return };
+        if link.share.bytes.get() == 0
+            && let Some(stream) = link.stream.get()
+        {
+            let written = L::write_now(&mut stream.stream.borrow_mut(), bytes).unwrap_or_else(|error| {
+                // The task reports it, because it may still have something to read.
+                *stream.lost.borrow_mut() = Some(error);
+                0
+            });
+            bytes = &bytes[written..];
+            if bytes.is_empty() {
+                return;
+            }
+        }
+        if link.share.bytes.get() + bytes.len() > limits::WRITE_BUFFER {
+            let inbox = self.inbox.clone();
+            link.task = self.executor.spawn(async move {
+                let why = "too much is waiting to be written".to_owned();
+                let _ = inbox.conn(conn, ConnArrival::Failed(why)).await;
+            });
+            return;
+        }
+        link.share.add(bytes.len());
+        // If the task has ended, it has told the driver, which has not handled that arrival yet.
+        let _ = link.waiting.try_send(Waiting::Bytes(bytes.to_vec()));
+    }
+
+    /// Whether all written bytes have left already. If not, [`ConnArrival::Drained`] follows.
+    pub(crate) fn drain(&self, conn: Conn) -> bool {
+        let open = self.open.borrow();
+        let Some(link) = open.get(&conn) else { return false };
+        let has_left = link.share.bytes.get() == 0;
+        if !has_left {
+            let _ = link.waiting.try_send(Waiting::Drain);
+        }
+        has_left
+    }
+
+    pub(crate) fn close(&self, conn: Conn) {
+        // The sender of the waiting bytes is dropped here, which ends the writing half.
+        let Some(Link { task, .. }) = self.open.borrow_mut().remove(&conn) else { return };
+        let port = port(conn);
+        let mut lingering = self.lingering.borrow_mut();
+        let lingering = lingering.entry(port).or_default();
+        lingering.retain(|task| !task.is_finished());
+        if port.is_none() && lingering.len() >= limits::DIALED_LINGERING {
+            lingering.pop_front();
+        }
+        lingering.push_back(task);
+    }
+
+    pub(crate) fn abort(&self, conn: Conn) {
+        self.open.borrow_mut().remove(&conn);
+    }
+
+    /// Waits until all bytes are written, for [`limits::EXIT_LINGER`] at most.
+    pub(crate) async fn flush(&self) {
+        let written = async {
+            while self.unwritten.bytes.get() > 0 && self.unwritten.is_zero.1.recv().await.is_ok() {}
+        };
+        let too_late = async {
+            L::sleep(limits::EXIT_LINGER).await;
+        };
+        future::or(written, too_late).await;
+    }
+}
+
+/// Port that accepted a connection; `None` for a dialled one.
+fn port(conn: Conn) -> Option<Port> {
+    match conn {
+        Conn::Gossip(id) if id.is_dialed() => None,
+        Conn::Gossip(_) => Some(Port::Gossip),
+        Conn::Rpc(_) => Some(Port::Rpc),
+        Conn::Dns(_) => Some(Port::Dns),
+        Conn::Http(_) => Some(Port::Http),
+    }
+}
+
+async fn read(
+    mut stream: impl AsyncRead + Unpin,
+    closing: &Receiver<Infallible>,
+    inbox: Pipe,
+) -> io::Result<()> {
+    let mut chunk = vec![0; limits::READ];
+    let mut discarded = 0;
+    loop {
+        let length = stream.read(&mut chunk).await?;
+        if length == 0 {
+            // This fails only when the driver is gone, and then the arrival is not needed.
+            let _ = inbox.end().await;
+            return Ok(());
+        }
+        if closing.is_closed() {
+            discarded += length;
+            if discarded > limits::CLOSE_DISCARD {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+            future::yield_now().await;
+            continue;
+        }
+        if inbox.data(&chunk[..length]).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+async fn write(
+    conn: Conn,
+    mut stream: impl AsyncWrite + Unpin,
+    to_write: &Receiver<Waiting>,
+    share: &Share,
+    inbox: &Sender,
+) -> io::Result<()> {
+    while let Ok(next) = to_write.recv().await {
+        match next {
+            Waiting::Bytes(bytes) => {
+                stream.write_all(&bytes).await?;
+                share.subtract(bytes.len());
+            }
+            Waiting::Drain => {
+                let _ = inbox.conn(conn, ConnArrival::Drained).await;
+            }
+        }
+    }
+    // The peer can read all bytes before it sees the end of the connection.
+    stream.close().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_are_bounded_and_come_back() {
+        let places = Places::new(2);
+        let (first, second) = (places.take(), places.take());
+        assert!(first.is_some() && second.is_some() && places.take().is_none());
+        drop(first);
+        assert!(places.take().is_some());
+    }
+}

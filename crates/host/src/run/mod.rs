@@ -1,0 +1,9 @@
+//! Starts an agent from its settings, and runs it on an event loop.
+
+pub(crate) mod address_watch;
+pub mod boot;
+pub(crate) mod connections;
+mod process_env;
+mod rebind;
+pub mod serve;
+pub mod start;

@@ -1,0 +1,208 @@
+//! Surroundings of the agent's process: the folder for files that last until the next boot, and what ends with it.
+//!
+//! The run folder is the one of the setting `run_dir`, the first one that systemd has made for the service, or
+//! [`RUN_DIR`]. Agents of one machine may share it, so each has names of its own there. Invariant: nobody but root and
+//! the user of this process can write into the folder; otherwise it is not used.
+
+use crate::fs::files::said;
+use crate::os::process;
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, Uid, access};
+use std::ffi::{OsStr, OsString};
+use std::fmt::Write as _;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use villein_agent::config::File;
+use villein_agent::io::{Service, Surroundings};
+use villein_core::text::Text;
+use xxhash_rust::xxh64::xxh64;
+
+/// Folder where neither the settings nor systemd name one.
+const RUN_DIR: &str = "/run/villein";
+
+/// Variable with the folders that systemd has made for a service.
+const RUN_DIRS: &str = "RUNTIME_DIRECTORY";
+
+/// Longest part of a node's name in the names of its files.
+const NAME: usize = 40;
+
+/// Programs that are the first process of a container only to start another one. They end with it.
+const CARRIERS: [&str; 5] = ["tini", "docker-init", "podman-init", "catatonit", "dumb-init"];
+
+/// Finds out the surroundings of this process, which runs the agent `name` with these settings. The text warns if there
+/// can be no files in the run folder.
+pub(crate) fn find(file: &File, name: &Text) -> (Surroundings, Option<String>) {
+    let (run_files, warning) = match run_files(file, name) {
+        Ok(files) => (files, None),
+        Err(why) => {
+            let warning = format!("a restart of this agent will move its duties: {why} (see run_dir)");
+            (Text::default(), Some(warning))
+        }
+    };
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let runs_systemd = Path::new("/run/systemd/system").is_dir();
+    let surroundings = Surroundings {
+        boot: process::boot().unwrap_or_default(),
+        run_files,
+        service: runs_systemd.then(|| service_of(&groups)).flatten(),
+        is_first: is_first(),
+    };
+    (surroundings, warning)
+}
+
+/// Beginning of the paths of this agent's files in the run folder; empty if it has none. Only voters and duties need them.
+fn run_files(file: &File, name: &Text) -> Result<Text, String> {
+    if file.lease_voters.is_empty() {
+        return Ok(Text::default());
+    }
+    let folder = run_folder(file);
+    open(&folder)?;
+    Ok(folder.join(own_name(file, name)).into_os_string().into_vec().into())
+}
+
+/// The run folder. It need not exist.
+fn run_folder(file: &File) -> PathBuf {
+    let made = || {
+        let folders = std::env::var_os(RUN_DIRS)?;
+        std::env::split_paths(&folders).next().filter(|folder| folder.is_absolute())
+    };
+    file.run_dir.clone().or_else(made).unwrap_or_else(|| RUN_DIR.into())
+}
+
+/// Makes the run folder if it is missing, and checks it. `Err` is for instance `open PATH: permission denied`.
+fn open(folder: &Path) -> Result<(), String> {
+    let refused = |error: &io::Error| said("open", folder, error);
+    match DirBuilder::new().mode(0o755).create(folder) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(refused(&error)),
+        _ => {}
+    }
+    let found = fs::metadata(folder).map_err(|error| refused(&error))?;
+    if !found.is_dir() {
+        return Err(refused(&Errno::ENOTDIR.into()));
+    }
+    let is_ours = [0, Uid::effective().as_raw()].contains(&found.uid());
+    if !is_ours || found.permissions().mode() & 0o022 != 0 {
+        return Err(format!("open {}: others can write into it", folder.display()));
+    }
+    access(folder, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| refused(&errno.into()))
+}
+
+/// Beginning of the names of this agent's files. The next agent with the same settings has the same one, and no other
+/// agent of this machine: those in other network namespaces may have the same names and addresses.
+fn own_name(file: &File, name: &Text) -> OsString {
+    let path = |path: &Option<PathBuf>| {
+        let path = path.as_ref().and_then(|path| std::path::absolute(path).ok()).unwrap_or_default();
+        path.into_os_string().into_vec()
+    };
+    let text = |text: &Option<Text>| text.as_deref().unwrap_or_default().to_vec();
+    let network = fs::read_link("/proc/self/ns/net").unwrap_or_default().into_os_string().into_vec();
+    let parts = [
+        name.to_vec(),
+        text(&file.bind),
+        text(&file.interface),
+        text(&file.rpc_addr),
+        path(&file.rpc_socket),
+        path(&file.snapshot_path),
+        network,
+    ];
+    let hash = parts.iter().fold(0, |hash, part| xxh64(part, hash));
+    let mut own = String::new();
+    for byte in name.iter().copied() {
+        let is_plain =
+            byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || byte == b'.' && !own.is_empty();
+        if own.len() >= NAME {
+            break;
+        } else if is_plain {
+            own.push(char::from(byte));
+        } else {
+            write!(own, "%{byte:02X}").expect("a String takes any text");
+        }
+    }
+    OsStr::from_bytes(format!("{own}-{hash:016x}").as_bytes()).to_owned()
+}
+
+/// Service of systemd to which these control groups belong, as `/proc/self/cgroup` lists them.
+fn service_of(groups: &str) -> Option<Service> {
+    // Lines are `NUMBER:CONTROLLERS:PATH`. With version 1, systemd has a hierarchy of its own.
+    let path = |controllers: &str| {
+        let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+        lines.find(|(known, path)| *known == controllers && *path != "/").map(|(_, path)| path)
+    };
+    let kind = |part: &str| part.rsplit_once('.').map(|(_, kind)| kind.to_owned()).unwrap_or_default();
+    let mut parts = path("name=systemd").or_else(|| path(""))?.split('/').rev();
+    let unit = parts.find(|part| ["service", "scope"].contains(&&*kind(part)))?;
+    let is_of_user = parts.any(|part| part.starts_with("user@") && kind(part) == "service");
+    // Nobody restarts a scope, such as the session of somebody who has logged in.
+    (kind(unit) == "service").then(|| Service { unit: unit.to_owned(), is_of_user })
+}
+
+/// Whether the end of this process ends all others: it is the first one, or the only child of one that carries it.
+fn is_first() -> bool {
+    let carrier = || fs::read_to_string("/proc/1/comm").unwrap_or_default();
+    std::process::id() == 1
+        || std::os::unix::process::parent_id() == 1 && CARRIERS.contains(&carrier().trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::Folder;
+
+    #[test]
+    fn a_service_is_known_by_its_control_group() {
+        let named = |unit: &str, is_of_user| Some(Service { unit: unit.to_owned(), is_of_user });
+        let session = "/user.slice/user-1000.slice/user@1000.service";
+        let cases = [
+            ("0::/system.slice/villein.service\n".to_owned(), named("villein.service", false)),
+            (
+                "9:name=systemd:/system.slice/villein.service\n8:pids:/\n0::/\n".to_owned(),
+                named("villein.service", false),
+            ),
+            (
+                "0::/system.slice/system-villein.slice/villein@a.service/sub\n".to_owned(),
+                named("villein@a.service", false),
+            ),
+            (format!("0::{session}/app.slice/villein.service\n"), named("villein.service", true)),
+            ("0::/user.slice/user-0.slice/session-3.scope\n".to_owned(), None),
+            (format!("0::{session}/app.slice/run-7.scope\n"), None),
+            ("0::/system.slice/docker-0f3a.scope\n".to_owned(), None),
+            ("0::/\n".to_owned(), None),
+            (String::new(), None),
+        ];
+        for (groups, expected) in cases {
+            assert_eq!(service_of(&groups), expected, "{groups}");
+        }
+    }
+
+    #[test]
+    fn no_two_agents_have_the_same_files() {
+        let name = |file: File, name: &str| own_name(&file, &name.into()).into_string().expect("it is plain");
+        let plain = name(File::default(), "web1");
+        assert!(plain.starts_with("web1-") && plain.len() == 21, "{plain}");
+        assert_eq!(name(File::default(), "web1"), plain);
+        let others = [
+            name(File::default(), "web2"),
+            name(File { bind: Some("127.0.0.2".into()), ..File::default() }, "web1"),
+            name(File { rpc_addr: Some("127.0.0.2:7373".into()), ..File::default() }, "web1"),
+            name(File { snapshot_path: Some("s".into()), ..File::default() }, "web1"),
+        ];
+        assert!(others.iter().all(|other| *other != plain), "{others:?}");
+        assert!(name(File::default(), "../a b").starts_with("%2E.%2Fa%20b-"));
+        assert!(name(File::default(), &"ü".repeat(300)).len() < 80);
+    }
+
+    #[test]
+    fn only_a_folder_that_is_ours_is_used() {
+        let folder = Folder::new();
+        let (new, file) = (folder.at("new"), folder.at("file"));
+        assert_eq!((open(&new), open(&new)), (Ok(()), Ok(())), "it is made once");
+        fs::set_permissions(&new, fs::Permissions::from_mode(0o777)).expect("it is ours");
+        assert!(open(&new).is_err_and(|why| why.ends_with("others can write into it")));
+        fs::write(&file, "").expect("the folder can be written");
+        assert_eq!(open(&file), Err(format!("open {}: not a directory", file.display())));
+        assert!(open(&folder.at("none/new")).is_err());
+    }
+}

@@ -1,0 +1,84 @@
+//! Sockets that an agent gets while it runs: ports for HTTP and DNS that were taken at its start, and those for gossip at a
+//! new private address.
+//!
+//! They are opened on a thread and handed to the driver. Invariant: the agent hears of a socket after the driver has it.
+
+use crate::inbox::{Arrival, Sender};
+use crate::limits;
+use crate::net::bind::{self, Listeners};
+use crate::net::sockets::Sockets;
+use crate::port::Port;
+use std::io;
+use std::sync::mpsc;
+use std::thread;
+use villein_agent::io::Socket;
+
+/// Way to the driver.
+#[derive(Clone, Debug)]
+pub(crate) struct Late {
+    pub(crate) sockets: mpsc::Sender<Sockets>,
+    pub(crate) inbox: Sender,
+}
+
+/// An address for HTTP or DNS that another program has.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    pub(crate) port: Port,
+    pub(crate) addr: String,
+    /// The message for the operator.
+    pub(crate) why: String,
+}
+
+impl Taken {
+    /// `Err` is `why` again, if it is another reason than a port that is in use. That one would not go away by itself.
+    pub(crate) fn of(port: Port, addr: &str, why: String) -> Result<Taken, String> {
+        let is_taken =
+            why.contains("address already in use") && !addr.starts_with(crate::net::listener::UNIX);
+        if is_taken { Ok(Taken { port, addr: addr.to_owned(), why }) } else { Err(why) }
+    }
+
+    fn open(&self) -> Option<Sockets> {
+        let mut sockets = none();
+        if self.port == Port::Dns {
+            sockets.answer_dns(bind::dns(&self.addr).ok()?.0);
+        } else {
+            sockets.answer_http(vec![bind::clients(&self.addr).ok()?.listener]);
+        }
+        Some(sockets)
+    }
+}
+
+fn none() -> Sockets {
+    Sockets { udp: Vec::new(), tcp: Vec::new(), memberships: Vec::new() }
+}
+
+impl Late {
+    /// Hands over the sockets that replace those for gossip. The arrival that tells the agent must follow.
+    pub(crate) fn gossip_on(&self, Listeners { udp, tcp, .. }: Listeners) {
+        let sockets =
+            Sockets { udp: vec![(Socket::Gossip, udp)], tcp: vec![(Port::Gossip, tcp.into())], ..none() };
+        // This fails only when the agent has ended.
+        let _ = self.sockets.send(sockets);
+    }
+
+    /// Tells the agent of a port that is taken, and tries it until it is free.
+    pub(crate) fn wait_for(self, taken: Taken) -> io::Result<()> {
+        let wait = move || {
+            let tell = |is_open, line| {
+                self.inbox.put_blocking(Arrival::Listening { addr: taken.addr.clone(), is_open, line }).ok()
+            };
+            tell(false, format!("{}; the agent runs without it, and tries again", taken.why))?;
+            let sockets = loop {
+                thread::sleep(limits::PORT_RETRY);
+                if let Some(sockets) = taken.open() {
+                    break sockets;
+                }
+            };
+            self.sockets.send(sockets).ok()?;
+            let what = if taken.port == Port::Dns { "DNS" } else { "HTTP" };
+            tell(true, format!("{what} is answered on {} now", taken.addr))
+        };
+        // The address may be a name, and the system's resolver needs a stack of the usual size.
+        thread::Builder::new().name("port".to_owned()).spawn(wait).map(drop)
+    }
+}

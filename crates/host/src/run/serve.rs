@@ -1,0 +1,300 @@
+//! Runs an agent on an event loop. This is the part that is the same for every event loop.
+//!
+//! One task reads each UDP socket, one accepts on each listening socket, and one serves each connection
+//! ([`links`](crate::run::connections)). They fill the inbox. The main task gives the driver its turns, and waits only for the
+//! inbox or the deadline. Nothing is decided here.
+//!
+//! Invariant: the only waits that are ever cancelled are those for the inbox, for a timer and for the readiness of a
+//! socket, so a cancelled wait loses no bytes.
+
+pub use crate::event_loop::{EventLoop, Watched};
+
+use crate::driver::{Driver, Net, Turn};
+use crate::inbox::{Arrival, ConnArrival, Sender};
+use crate::limits;
+use crate::net::datagrams::Datagrams;
+use crate::net::listener::Listener;
+use crate::net::multicast::Membership;
+use crate::net::peer_uid::Callers;
+use crate::net::sockets::Sockets;
+use crate::port::Port;
+use crate::run::boot::{Boot, Route};
+use crate::run::connections::{Links, Places};
+use async_executor::{LocalExecutor, Task};
+use futures_lite::future;
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::{AsRawFd, RawFd};
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::time::Instant;
+use villein_agent::io::{Conn, Socket};
+use villein_core::mdns::Via;
+use villein_rpc::system::os_words;
+
+/// Datagrams read, or connections accepted, in a row from one socket before other tasks run.
+const IN_A_ROW: usize = 64;
+
+/// Runs an agent until it ends, and returns its exit status. `Err` if the event loop cannot watch the sockets.
+pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
+    let Boot { driver, inbox, sockets } = boot;
+    let executor = Rc::new(LocalExecutor::new());
+    let links = Rc::new(Links::new(executor.clone(), inbox.clone()));
+    let mut verbs = Verbs::<L> {
+        executor: Rc::downgrade(&executor),
+        inbox,
+        accepted: Rc::default(),
+        readers: Vec::new(),
+        udp: Vec::new(),
+        memberships: Vec::new(),
+        links,
+    };
+    verbs.listen(sockets)?;
+    // As a task of its own, it runs in the same pass as the tasks that wake it.
+    let driving = executor.spawn(async move { drive(driver, &mut verbs).await });
+    Ok(executor.run(driving).await)
+}
+
+async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Verbs<L>) -> u8 {
+    let mut alarm = Alarm::default();
+    loop {
+        if let Turn::Exit(status) = driver.turn(verbs) {
+            // A client that hears that the leave is complete may start another agent at once, with the same addresses
+            // and files. So these are free before clients are told.
+            verbs.close_sockets().await;
+            driver.release();
+            driver.dismiss_clients(verbs);
+            verbs.links.flush().await;
+            driver.finish();
+            return status;
+        }
+        if driver.was_long() {
+            L::sleep(limits::TURN_PAUSE).await;
+        }
+        if driver.is_ready() {
+            // Lets the tasks that read and write run too.
+            future::yield_now().await;
+            continue;
+        }
+        match driver.deadline() {
+            Some(deadline) => future::or(driver.ready(), alarm.at::<L>(deadline)).await,
+            None => driver.ready().await,
+        }
+    }
+}
+
+/// Timer of the deadline. It is kept from turn to turn, because most turns do not move the deadline and a new timer
+/// costs time.
+#[derive(Default)]
+struct Alarm(Option<(Instant, Pin<Box<dyn Future<Output = ()>>>)>);
+
+impl Alarm {
+    /// Waits until `then`. The future may be dropped at any time.
+    async fn at<L: EventLoop>(&mut self, then: Instant) {
+        let (_, timer) = match self.0.take_if(|(time, _)| *time == then) {
+            Some(kept) => self.0.insert(kept),
+            None => self.0.insert((then, Box::pin(L::sleep_until(then)))),
+        };
+        timer.await;
+        self.0 = None;
+    }
+}
+
+async fn read_datagrams<L: EventLoop>(role: Socket, socket: Rc<Datagrams>, watch: L::Watch, inbox: Sender) {
+    let mut buffer = vec![0; limits::DATAGRAM];
+    // Set while the socket was worth a look, and nothing has been read since.
+    let mut is_woken = false;
+    loop {
+        for _ in 0..IN_A_ROW {
+            let error = match socket.receive(&mut buffer) {
+                Ok((length, from)) => {
+                    is_woken = false;
+                    inbox.datagram(role, from, &buffer[..length]);
+                    continue;
+                }
+                Err(error) => {
+                    let is_empty = error.kind() == io::ErrorKind::WouldBlock;
+                    if (is_woken || !is_empty) && take_errors(&socket, &inbox) {
+                        continue;
+                    }
+                    is_woken = is_empty;
+                    if is_empty { L::readable(&watch).await.err() } else { Some(error) }
+                }
+            };
+            // An earlier datagram failed, or memory is short. The socket still works, so reading goes on after a pause.
+            if error.is_some() {
+                L::sleep(limits::ACCEPT_BACKOFF.0).await;
+            }
+        }
+        future::yield_now().await;
+    }
+}
+
+/// Takes the errors that were reported for earlier datagrams. Returns whether there were any.
+fn take_errors(socket: &Datagrams, inbox: &Sender) -> bool {
+    let mut errors = std::iter::from_fn(|| socket.next_error().ok()).take(IN_A_ROW).peekable();
+    let are_there = errors.peek().is_some();
+    errors.flatten().for_each(|by| inbox.refused(by));
+    are_there
+}
+
+async fn accept<L: EventLoop>(
+    port: Port,
+    (listener, watch): (Rc<Listener>, L::Watch),
+    numbers: impl Iterator<Item = u64>,
+    links: Weak<Links<L>>,
+    inbox: Sender,
+) {
+    let (shortest, longest) = limits::ACCEPT_BACKOFF;
+    let mut pause = shortest;
+    let places = Places::new(match port {
+        Port::Gossip => limits::GOSSIP_CONNECTIONS,
+        Port::Rpc => limits::RPC_CONNECTIONS,
+        Port::Dns => limits::DNS_CONNECTIONS,
+        Port::Http => limits::HTTP_CONNECTIONS,
+    });
+    let callers = (port == Port::Rpc).then(Callers::new);
+    for number in numbers {
+        let (stream, from) = loop {
+            match accept_one::<L>(&listener, &watch).await {
+                Ok(accepted) => break accepted,
+                Err(error) => {
+                    let _ = inbox.put(Arrival::AcceptFailed { port, why: os_words(&error) }).await;
+                    L::sleep(pause).await;
+                    pause = (pause * 2).min(longest);
+                }
+            }
+        };
+        pause = shortest;
+        // The kernel knows the user of a client only while the client is there, so this comes first.
+        let arrival = match &callers {
+            Some(callers) => ConnArrival::Client { from, caller: callers.of(&stream, from) },
+            None => ConnArrival::Accepted { from },
+        };
+        // Lets other tasks run, among them those of connections that the agent has closed.
+        future::yield_now().await;
+        let (links, place) = loop {
+            let Some(links) = links.upgrade() else { return };
+            if let Some(place) = links.place(port, &places).await {
+                break (links, place);
+            }
+            drop(links);
+            // All places are taken by open connections. The agent closes one for each new connection that it hears of,
+            // so a place becomes free soon.
+            L::sleep(shortest).await;
+        };
+        let (conn, inbox) = (port.accepted(number), inbox.clone());
+        links.open(conn, async move {
+            // This fails only when the driver is gone, and then the arrival is not needed.
+            let _ = inbox.conn(conn, arrival).await;
+            Ok((L::stream(stream)?, place))
+        });
+    }
+}
+
+async fn accept_one<L: EventLoop>(
+    listener: &Listener,
+    watch: &L::Watch,
+) -> io::Result<(TcpStream, SocketAddr)> {
+    loop {
+        match listener.accept() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => L::readable(watch).await?,
+            accepted => return accepted,
+        }
+    }
+}
+
+/// Task that reads a socket on one of the agent's addresses.
+struct Reader {
+    task: Task<()>,
+    descriptor: RawFd,
+    is_for_gossip: bool,
+}
+
+/// Network operations of the driver.
+struct Verbs<L: EventLoop> {
+    executor: Weak<LocalExecutor<'static>>,
+    inbox: Sender,
+    /// Number for the next connection. Several listeners may have one protocol, and no two of its connections one number.
+    accepted: Rc<Cell<u64>>,
+    readers: Vec<Reader>,
+    udp: Vec<(Route, Rc<Datagrams>)>,
+    memberships: Vec<Membership>,
+    links: Rc<Links<L>>,
+}
+
+impl<L: EventLoop> Verbs<L> {
+    /// Closes all sockets on the agent's addresses. Accepted connections stay open; they do not keep another program
+    /// from listening on the same address.
+    async fn close_sockets(&mut self) {
+        for reader in self.readers.drain(..) {
+            reader.task.cancel().await;
+        }
+        self.udp.clear();
+        self.memberships.clear();
+    }
+}
+
+impl<L: EventLoop> Net for Verbs<L> {
+    fn send(&mut self, socket: Socket, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        if socket == Socket::Mdns(Via::Query) {
+            // An answer is heard only on an interface that is in the multicast group, so membership is renewed before
+            // each question. Questions are rare, so this costs little.
+            self.memberships
+                .iter_mut()
+                .filter(|membership| membership.is_for(to))
+                .for_each(Membership::renew);
+        }
+        let mut ways = self.udp.iter().filter_map(|(route, udp)| Some((route.takes(socket, to)?, udp)));
+        let (to, udp) = ways.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
+        udp.send(bytes, to)
+    }
+
+    fn connect(&mut self, conn: Conn, to: SocketAddr) {
+        self.links.connect(conn, to);
+    }
+
+    fn write(&mut self, conn: Conn, bytes: &[u8]) {
+        self.links.write(conn, bytes);
+    }
+
+    fn drain(&mut self, conn: Conn) -> bool {
+        self.links.drain(conn)
+    }
+
+    fn close(&mut self, conn: Conn) {
+        self.links.close(conn);
+    }
+
+    fn abort(&mut self, conn: Conn) {
+        self.links.abort(conn);
+    }
+
+    fn listen(&mut self, Sockets { udp, tcp, memberships }: Sockets) -> io::Result<Vec<RawFd>> {
+        let executor = self.executor.upgrade().expect("the executor runs this");
+        if udp.iter().any(|(role, _)| *role == Socket::Gossip) {
+            self.readers.retain(|reader| !reader.is_for_gossip);
+            self.udp.retain(|(route, _)| !route.is_for(Socket::Gossip));
+        }
+        self.memberships.extend(memberships);
+        for (role, socket) in udp {
+            let (descriptor, route) = (socket.as_raw_fd(), Route::new(role, &socket)?);
+            let socket = Rc::new(Datagrams::new(role, socket)?);
+            let watch = L::watch(socket.clone())?;
+            let task = executor.spawn(read_datagrams::<L>(role, socket.clone(), watch, self.inbox.clone()));
+            self.readers.push(Reader { task, descriptor, is_for_gossip: role == Socket::Gossip });
+            self.udp.push((route, socket));
+        }
+        for (port, listener) in tcp {
+            let (descriptor, listener, accepted) =
+                (listener.as_raw_fd(), Rc::new(listener), self.accepted.clone());
+            let numbers = std::iter::repeat_with(move || accepted.replace(accepted.get() + 1));
+            let (watch, links) = (L::watch(listener.clone())?, Rc::downgrade(&self.links));
+            let task = executor.spawn(accept(port, (listener, watch), numbers, links, self.inbox.clone()));
+            self.readers.push(Reader { task, descriptor, is_for_gossip: port == Port::Gossip });
+        }
+        Ok(self.readers.iter().map(|reader| reader.descriptor).collect())
+    }
+}

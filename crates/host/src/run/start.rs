@@ -1,0 +1,340 @@
+//! The start of an agent: from settings to everything that an event loop needs to run it (agent.md 1, 4.3 and 5).
+//!
+//! Decides the order of the start and the messages when it fails. `plan` checks everything that can be checked without
+//! other programs noticing it; `rehearsal` has it checked for `validate`. The meaning of settings is decided in
+//! [`villein_agent::config::settings`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
+//! all files are open.
+
+use crate::children::events_file::Known;
+use crate::fs::files::{self, ConfigRead};
+use crate::fs::recorder::{self, Recording};
+use crate::fs::snapshot::Snapshot;
+use crate::net::bind::{self, Clients, Listeners};
+use crate::net::bind_plan::{Place, is_without_members};
+use crate::net::listener::{Listener, UNIX};
+use crate::net::multicast;
+use crate::net::sinks::Sinks;
+use crate::net::sockets::Sockets;
+use crate::os::machine;
+use crate::os::notify::{self, ServiceManager};
+use crate::port::Port;
+pub use crate::preflight::lints::command_flaw;
+use crate::preflight::plan::{
+    FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot, events_file, prepare,
+};
+pub use crate::preflight::validate::{FileFindings, Rehearsal, rehearse};
+pub use crate::preflight::warnings::exposed;
+use crate::preflight::{lints, warnings};
+use crate::run::address_watch::Announced;
+use crate::run::boot::{self, Boot};
+use crate::run::process_env;
+use crate::run::rebind::Taken;
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::path::Path;
+use villein_agent::config::decode::decode;
+use villein_agent::config::settings::{self as check, Merged};
+use villein_agent::config::{Config, Family, File, Found, LogFormat, RPC_ADDR, Recipe, Runtime, Sources};
+use villein_agent::internal::config::entry::handler::Handler;
+use villein_agent::internal::text::escape;
+use villein_agent::io::ConfigFile;
+use villein_core::crypto::Keyring;
+use villein_core::note::Level;
+use villein_core::snapshot::Restored;
+use villein_core::text::Text;
+use villein_rpc::system::os_words;
+
+/// Event loop chosen for an agent.
+#[derive(Debug)]
+pub struct Chosen<L> {
+    /// The event loop.
+    pub event_loop: L,
+    /// Its name in the configuration.
+    pub name: &'static str,
+    /// Reason why it is not the one that the operator wanted.
+    pub warning: Option<String>,
+}
+
+/// Standard output, where the progress of the start is shown.
+#[derive(Debug, Default)]
+pub struct Console {
+    /// Log format, as far as it is known yet.
+    format: LogFormat,
+}
+
+impl Console {
+    /// Makes a console for an agent with these flags.
+    pub fn of(flags: &File) -> Console {
+        Console { format: check::log_format_of_start(&[], flags) }
+    }
+
+    /// Prints a line about the start. A failure to print is ignored: then no program reads the output. With a log in
+    /// JSON the line goes to standard error, because standard output is for the log alone.
+    pub fn say(&self, line: &str) {
+        let line = escape::block(line.as_bytes());
+        let _ = match self.format {
+            LogFormat::Text => writeln!(io::stdout(), "==> {line}"),
+            LogFormat::Json => writeln!(io::stderr(), "==> {line}"),
+        };
+    }
+}
+
+/// Every socket of the agent.
+struct Opened {
+    rpc: Clients,
+    rpc_socket: Option<Listener>,
+    http: Vec<Clients>,
+    /// Sockets for resolvers, and their address as it is shown.
+    dns: Option<(Listeners, String)>,
+    gossip: Listeners,
+    multicast: multicast::Opened,
+    taken: Vec<Taken>,
+}
+
+impl Opened {
+    fn sockets(self) -> Sockets {
+        let mut sockets = Sockets::new(self.gossip, self.rpc.listener, self.multicast.pairs);
+        if let Some(listener) = self.rpc_socket {
+            sockets.answer_rpc(listener);
+        }
+        sockets.answer_http(self.http.into_iter().map(|clients| clients.listener).collect());
+        if let Some((listeners, _)) = self.dns {
+            sockets.answer_dns(listeners);
+        }
+        sockets
+    }
+
+    /// Lines for the log that say where the agent answers others than its own commands.
+    fn answers(&self, dns_domain: Option<&str>) -> Vec<(Level, String)> {
+        let http = self.http.iter().map(|Clients { shown, .. }| {
+            let host = if shown.starts_with(':') { "127.0.0.1" } else { "" };
+            let page = format!("HTTP is answered, and the cluster shown, on http://{host}{shown}/");
+            shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP is answered on the socket {path}"))
+        });
+        let dns = self.dns.as_ref().zip(dns_domain);
+        let dns = dns.map(|((_, shown), domain)| {
+            format!("members have DNS names below {domain}, on {shown} for UDP and TCP")
+        });
+        http.chain(dns).map(|line| (Level::Info, line)).collect()
+    }
+}
+
+/// Starts an agent up to its first input, for the event loop that `choose` returns. `Err` is the message for the
+/// operator.
+///
+/// ```no_run
+/// use villein_agent::config::{File, Sources};
+/// use villein_host::start::{Chosen, Console, start};
+///
+/// let flags = File { node_name: Some("web1".into()), ..File::default() };
+/// let mut console = Console::of(&flags);
+/// let sources = Sources { flags, ..Sources::default() };
+/// let mine = |_| Chosen { event_loop: "mine", name: "mine", warning: None };
+/// let (event_loop, boot) = start(sources, &mut console, mine)?;
+/// # Ok::<(), String>(())
+/// ```
+pub fn start<L>(
+    sources: Sources,
+    console: &mut Console,
+    choose: impl FnOnce(Runtime) -> Chosen<L>,
+) -> Result<(L, Boot), String> {
+    let (sources, odd, remarks) = read(sources, console)?;
+    match start_with(sources, [odd, remarks.clone()].concat(), console, choose) {
+        Ok((event_loop, mut boot)) => {
+            boot.driver.remark(remarks);
+            Ok((event_loop, boot))
+        }
+        Err(why) if remarks.is_empty() => Err(why),
+        // One of them may have the place and the remedy.
+        Err(why) => Err(format!("{why}\n\n{}", remarks.join("\n"))),
+    }
+}
+
+/// Goes on with a start whose files are read. `odd` are the warnings about them.
+fn start_with<L>(
+    sources: Sources,
+    odd: Vec<String>,
+    console: &mut Console,
+    choose: impl FnOnce(Runtime) -> Chosen<L>,
+) -> Result<(L, Boot), String> {
+    let file = &sources.merged;
+    let checked = check_settings(file, |line| console.say(line))?;
+    console.say("Starting Serf agent...");
+    let Prepared { host_name, node, keyring, keyring_is_new, lines } = prepare(file, &checked)?;
+    let mut place = checked.place;
+    let creating = |why: String| format!("{FAILED}: Error creating Serf: {why}");
+    let (snapshot, known, restored) = snapshot(file).map_err(creating)?;
+    let (events, not_kept) = events(file, &checked.handlers)?;
+    if let Some(keyring) = keyring.as_ref().filter(|_| keyring_is_new) {
+        save_keys(file, keyring)?;
+    }
+    let sinks = sinks(file);
+    let Chosen { event_loop, name: runtime_name, warning: fallback } = choose(checked.runtime);
+    let told = place
+        .find_advertised(|| is_without_members(file, &node.name, &known))
+        .map_err(|why| format!("{FAILED}: {why}"))?;
+    let mut opened = open(file, &place, checked.families.as_deref())?;
+    console.say("Starting Serf agent RPC...");
+
+    let (surroundings, not_lasting) = process_env::find(file, &node.name);
+    let answers = opened.answers(checked.dns_domain.as_deref());
+    let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
+    let warnings = warnings::of_node(file, &node.name, open_rpc)
+        .into_iter()
+        .chain(warnings::of_machine(file))
+        .map(|warning| warning.reason);
+    let warnings = odd
+        .into_iter()
+        .chain([fallback, told.warning, not_kept, not_lasting].into_iter().flatten())
+        .chain(warnings)
+        .chain(std::mem::take(&mut opened.multicast.troubles))
+        .map(|text| (Level::Warn, text));
+    let recording = recording(file)?;
+    let recorded = recording.as_ref().map(|(_, line)| (Level::Info, line.clone()));
+    let found = Found {
+        host_name,
+        tags: node.tags,
+        keyring,
+        addr: told.addr,
+        port: told.port.unwrap_or(opened.gossip.port),
+        bind_text: place.bind.shown(opened.gossip.port),
+        advertise_text: place.advertise.map(|addr| addr.to_string()),
+        rpc_text: opened.rpc.shown.clone(),
+        bind_port: opened.gossip.port,
+        families: opened.multicast.pairs.iter().map(|pair| pair.family).collect(),
+        journal: notify::journal_reads_output(),
+        runtime_name: runtime_name.to_owned(),
+        machine: machine::machine(),
+        service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
+        start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
+    };
+    let recording = recording.map(|(file, _)| (file, Recipe::new(&sources, found.clone())));
+    let kept = boot::Kept { known, snapshot, events, sinks, recording };
+    let config = Config::of(sources, found).map_err(creating)?;
+    let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
+    let sockets = opened.sockets();
+    let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
+    let mut boot = Boot::restored(config, sockets, (kept, restored), io::stdout()).map_err(failed)?;
+    boot.driver.settle_in(surroundings);
+    boot.watch_signals().map_err(failed)?;
+    taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
+    follow_address(&boot, &place, (told.addr.ip(), port));
+    Ok((event_loop, boot))
+}
+
+/// Has the agent follow its host from this address to another one, as far as the settings allow that.
+fn follow_address(boot: &Boot, place: &Place, (ip, port): (IpAddr, u16)) {
+    let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
+    let told = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
+    if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
+}
+
+/// Reads the configuration files of these sources. Also returns warnings and remarks about them, for the log.
+fn read(sources: Sources, console: &mut Console) -> Result<(Sources, Vec<String>, Vec<String>), String> {
+    let ConfigRead { files, passed_over } = files::read_config(&sources.paths)?;
+    console.format = check::log_format_of_start(&files, &sources.flags);
+    let Merged { file, mut warnings } = check::merge(&files, &sources.flags)?;
+    for ConfigFile { path, bytes } in &files {
+        let exposed = decode(bytes).ok().and_then(|decoded| exposed(Path::new(path), &decoded.file));
+        warnings.extend(exposed.map(|exposed| exposed.in_file(path)));
+    }
+    warnings.extend(passed_over);
+    let remarks = lints::lines(&files, &sources.flags);
+    Ok((Sources { merged: file, ..sources }, warnings, remarks))
+}
+
+/// Receivers of metrics and of the agent's state.
+fn sinks(file: &File) -> Sinks {
+    let text = |addr: &Option<Text>| addr.as_ref().map(Text::to_string);
+    Sinks {
+        statsd: text(&file.statsd_addr),
+        statsite: text(&file.statsite_addr),
+        service_manager: notify::service_manager(),
+    }
+}
+
+/// Makes the keyring file.
+fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
+    let Some(path) = &file.keyring_file else { return Ok(()) };
+    let saved = files::save(path, check::keyring_text(keyring).as_bytes());
+    saved.map_err(|why| format!("{SETUP_FAILED}: Failed to write keyring file: {why}"))
+}
+
+/// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
+/// them but give up one that is silent.
+fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, Restored), String> {
+    let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), Restored::default())) };
+    let opened = Snapshot::open(path)
+        .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));
+    let (snapshot, known) =
+        opened.map_err(|why| format!("Failed to setup snapshot: failed to open snapshot: {why}"))?;
+    let restored = Restored::parse(&known, file.rejoin_after_leave == Some(true));
+    Ok((Some(snapshot), known, restored))
+}
+
+/// Opens and reads the events file. If it cannot be written, the agent starts with a warning; only a file that was asked
+/// for must be fit to be one.
+fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<String>), String> {
+    let Some(path) = events_file(file) else { return Ok((None, None)) };
+    let opened = Known::open(&path).and_then(|events| {
+        check_events(&path, &events.content)?;
+        Ok(events)
+    });
+    let why = match opened {
+        Err(why) if file.events_file.is_some() => return Err(format!("{SETUP_FAILED}: {why}")),
+        Err(why) => why,
+        Ok(events) => match events.file.trouble() {
+            None => return Ok((Some(events), None)),
+            Some(why) => why.to_owned(),
+        },
+    };
+    let warning = format!("events that wait for handlers would not survive a restart: {why}");
+    Ok((None, Some(warning).filter(|_| !handlers.is_empty())))
+}
+
+/// Creates the file of the recording. This comes after everything that can fail, so that an agent that does not start
+/// replaces no earlier recording. Also returns a line for the log.
+fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
+    let Some(path) = &file.record else { return Ok(None) };
+    let limit =
+        file.record_limit.and_then(|limit| u64::try_from(limit).ok()).unwrap_or(recorder::DEFAULT_MIB);
+    let recording =
+        Recording::create(path, limit).map_err(|why| format!("{FAILED}: cannot record: {why}"))?;
+    let path = path.display();
+    let line = format!("recording into {path}, up to {limit} MiB; the file holds keys, tokens and payloads");
+    Ok(Some((recording, line)))
+}
+
+/// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
+/// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
+fn open(file: &File, place: &Place, families: Option<&[Family]>) -> Result<Opened, String> {
+    let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
+    let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
+    let rpc_socket = file.rpc_socket.as_ref().map(|path| {
+        Listener::unix(path).map_err(|why| format!("Error starting RPC listener: {why} (see rpc_socket)"))
+    });
+    let rpc_socket = rpc_socket.transpose()?;
+    // Several files may name the same address.
+    let http_addrs: BTreeSet<&Text> = file.http_addr.iter().collect();
+    let (mut http, mut dns, mut taken) = (Vec::new(), None, Vec::new());
+    for text in http_addrs.into_iter().map(Text::to_string) {
+        let failed = |why| format!("Cannot answer HTTP on '{text}': {why} (see http_addr)");
+        match bind::clients(&text).map_err(failed) {
+            Ok(clients) => http.push(clients),
+            Err(why) => taken.push(Taken::of(Port::Http, &text, why)?),
+        }
+    }
+    if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
+        match bind::dns(&text) {
+            Ok(opened) => dns = Some(opened),
+            Err(why) => taken.push(Taken::of(Port::Dns, &text, why)?),
+        }
+    }
+    let gossip = place.listen().map_err(|why| format!("{FAILED}: {why}"))?;
+    let multicast = match families {
+        Some(families) => multicast::open(place.discovery().as_ref(), families)?,
+        None => multicast::Opened::default(),
+    };
+    Ok(Opened { rpc, rpc_socket, http, dns, gossip, multicast, taken })
+}
