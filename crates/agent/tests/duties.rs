@@ -277,10 +277,9 @@ fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
         let (next, program) = cluster.nodes[0].programs.pop().expect("another guard runs");
-        let order = program
-            .env
-            .iter()
-            .find_map(|(_, value)| villein_agent::internal::features::duties::guard::Order::decode(value));
+        let order = program.env.iter().find_map(|(_, value)| {
+            villein_agent::internal::features::duties::guard::GuardSpec::decode(value)
+        });
         assert_eq!(order.map(|order| order.only_clears), Some(is_drained));
         id = next;
     }

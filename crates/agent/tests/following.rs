@@ -6,7 +6,7 @@ mod lab;
 use lab::cluster::{Cluster, config_of};
 use std::collections::BTreeMap;
 use villein_agent::config::{CheckSpec, Config, FileSpec};
-use villein_agent::io::{Input, Signal, Surroundings};
+use villein_agent::io::{Input, ProcessEnv, Signal};
 use villein_agent::limits::FILE_ROUNDS;
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
@@ -388,9 +388,9 @@ fn a_recording_replays_what_became_of_the_files() {
     let merged = villein_agent::config::File { files: vec![hosts(), balancer()], ..Default::default() };
     let sources = villein_agent::config::Sources { merged, ..Default::default() };
     let machine = config_of("alpha", 1).machine;
-    let found = villein_agent::config::Found::new("127.0.0.1:7946".parse().expect("it is one"), machine);
+    let found = villein_agent::config::HostFacts::new("127.0.0.1:7946".parse().expect("it is one"), machine);
     let mut cluster = Cluster::new([]);
-    let at = cluster.start_recorded(villein_agent::config::Recipe::new(&sources, found), b"");
+    let at = cluster.start_recorded(villein_agent::config::RecordedConfig::new(&sources, found), b"");
     cluster.nodes[at].files.insert("/lb.j2".to_owned(), "{{ members | length }}".to_owned());
     cluster.failing.insert("reload".to_owned());
     cluster.pass(SECOND * 9);
@@ -444,7 +444,7 @@ fn after_a_boot_checks_must_succeed_and_after_a_restart_their_last_results_count
     let mut start = |boot: &str, snapshot: &str, refused: &str| {
         cluster.failing = [refused.to_owned()].into();
         let at = cluster.add(config.clone(), Restored::parse(snapshot.as_bytes(), false));
-        let surroundings = Surroundings { boot: boot.to_owned(), ..Surroundings::default() };
+        let surroundings = ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() };
         cluster.give(at, Input::Surroundings(surroundings));
         let first = out_of(&cluster, at);
         cluster.give(at, Input::Started);

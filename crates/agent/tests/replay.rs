@@ -5,7 +5,7 @@ mod lab;
 use lab::cluster::{Cluster, config_of};
 use std::net::SocketAddr;
 use villein_agent::Heard;
-use villein_agent::config::{File, Found, Machine, Recipe, Sources};
+use villein_agent::config::{File, HostFacts, Machine, RecordedConfig, Sources};
 use villein_agent::internal::config::entry::handler::HandlerSpec;
 use villein_agent::io::{Conn, ConnEvent, Input, Signal};
 use villein_agent::recording::{End, Ending, Event, MAGIC, Reader};
@@ -24,7 +24,7 @@ fn keyring() -> Keyring {
 }
 
 /// A node `alpha` on 127.0.0.1 with a handler that answers queries, keys and a snapshot.
-fn recipe() -> Recipe {
+fn recipe() -> RecordedConfig {
     let merged = File {
         node_name: Some("alpha".into()),
         event_handlers: vec![HandlerSpec::Line("query:who=hostname".into())],
@@ -32,12 +32,12 @@ fn recipe() -> Recipe {
         ..File::default()
     };
     let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-    let found = Found {
+    let found = HostFacts {
         tags: [("role".into(), "web".into())].into(),
         keyring: Some(keyring()),
-        ..Found::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine)
+        ..HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine)
     };
-    Recipe::new(&Sources { merged, ..Sources::default() }, found)
+    RecordedConfig::new(&Sources { merged, ..Sources::default() }, found)
 }
 
 /// Runs three agents for this time. Returns the recording of the first one and its output. Another agent fails and

@@ -5,7 +5,7 @@ mod lab;
 use lab::cluster::{Cluster, config_of};
 use lab::{contains, handlers};
 use villein_agent::config::{Config, FileSpec, ServiceSpec};
-use villein_agent::io::{ConfigFile, Input, Surroundings};
+use villein_agent::io::{ConfigFile, Input, ProcessEnv};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -81,7 +81,7 @@ fn start(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) 
 fn settle(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) -> usize {
     let at = cluster.add(config, restored);
     cluster.nodes[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
-    cluster.give(at, Input::Surroundings(Surroundings { boot: boot.to_owned(), ..Surroundings::default() }));
+    cluster.give(at, Input::Surroundings(ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() }));
     at
 }
 

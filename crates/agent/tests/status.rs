@@ -658,7 +658,7 @@ fn the_time_of_a_drain_outlives_the_agent() {
     let mut cluster = Cluster::new([]);
     cluster.pass(Duration::from_hours(80));
     cluster.add(config(), Restored::parse(&before.nodes[0].snapshot, false));
-    cluster.give(0, Input::Surroundings(villein_agent::io::Surroundings::default()));
+    cluster.give(0, Input::Surroundings(villein_agent::io::ProcessEnv::default()));
     cluster.begin(0);
     assert!(
         words(&status(&mut cluster, ""), |title| title == "Out of service").ends_with("web1 drained 3 d ago")

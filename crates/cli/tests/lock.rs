@@ -15,7 +15,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::internal::features::duties::guard::{GUARD, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{GUARD, GuardSpec, ORDER};
 
 /// Longest time for anything that is expected to happen.
 const PATIENCE: Duration = Duration::from_mins(3);
@@ -428,14 +428,14 @@ fn a_command_goes_on_with_the_next_agent() {
     agent.wait_returned(1);
 }
 
-fn duty_that_stops(stop: &str) -> Order {
-    Order {
+fn duty_that_stops(stop: &str) -> GuardSpec {
+    GuardSpec {
         duty: 5,
         waits: true,
         at_most: 1,
         grace: 10_000_000_000,
         stop: Some(stop.into()),
-        ..Order::default()
+        ..GuardSpec::default()
     }
 }
 
@@ -445,7 +445,7 @@ fn a_new_guard_first_ends_what_a_dead_one_has_left() {
     // Processes are found by the name and the number of their lease, and all tests have the same numbers.
     let name = format!("left-{}", std::process::id());
     let duty = |run: &str| {
-        let order = Order {
+        let order = GuardSpec {
             folder: Some("run".into()),
             mark: Some("mark/x".into()),
             ..duty_that_stops("echo >>stops")
@@ -565,7 +565,7 @@ fn ctrl_c_ends_the_waiting() {
 fn the_guard_of_a_duty_begins_with_its_end_and_may_be_killed_too() {
     let (agent, folder) = (Agent::new(LONG), Folder::new());
     let duty = |start: Option<&str>| {
-        let order = Order { start: start.map(Into::into), ..duty_that_stops("echo stop >>story") };
+        let order = GuardSpec { start: start.map(Into::into), ..duty_that_stops("echo stop >>story") };
         let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
         command.args([GUARD, "vip"]).env(ORDER, order.encode()).current_dir(&folder.0);
         command.env("SERF_RPC_ADDR", &agent.addr).stdin(Stdio::null()).stderr(Stdio::piped());

@@ -4,8 +4,8 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::cx::effect::{EndErrand, Ended, Errand, LeaseErrand, Purpose, Waiter, WorkErrand};
-use crate::cx::fanout::{Survey, Topic};
+use crate::cx::effect::{Effect, EndErrand, JoinOutcome, JoinPurpose, LeaseErrand, ReplyTo, WorkErrand};
+use crate::cx::fanout::{FanOut, Topic};
 use crate::features::cluster::discovery::Discovery;
 use crate::features::exec;
 use crate::features::handlers::responses;
@@ -20,30 +20,30 @@ impl Agent {
         }
     }
 
-    fn answer(&mut self, waiter: Waiter, reply: &Reply, out: &mut Outbox) {
+    fn answer(&mut self, waiter: ReplyTo, reply: &Reply, out: &mut Outbox) {
         if let (Reply::Calling { call }, Some(owner)) = (reply, waiter.call_owner()) {
             self.owners.calls.insert(*call, owner);
         }
         with_cx!(self, out, |cx| match waiter {
-            Waiter::Join(number) => self.joins.on_reply(number, reply, cx),
-            Waiter::Absence => self.lifecycle.on_announced(cx),
-            Waiter::Leave => self.lifecycle.on_left(reply, cx),
-            Waiter::Exec(client) => self.exec.asking.on_calling(client, reply, cx),
-            Waiter::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
-            Waiter::Farewell(want) => self.duties.on_sealed(want, reply, cx),
-            Waiter::Survey(number, name) => self.surveys.on_calling(number, name, reply, cx),
-            Waiter::Heed(member) => self.heed.asking.on_calling(&member, reply, cx),
-            Waiter::Nobody => {}
-            Waiter::Http(conn) => self.http.on_reply(conn, reply, self.certainty.standing(), cx),
-            Waiter::Work => self.work.on_told(reply, cx),
-            Waiter::Reload => {
+            ReplyTo::Join(number) => self.joins.on_reply(number, reply, cx),
+            ReplyTo::Absence => self.lifecycle.on_announced(cx),
+            ReplyTo::Leave => self.lifecycle.on_left(reply, cx),
+            ReplyTo::Exec(client) => self.exec.requests.on_calling(client, reply, cx),
+            ReplyTo::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
+            ReplyTo::Farewell(want) => self.duties.on_sealed(want, reply, cx),
+            ReplyTo::FanOut(number, name) => self.surveys.on_calling(number, name, reply, cx),
+            ReplyTo::Drain(member) => self.heed.barrier.on_calling(&member, reply, cx),
+            ReplyTo::Nobody => {}
+            ReplyTo::Http(conn) => self.http.on_reply(conn, reply, self.certainty.readiness(), cx),
+            ReplyTo::Health => self.work.on_published(reply, cx),
+            ReplyTo::Reload => {
                 if let Reply::Failed(why) = reply {
                     cx.announce(&format!("Failed to update tags: {why}"));
                 }
-                cx.errand(Errand::Reloaded);
+                cx.emit(Effect::Reloaded);
             }
-            Waiter::Rpc(ticket, awaited) => self.rpc.on_reply((ticket, awaited), reply, cx),
-            Waiter::Script(query, length) => responses::on_reply(&query, length, reply, cx),
+            ReplyTo::Rpc(ticket, awaited) => self.rpc.on_reply((ticket, awaited), reply, cx),
+            ReplyTo::Script(query, length) => responses::on_reply(&query, length, reply, cx),
         });
     }
 
@@ -51,69 +51,69 @@ impl Agent {
     pub(super) fn run_errands(&mut self, out: &mut Outbox) {
         while let Some(errand) = self.errands.pop_front() {
             match errand {
-                Errand::Command(waiter, command) => self.command(waiter, command, out),
-                Errand::Join { purpose, texts, replay } => {
+                Effect::Command(waiter, command) => self.command(waiter, command, out),
+                Effect::Join { purpose, texts, replay } => {
                     with_cx!(self, out, |cx| self.joins.begin(purpose, &texts, replay, cx));
                 }
-                Errand::JoinEnded(ended) => self.on_join_ended(ended, out),
-                Errand::ChangeTags(waiter, change) => {
-                    if matches!(waiter, Waiter::Rpc(..)) {
+                Effect::JoinEnded(ended) => self.on_join_ended(ended, out),
+                Effect::ChangeTags(waiter, change) => {
+                    if matches!(waiter, ReplyTo::Rpc(..)) {
                         self.own_tags.on_command(&change);
                     }
                     with_cx!(self, out, |cx| self.keeping.change_tags(waiter, change, cx));
                 }
-                Errand::Work(errand) => self.run_work_errand(errand, out),
-                Errand::Exec(client, asked) => {
-                    with_cx!(self, out, |cx| self.exec.asking.ask(client, asked, cx));
+                Effect::Work(errand) => self.run_work_errand(errand, out),
+                Effect::Exec(client, asked) => {
+                    with_cx!(self, out, |cx| self.exec.requests.ask(client, asked, cx));
                 }
-                Errand::Stop(client) => with_cx!(self, out, |cx| {
-                    self.exec.asking.stop(client, cx);
+                Effect::Stop(client) => with_cx!(self, out, |cx| {
+                    self.exec.requests.stop(client, cx);
                     self.duties.give_back(client, cx);
                 }),
-                Errand::Lease(errand) => self.run_lease_errand(errand, out),
-                Errand::TellExec(client, records, more) => {
+                Effect::Lease(errand) => self.run_lease_errand(errand, out),
+                Effect::TellExec(client, records, more) => {
                     with_cx!(self, out, |cx| self.rpc.on_exec(client, &records, more, cx));
                 }
-                Errand::GoOnExec(call) => with_cx!(self, out, |cx| exec::go_on(call, cx)),
-                Errand::Forget(conn) => with_cx!(self, out, |cx| {
-                    self.heed.asking.forget(conn);
-                    self.exec.asking.forget(conn, cx);
+                Effect::GoOnExec(call) => with_cx!(self, out, |cx| exec::go_on(call, cx)),
+                Effect::Forget(conn) => with_cx!(self, out, |cx| {
+                    self.heed.barrier.forget(conn);
+                    self.exec.requests.forget(conn, cx);
                     self.duties.forget(conn, cx);
                 }),
-                Errand::Status(errand) => self.run_status_errand(errand, out),
-                Errand::TellFound(client, found) => {
+                Effect::Status(errand) => self.run_status_errand(errand, out),
+                Effect::TellFound(client, found) => {
                     with_cx!(self, out, |cx| self.rpc.on_found(client, &found, cx));
                 }
-                Errand::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, &node, cx)),
-                Errand::Survey(survey) => with_cx!(self, out, |cx| self.surveys.add(*survey, cx)),
-                Errand::Surveyed(survey) => self.on_surveyed(*survey, out),
-                Errand::KeepNext => with_cx!(self, out, |cx| self.keeping.go_on(cx)),
-                Errand::Reply(waiter, reply) => self.answer(waiter, &reply, out),
-                Errand::Running => with_cx!(self, out, |cx| {
+                Effect::Why(client, node) => with_cx!(self, out, |cx| self.why.begin(client, &node, cx)),
+                Effect::Survey(survey) => with_cx!(self, out, |cx| self.surveys.add(*survey, cx)),
+                Effect::Surveyed(survey) => self.on_surveyed(*survey, out),
+                Effect::PersistNext => with_cx!(self, out, |cx| self.keeping.advance(cx)),
+                Effect::Reply(waiter, reply) => self.answer(waiter, &reply, out),
+                Effect::Running => with_cx!(self, out, |cx| {
                     self.certainty.begin();
                     self.seeds.begin(cx);
                     self.follower.begin(cx);
                     self.work.begin(cx);
                     self.duties.offer(cx);
                 }),
-                Errand::Reload => {
+                Effect::Reload => {
                     if let Some(notifier) = &mut self.notifier {
                         notifier.begin_reload(out);
                     }
                     out.read_config(self.config.sources.paths.clone());
                 }
-                Errand::Reloaded => {
+                Effect::Reloaded => {
                     if let Some(notifier) = &mut self.notifier {
                         notifier.end_reload();
                     }
                 }
-                Errand::End(errand) => self.run_end_errand(errand, out),
-                Errand::Exit(status) => self.exit(status, out),
+                Effect::End(errand) => self.run_end_errand(errand, out),
+                Effect::Exit(status) => self.exit(status, out),
             }
         }
     }
 
-    fn command(&mut self, waiter: Waiter, command: Command, out: &mut Outbox) {
+    fn command(&mut self, waiter: ReplyTo, command: Command, out: &mut Outbox) {
         let id = CommandId(self.next_command);
         self.next_command += 1;
         self.waiters.insert(id, waiter);
@@ -124,7 +124,7 @@ impl Agent {
         self.tell_node(node_io::Input::Command { id, command }, out);
         if sets_tags {
             with_cx!(self, out, |cx| {
-                self.own_tags.keep(cx);
+                self.own_tags.persist(cx);
                 self.work.on_tags(cx);
             });
         }
@@ -137,7 +137,7 @@ impl Agent {
                 self.work.drain_service(client, &name, drained, cx),
             WorkErrand::Refuse(client, why) => self.rpc.on_left(client, Err(why), cx),
             WorkErrand::Retire(client) => self.work.retire(client, cx),
-            WorkErrand::Heed(client, wanted) => self.heed.asking.begin(client, &wanted, cx),
+            WorkErrand::Heed(client, wanted) => self.heed.barrier.begin(client, &wanted, cx),
         });
     }
 
@@ -152,7 +152,7 @@ impl Agent {
             LeaseErrand::Tell(client, record) => self.rpc.on_lease(client, record, cx),
             LeaseErrand::List(client) => {
                 let (listing, asked) = self.duties.listing(cx);
-                Survey::begin(Topic::Duties(client, listing), asked, cx);
+                FanOut::begin(Topic::Duties(client, listing), asked, cx);
             }
         });
     }
@@ -163,12 +163,12 @@ impl Agent {
             EndErrand::Extend => self.duties.extend(cx),
             EndErrand::Close(status) => {
                 self.duties.close(cx);
-                cx.command(Waiter::Nobody, Command::Stop);
-                cx.errand(Errand::Exit(status));
+                cx.command(ReplyTo::Nobody, Command::Stop);
+                cx.emit(Effect::Exit(status));
             }
             EndErrand::Depart(departure) => {
                 self.duties.depart(departure, cx);
-                if self.duties.are_over() {
+                if self.duties.is_stopped() {
                     self.lifecycle.on_cleared(cx);
                 }
             }
@@ -200,28 +200,30 @@ impl Agent {
         self.errands.clear();
     }
 
-    fn on_join_ended(&mut self, ended: Ended, out: &mut Outbox) {
+    fn on_join_ended(&mut self, ended: JoinOutcome, out: &mut Outbox) {
         if ended.result.is_ok() {
             self.certainty.on_joined(ended.missed);
         }
-        if ended.purpose == Purpose::Retry || (ended.purpose == Purpose::Early && ended.result.is_ok()) {
+        if ended.purpose == JoinPurpose::Retry
+            || (ended.purpose == JoinPurpose::Early && ended.result.is_ok())
+        {
             self.certainty.on_tried();
         }
         with_cx!(self, out, |cx| {
             // Multicast discovery finds its hosts again by itself, so they are not kept as seeds.
-            if ended.purpose != Purpose::Discovery {
+            if ended.purpose != JoinPurpose::Discovery {
                 self.seeds.on_reached(&ended.reached, cx);
             }
             match ended.purpose {
-                Purpose::Start => self.lifecycle.on_start_join(ended.result, cx),
-                Purpose::Retry | Purpose::Early => {
+                JoinPurpose::Start => self.lifecycle.on_start_join(ended.result, cx),
+                JoinPurpose::Retry | JoinPurpose::Early => {
                     if self.seeds.on_retried(&ended, cx) {
                         self.lifecycle.fail(cx);
                     }
                 }
-                Purpose::Healing { .. } => self.seeds.on_healed(cx),
-                Purpose::Rpc(ticket) => self.rpc.on_joined(ticket, ended.result, cx),
-                Purpose::Discovery => Discovery::on_joined(ended.result, cx),
+                JoinPurpose::Healing { .. } => self.seeds.on_healed(cx),
+                JoinPurpose::Rpc(ticket) => self.rpc.on_joined(ticket, ended.result, cx),
+                JoinPurpose::Discovery => Discovery::on_joined(ended.result, cx),
             }
         });
     }

@@ -3,44 +3,44 @@
 //! This file only dispatches: it gives inputs to the parts and to the node, and gives the node's actions to the parts.
 //! Then it has the errands carried out that parts leave for each other (`errands`), until none is left.
 
-use self::observer::{Heard, Witness};
+use self::observer::{Heard, Observer};
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
 use crate::config::Config;
 use crate::config::reload::Reloading;
 use crate::cx::Cx;
 use crate::cx::counters::Counters;
-use crate::cx::effect::{Errand, Waiter};
-use crate::cx::fanout::Surveys;
-use crate::cx::ids::Owners;
+use crate::cx::effect::{Effect, ReplyTo};
+use crate::cx::fanout::FanOuts;
+use crate::cx::ids::Ids;
 use crate::cx::log::Log;
-use crate::cx::member_cache::Roster;
+use crate::cx::member_cache::MemberCache;
 use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::banner;
-use crate::features::cluster::connectivity::Certainty;
+use crate::features::cluster::connectivity::Connectivity;
 use crate::features::cluster::discovery::Discovery;
 use crate::features::cluster::join::Joins;
 use crate::features::cluster::lifecycle::Lifecycle;
-use crate::features::cluster::persist::Keeping;
-use crate::features::cluster::runtime_tags::OwnTags;
+use crate::features::cluster::persist::Persistence;
+use crate::features::cluster::runtime_tags::RuntimeTags;
 use crate::features::cluster::sd_notify::Notifier;
 use crate::features::cluster::seeds::Seeds;
 use crate::features::cluster::send_failures::SendFailures;
-use crate::features::dns::Names;
+use crate::features::dns::Dns;
 use crate::features::duties::Duties;
 use crate::features::exec::Exec;
-use crate::features::files::Follower;
-use crate::features::handlers::invoke::Invoker;
-use crate::features::health::Work;
+use crate::features::files::Files;
+use crate::features::handlers::invoke::Handlers;
+use crate::features::health::Health;
 use crate::io::{Clock, Conn, ConnEvent, Input, Outbox, Printed, Signal, Sink, Socket};
 use crate::limits::FAULT_MEMORY;
-use crate::model::problem::{Finding, Weight, kind};
+use crate::model::problem::{Problem, Severity, kind};
 use crate::model::records;
 use crate::model::service::changes::Changes;
 use crate::ops::doctor::Doctor;
-use crate::ops::drain::Heed;
-use crate::ops::status::{Overseer, local};
+use crate::ops::drain::DrainBarrier;
+use crate::ops::status::{StatusCollector, local};
 use crate::ops::why::Why;
 use crate::ops::why::journal::Journal;
 use std::collections::{BTreeMap, VecDeque};
@@ -65,48 +65,48 @@ pub struct Agent {
     config: Config,
     clock: Clock,
     node: Node,
-    roster: Roster,
+    roster: MemberCache,
     node_out: node_io::Outbox,
     /// The part or client that waits for the reply to each command of the node.
-    waiters: BTreeMap<CommandId, Waiter>,
+    waiters: BTreeMap<CommandId, ReplyTo>,
     next_command: u64,
-    errands: VecDeque<Errand>,
+    errands: VecDeque<Effect>,
     /// User events of the node that have not been reported yet.
     unreported_events: VecDeque<Event>,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
     counters: Counters,
-    owners: Owners,
-    surveys: Surveys,
-    overseer: Overseer,
+    owners: Ids,
+    surveys: FanOuts,
+    overseer: StatusCollector,
     overflow: Throttle,
     log: Log,
     telemetry: Telemetry,
     lifecycle: Lifecycle,
     joins: Joins,
     seeds: Seeds,
-    invoker: Invoker,
+    invoker: Handlers,
     rpc: Rpc,
     discovery: Option<Discovery>,
     send_failures: SendFailures,
-    certainty: Certainty,
-    follower: Follower,
-    work: Work,
+    certainty: Connectivity,
+    follower: Files,
+    work: Health,
     service_changes: Changes,
-    heed: Heed,
+    heed: DrainBarrier,
     exec: Exec,
     doctor: Doctor,
     duties: Duties,
     journal: Journal,
     why: Why,
-    names: Names,
+    names: Dns,
     http: Http,
-    keeping: Keeping,
-    own_tags: OwnTags,
+    keeping: Persistence,
+    own_tags: RuntimeTags,
     reloading: Reloading,
     notifier: Option<Notifier>,
     /// Set only in a replay.
-    witness: Option<Witness>,
+    witness: Option<Observer>,
     has_started: bool,
 }
 
@@ -117,14 +117,14 @@ macro_rules! with_cx {
             clock: $agent.clock,
             config: &$agent.config,
             node: &$agent.node,
-            doubt: $agent.certainty.doubt(),
+            stale: $agent.certainty.stale_reason(),
             journal: &$agent.journal,
-            roster: &mut $agent.roster,
+            member_cache: &mut $agent.roster,
             counters: &mut $agent.counters,
-            owners: &mut $agent.owners,
+            ids: &mut $agent.owners,
             log: &mut $agent.log,
             telemetry: &mut $agent.telemetry,
-            errands: &mut $agent.errands,
+            effects: &mut $agent.errands,
             out: $out,
         };
         $body
@@ -145,8 +145,8 @@ impl Agent {
     /// Makes an agent that has not started, with the state restored from its snapshot. The seed is split between the
     /// node, multicast discovery and the healing of the cluster.
     pub fn new(mut config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        let own_tags = OwnTags::restore(&mut config, &restored.own_tags);
-        let work = Work::new(&mut config, &restored, now);
+        let own_tags = RuntimeTags::restore(&mut config, &restored.own_tags);
+        let work = Health::new(&mut config, &restored, now);
         let mut rng = Rng::new(seed);
         let [node_seed, mdns_seed, healing_seed, events_seed, doctor_seed, leases_seed, why_seed] =
             std::array::from_fn(|_| rng.seed());
@@ -155,20 +155,20 @@ impl Agent {
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             seeds: Seeds::new(&restored.seeds, healing_seed),
-            certainty: Certainty::new(&config, &restored),
-            follower: Follower::new(&restored),
+            certainty: Connectivity::new(&config, &restored),
+            follower: Files::new(&restored),
             work,
             service_changes: Changes::default(),
-            heed: Heed::default(),
+            heed: DrainBarrier::default(),
             exec: Exec::default(),
             doctor: Doctor::new(doctor_seed),
             duties: Duties::new(leases_seed),
             journal: Journal::new(config.node.name.clone()),
             why: Why::new(why_seed),
-            names: Names::new(&config),
+            names: Dns::new(&config),
             http: Http::default(),
             node: Node::new(config.node.clone(), node_seed, restored, now),
-            roster: Roster::default(),
+            roster: MemberCache::default(),
             node_out: node_io::Outbox::new(),
             waiters: BTreeMap::new(),
             next_command: 0,
@@ -176,19 +176,19 @@ impl Agent {
             unreported_events: VecDeque::new(),
             is_tick: false,
             counters: Counters::default(),
-            owners: Owners::default(),
-            surveys: Surveys::default(),
-            overseer: Overseer::default(),
+            owners: Ids::default(),
+            surveys: FanOuts::default(),
+            overseer: StatusCollector::default(),
             overflow: Throttle::default(),
             log: Log::new(&config),
             telemetry: Telemetry::new(&config),
             lifecycle: Lifecycle::new(),
             joins: Joins::default(),
-            invoker: Invoker::new(&config.handlers, events_seed),
+            invoker: Handlers::new(&config.handlers, events_seed),
             rpc: Rpc::default(),
             discovery,
             send_failures: SendFailures::new(&config),
-            keeping: Keeping::default(),
+            keeping: Persistence::default(),
             own_tags,
             reloading: Reloading::new(&config),
             notifier: config.service_manager.map(Notifier::new),
@@ -216,7 +216,7 @@ impl Agent {
         self.tend_log(out);
         self.begin_interval();
         if !matches!(input, Input::SendFailed { .. }) {
-            with_cx!(self, out, |cx| self.send_failures.look(cx));
+            with_cx!(self, out, |cx| self.send_failures.poll(cx));
         }
         self.is_tick = matches!(input, Input::Tick);
         match input {
@@ -283,7 +283,7 @@ impl Agent {
             self.telemetry.flush(out);
         }
         if let Some(notifier) = &mut self.notifier {
-            notifier.look(self.clock.now, self.is_tick, (&self.lifecycle, &self.node), out);
+            notifier.poll(self.clock.now, self.is_tick, (&self.lifecycle, &self.node), out);
         }
     }
 
@@ -306,7 +306,7 @@ impl Agent {
     /// Starts to keep what this agent reports, for [`heard`](Agent::heard). With `notes`, this includes every single
     /// note of the node; the log combines them when there are many.
     pub fn listen(&mut self, notes: bool) {
-        self.witness = Some(Witness::new(notes));
+        self.witness = Some(Observer::new(notes));
     }
 
     /// Returns what the agent has reported since the last call, in order. Call it after each input.
@@ -346,7 +346,7 @@ impl Agent {
         });
         self.tell_node(node_io::Input::Tick, out);
         with_cx!(self, out, |cx| {
-            self.own_tags.keep(cx);
+            self.own_tags.persist(cx);
             self.lifecycle.begin_start_join(cx);
         });
     }
@@ -372,7 +372,7 @@ impl Agent {
         match socket {
             Socket::Gossip => with_cx!(self, out, |cx| self.send_failures.on_failed(to, why, cx)),
             Socket::Mdns(via) => self.tell_discovery(mdns::Input::Failed { via, to, reason: why }, out),
-            Socket::Dns => with_cx!(self, out, |cx| Names::on_send_failed(to, why, cx)),
+            Socket::Dns => with_cx!(self, out, |cx| Dns::on_send_failed(to, why, cx)),
         }
     }
 
@@ -381,7 +381,7 @@ impl Agent {
             Conn::Gossip(id) => self.on_gossip_stream(id, event, out),
             Conn::Rpc(conn) => with_cx!(self, out, |cx| self.rpc.on_conn(conn, event, cx)),
             Conn::Http(conn) => {
-                let standing = self.certainty.standing();
+                let standing = self.certainty.readiness();
                 with_cx!(self, out, |cx| self.http.on_conn(conn, event, standing, cx));
             }
             Conn::Dns(conn) => {
@@ -446,8 +446,8 @@ impl Agent {
 
     fn on_overflow(&mut self, datagrams: u64, out: &mut Outbox) {
         self.counters.overflow += datagrams;
-        let finding = Finding::new(
-            Weight::Odd,
+        let finding = Problem::new(
+            Severity::Warning,
             kind::OVERLOAD,
             "dropped packets that came faster than they were handled, last",
             local::LOAD,
@@ -524,7 +524,7 @@ mod tests {
                 .enumerate()
         {
             assert!(!agent.lifecycle.is_done(), "round {round}");
-            let mut joins = agent.waiters.iter().filter(|(_, waiter)| matches!(waiter, Waiter::Join(_)));
+            let mut joins = agent.waiters.iter().filter(|(_, waiter)| matches!(waiter, ReplyTo::Join(_)));
             let (&id, _) = joins.next_back().expect("an attempt is under way");
             agent.on_reply(id, &Reply::Joined { contacted: 0, failures: vec![(to, error)] }, &mut out);
             agent.run_errands(&mut out);

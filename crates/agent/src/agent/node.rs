@@ -11,7 +11,7 @@ use villein_core::note::Level;
 impl Agent {
     /// Gives the node an input and carries out its actions.
     pub(super) fn tell_node(&mut self, input: node_io::Input<'_>, out: &mut Outbox) {
-        self.roster.forget(matches!(input, node_io::Input::Tick));
+        self.roster.invalidate(matches!(input, node_io::Input::Tick));
         let mut node_out = std::mem::take(&mut self.node_out);
         self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
         self.node.handle(self.clock.now, input, &mut node_out);
@@ -79,7 +79,7 @@ impl Agent {
             Event::Told { from, body } => return self.on_told(*from, body, out),
             Event::KeyringChanged { token, keys } => {
                 with_cx!(self, out, |cx| {
-                    self.keeping.keep_keyring(*token, keys, cx);
+                    self.keeping.save_keyring(*token, keys, cx);
                     crate::ops::status::local::tell_old_key(cx);
                 });
                 return;
@@ -112,7 +112,7 @@ impl Agent {
             // On one connection, the log lines that led to an event come before the event.
             self.rpc.pump_monitors(cx);
             self.rpc.on_event(event, cx);
-            self.http.on_event(event, self.certainty.standing(), cx);
+            self.http.on_event(event, self.certainty.readiness(), cx);
         });
         if let Event::Members { kind, members } = event
             && let changes @ [_, ..] = &self.service_changes.on_members(*kind, members)[..]

@@ -56,11 +56,11 @@ impl Agent {
         with_cx!(self, out, |cx| {
             let member = cx.node.members().find(|member| member.name == *name);
             let Some(member) = member else { return };
-            let why = match (cx.doubt, cx.node.absence(name)) {
+            let why = match (cx.stale, cx.node.absence(name)) {
                 (Some((_, doubt)), _) => format!("but {doubt}"),
-                (None, Some(absence)) => format!("it {}", absence::told(absence).1),
+                (None, Some(absence)) => format!("it {}", absence::describe(absence).1),
                 (None, None) => {
-                    cx.journal.told(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
+                    cx.journal.describe(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
                 }
             };
             let text = format!("{name} has failed: {why}");

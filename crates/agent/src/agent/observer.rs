@@ -24,7 +24,7 @@ pub enum Heard {
 
 /// Collects the log lines, notes and events of an agent.
 #[derive(Debug)]
-pub(crate) struct Witness {
+pub(crate) struct Observer {
     heard: Vec<Heard>,
     /// Number of the next log line to read.
     next_line: u64,
@@ -35,9 +35,9 @@ pub(crate) struct Witness {
     queries: u64,
 }
 
-impl Witness {
-    pub(crate) fn new(notes: bool) -> Witness {
-        Witness { heard: Vec::new(), next_line: 0, notes, last_note: String::new(), queries: 0 }
+impl Observer {
+    pub(crate) fn new(notes: bool) -> Observer {
+        Observer { heard: Vec::new(), next_line: 0, notes, last_note: String::new(), queries: 0 }
     }
 
     /// Collects a note. Call it before the note is logged.

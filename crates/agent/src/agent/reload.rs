@@ -2,16 +2,16 @@
 
 use super::Agent;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Waiter};
-use crate::io::{ConfigFile, Outbox, Surroundings};
+use crate::cx::effect::{Effect, ReplyTo};
+use crate::io::{ConfigFile, Outbox, ProcessEnv};
 use crate::text::escape;
 use villein_core::note::Level;
 
 impl Agent {
     /// Takes note of the surroundings of this process, before the agent starts.
-    pub(super) fn settle_in(&mut self, surroundings: Surroundings, out: &mut Outbox) {
+    pub(super) fn settle_in(&mut self, surroundings: ProcessEnv, out: &mut Outbox) {
         self.config.surroundings = surroundings;
-        with_cx!(self, out, |cx| self.work.settle_in(cx));
+        with_cx!(self, out, |cx| self.work.restore_results(cx));
     }
 
     /// Applies the configuration files that were read again after SIGHUP.
@@ -29,7 +29,7 @@ impl Agent {
                     let why: Vec<&str> = message.split_whitespace().collect();
                     let text = format!("configuration not read again: {}", why.join(" "));
                     cx.log(Level::Err, "agent", &escape::line(text.as_bytes()));
-                    cx.errand(Errand::Reloaded);
+                    cx.emit(Effect::Reloaded);
                 });
             }
         };
@@ -53,18 +53,18 @@ impl Agent {
                 cx.announce(notice);
             }
             self.invoker.replace_handlers(&cx.config.handlers, cx);
-            self.follower.replace(cx);
-            self.work.replace(cx);
-            self.duties.replace(cx);
+            self.follower.reload(cx);
+            self.work.reload(cx);
+            self.duties.reload(cx);
             if let Some(tags) = plan.configured_tags {
                 self.own_tags.on_reload(tags, cx);
             }
             match plan.tags {
-                Ok(Some(change)) => cx.errand(Errand::ChangeTags(Waiter::Reload, change)),
-                Ok(None) => cx.errand(Errand::Reloaded),
+                Ok(Some(change)) => cx.emit(Effect::ChangeTags(ReplyTo::Reload, change)),
+                Ok(None) => cx.emit(Effect::Reloaded),
                 Err(why) => {
                     cx.announce(&format!("Failed to update tags: {why}"));
-                    cx.errand(Errand::Reloaded);
+                    cx.emit(Effect::Reloaded);
                 }
             }
             for warning in plan.warnings {

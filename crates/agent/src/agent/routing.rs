@@ -5,8 +5,8 @@ use crate::cx::Cx;
 use crate::cx::ids::{CallOwner, ChildOwner, FileOwner};
 use crate::features::duties::LEASE_MARK;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
-use crate::model::peer::Words;
-use crate::ops::status::Overseer;
+use crate::model::peer::PeerMessage;
+use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
 use villein_core::io::StreamId;
@@ -24,10 +24,10 @@ impl Agent {
         let Some(owner) = self.owners.children.remove(&id) else { return };
         with_cx!(self, out, |cx| match owner {
             ChildOwner::Handlers => self.invoker.on_child((id, &status), output.last, output.total, cx),
-            ChildOwner::Follower => self.follower.on_child((id, &status), output.last, cx),
-            ChildOwner::Checks => self.work.on_child((id, &status), output.last, cx),
-            ChildOwner::Exec => self.exec.running.on_ended((id, status), &output, &errors, cx),
-            ChildOwner::Guards => self.duties.offered.on_ended((id, &status), &errors, cx),
+            ChildOwner::Files => self.follower.on_child((id, &status), output.last, cx),
+            ChildOwner::Health => self.work.on_child((id, &status), output.last, cx),
+            ChildOwner::Exec => self.exec.runner.on_ended((id, status), &output, &errors, cx),
+            ChildOwner::Guards => self.duties.supervisor.on_ended((id, &status), &errors, cx),
             ChildOwner::Lifecycle => self.lifecycle.on_program(id, &output, cx),
         });
     }
@@ -40,9 +40,9 @@ impl Agent {
     ) {
         let Some(owner) = FileOwner::of(id) else { return };
         with_cx!(self, out, |cx| match owner {
-            FileOwner::Follower => self.follower.on_file(id, result, cx),
+            FileOwner::Files => self.follower.on_file(id, result, cx),
             FileOwner::Voter => self.duties.on_file(id, &result, cx),
-            FileOwner::Guards => self.duties.offered.on_file(id, &result, cx),
+            FileOwner::Guards => self.duties.supervisor.on_file(id, &result, cx),
             FileOwner::Http => self.http.on_file(id, &result, cx),
         });
     }
@@ -52,12 +52,14 @@ impl Agent {
         let owner = match news {
             CallNews::Lost(_) => self.owners.calls.remove(&call),
             CallNews::Heard { body, .. } => {
-                Some(*self.owners.calls.entry(call).or_insert_with(|| match Words::decode(body) {
-                    Some(Words::Examine(_) | Words::PassOn { .. } | Words::Greet(_)) => CallOwner::Doctor,
-                    Some(Words::ListLeases | Words::ListDuties) => CallOwner::Duties,
-                    Some(Words::Heed { .. }) => CallOwner::Heed,
-                    Some(Words::Recall { .. }) => CallOwner::Why,
-                    Some(Words::Report { .. }) => CallOwner::Status,
+                Some(*self.owners.calls.entry(call).or_insert_with(|| match PeerMessage::decode(body) {
+                    Some(PeerMessage::Examine(_) | PeerMessage::PassOn { .. } | PeerMessage::Greet(_)) => {
+                        CallOwner::Doctor
+                    }
+                    Some(PeerMessage::ListLeases | PeerMessage::ListDuties) => CallOwner::Duties,
+                    Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
+                    Some(PeerMessage::Recall { .. }) => CallOwner::Why,
+                    Some(PeerMessage::Report { .. }) => CallOwner::Status,
                     // It hangs up on all but a command.
                     _ => CallOwner::Exec,
                 }))
@@ -65,14 +67,14 @@ impl Agent {
         };
         let Some(owner) = owner else { return };
         with_cx!(self, out, |cx| match owner {
-            CallOwner::Survey => self.surveys.on_call(call, news, cx),
+            CallOwner::FanOut => self.surveys.on_call(call, news, cx),
             CallOwner::Doctor => self.doctor.on_call(call, news, cx),
             CallOwner::Duties => self.duties.on_call(call, news, cx),
-            CallOwner::Exec if call.is_dialed() => self.exec.asking.on_call(call, news, cx),
-            CallOwner::Exec => self.exec.running.on_call(call, news, cx),
-            CallOwner::Heed if call.is_dialed() => self.heed.asking.on_call(call, news, cx),
-            CallOwner::Heed => self.heed.answering.on_call(call, news),
-            CallOwner::Status => Overseer::on_call(call, news, &self.duties, cx),
+            CallOwner::Exec if call.is_dialed() => self.exec.requests.on_call(call, news, cx),
+            CallOwner::Exec => self.exec.runner.on_call(call, news, cx),
+            CallOwner::Drain if call.is_dialed() => self.heed.barrier.on_call(call, news, cx),
+            CallOwner::Drain => self.heed.responder.on_call(call, news),
+            CallOwner::Status => StatusCollector::on_call(call, news, &self.duties, cx),
             CallOwner::Why => Why::on_call(call, news, cx),
         });
     }
@@ -80,7 +82,7 @@ impl Agent {
     /// Handles a datagram of another agent.
     pub(super) fn on_told(&mut self, from: SocketAddr, body: &[u8], out: &mut Outbox) {
         with_cx!(self, out, |cx| match body.strip_prefix(&LEASE_MARK) {
-            Some(words) => self.duties.on_told(from, words, cx),
+            Some(words) => self.duties.on_datagram(from, words, cx),
             None => self.doctor.on_told(from, body, cx),
         });
     }

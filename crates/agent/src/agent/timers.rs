@@ -35,25 +35,25 @@ timers! {
     agent.seeds.deadline() => agent.seeds.on_tick(cx),
     agent.invoker.deadline() => agent.invoker.on_tick(cx),
     agent.certainty.deadline() => {
-        if let Some(contact) = agent.certainty.look(agent.send_failures.is_mute(), cx) {
+        if let Some(contact) = agent.certainty.poll(agent.send_failures.is_mute(), cx) {
             agent.invoker.on_contact(contact, cx);
         }
     },
-    agent.follower.deadline() => agent.follower.on_tick(agent.certainty.doubt_for_files(), cx),
-    agent.work.deadline(agent.clock) => agent.work.on_tick(agent.heed.asking.awaits_work(), cx),
-    None => agent.exec.asking.on_tick(cx),
-    agent.exec.running.deadline() => agent.exec.running.on_tick(cx),
+    agent.follower.deadline() => agent.follower.on_tick(agent.certainty.stale_reason_for_files(), cx),
+    agent.work.deadline(agent.clock) => agent.work.on_tick(agent.heed.barrier.awaits_service(), cx),
+    None => agent.exec.requests.on_tick(cx),
+    agent.exec.runner.deadline() => agent.exec.runner.on_tick(cx),
     agent.doctor.deadline() => agent.doctor.on_tick(cx),
     agent.duties.deadline() => {
-        agent.duties.on_tick(agent.work.takes_work(), cx);
-        if agent.lifecycle.is_clearing() && agent.duties.are_over() {
+        agent.duties.on_tick(agent.work.is_in_service(), cx);
+        if agent.lifecycle.is_clearing() && agent.duties.is_stopped() {
             agent.lifecycle.on_cleared(cx);
         }
     },
     agent.surveys.deadline() => agent.surveys.on_tick(cx),
-    None => agent.heed.answering.on_tick((&mut agent.follower, &mut agent.names), cx),
-    agent.heed.asking.deadline() => {
-        agent.heed.asking.on_tick((&mut agent.follower, &mut agent.names), (&agent.work, &agent.duties), cx);
+    None => agent.heed.responder.on_tick((&mut agent.follower, &mut agent.names), cx),
+    agent.heed.barrier.deadline() => {
+        agent.heed.barrier.on_tick((&mut agent.follower, &mut agent.names), (&agent.work, &agent.duties), cx);
     },
     agent.names.deadline() => agent.names.on_tick(cx),
     agent.http.deadline() => agent.http.on_tick(cx),

@@ -43,7 +43,7 @@ pub mod follow {
 
     pub mod host {
         pub use crate::model::host::Host;
-        pub use crate::model::tags::OUT;
+        pub use crate::model::tags::UNAVAILABLE_TAG as OUT;
     }
 
     pub mod listing {
@@ -52,7 +52,7 @@ pub mod follow {
 
     pub mod round {
         pub use crate::config::entry::file::Plan;
-        pub use crate::features::files::round::{Answer, Change, End, Round, Wish};
+        pub use crate::features::files::round::{Answer, Change, End, Round, Step as Wish};
     }
 
     pub mod rule {
@@ -72,7 +72,8 @@ pub mod gojson {
 #[doc(hidden)]
 pub mod guard {
     pub use crate::features::duties::guard::{
-        Action, Course, GUARD, Input, Job, LOST, NOT_NOW, Nanos, ORDER, Order, Wishes, file_name,
+        Action, GUARD, GuardSpec as Order, GuardState as Course, Input, Job, LOST, NOT_NOW, Nanos, ORDER,
+        Wishes, file_name,
     };
 }
 
@@ -146,10 +147,10 @@ pub mod work {
     }
 
     pub mod tags {
-        pub use crate::model::tags::is_of_agent;
+        pub use crate::model::tags::is_reserved as is_of_agent;
     }
 
     pub mod test {
-        pub use crate::config::entry::check::Test;
+        pub use crate::config::entry::check::CheckKind as Test;
     }
 }

@@ -16,11 +16,12 @@ pub mod table;
 
 use self::entry::exec::Allowed;
 use self::entry::handler::Handler;
-pub use self::recorded::{Found, Recipe};
+pub use self::recorded::{HostFacts, RecordedConfig};
 #[doc(hidden)] // Its name in release 0.1.0.
 pub use self::table as file;
 pub use self::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, ServiceSpec, Setting};
-use crate::io::{Sink, Surroundings};
+pub use crate::compat::names::config::*;
+use crate::io::{ProcessEnv, Sink};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -128,7 +129,7 @@ pub struct Config {
     /// Remarks about these settings for the operator; logged right after the start.
     pub start_lines: Vec<(Level, String)>,
     /// Surroundings of the process. They come as an input, which a recording holds.
-    pub surroundings: Surroundings,
+    pub surroundings: ProcessEnv,
 }
 
 /// Origin of the settings.
@@ -265,7 +266,7 @@ impl Config {
             machine,
             service_manager: None,
             start_lines: Vec::new(),
-            surroundings: Surroundings::default(),
+            surroundings: ProcessEnv::default(),
             node,
         }
     }

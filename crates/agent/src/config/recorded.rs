@@ -1,8 +1,8 @@
 //! Parts from which a [`Config`] is made, and their form in a recording.
 //!
-//! A configuration depends only on what the operator wants ([`Sources`]) and on what the host [`Found`], so both
+//! A configuration depends only on what the operator wants ([`Sources`]) and on what the host [`HostFacts`], so both
 //! together make the same configuration on another machine. Settings are written by name, so that a recording can still
-//! be read after new keys are added. Invariant: only a [`Recipe`] shows secrets to serde, and a recipe is used only in
+//! be read after new keys are added. Invariant: only a [`RecordedConfig`] shows secrets to serde, and a recipe is used only in
 //! a recording.
 
 use super::table::{Record, Slot};
@@ -21,7 +21,7 @@ use villein_core::text::{Secret, Text};
 
 /// Facts that the host found out for an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Found {
+pub struct HostFacts {
     /// Host name of the machine, which is also the name of a node without one.
     pub host_name: String,
     /// Tags from the settings or the tags file.
@@ -55,10 +55,10 @@ pub struct Found {
     pub start_lines: Vec<(Level, String)>,
 }
 
-impl Found {
+impl HostFacts {
     /// Makes minimal facts for a node that gossips at this address.
-    pub fn new(addr: SocketAddr, machine: Machine) -> Found {
-        Found {
+    pub fn new(addr: SocketAddr, machine: Machine) -> HostFacts {
+        HostFacts {
             host_name: "localhost".to_owned(),
             tags: Tags::new(),
             keyring: None,
@@ -80,7 +80,7 @@ impl Found {
 
 impl Config {
     /// Makes a configuration of these parts. `Err` is the message for the operator.
-    pub fn of(sources: Sources, found: Found) -> Result<Config, String> {
+    pub fn of(sources: Sources, found: HostFacts) -> Result<Config, String> {
         let file = &sources.merged;
         let name = file.node_name.clone().unwrap_or_else(|| Text::from(found.host_name.as_str()));
         let node = NodeConfig::new(name, found.addr, found.port);
@@ -119,19 +119,19 @@ impl Config {
 
 /// Sources and found facts of a configuration, in the form in which a recording holds them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Recipe {
+pub struct RecordedConfig {
     paths: Vec<Text>,
     flags: Vec<(String, Value)>,
     merged: Vec<(String, Value)>,
-    found: Found,
+    found: HostFacts,
 }
 
-impl Recipe {
+impl RecordedConfig {
     /// Makes the recipe of the configuration that these parts make.
-    pub fn new(sources: &Sources, found: Found) -> Recipe {
+    pub fn new(sources: &Sources, found: HostFacts) -> RecordedConfig {
         let paths = sources.paths.iter().map(|path| path.as_os_str().as_encoded_bytes().into());
         let [flags, merged] = [&sources.flags, &sources.merged].map(Value::all_of);
-        Recipe { paths: paths.collect(), flags, merged, found }
+        RecordedConfig { paths: paths.collect(), flags, merged, found }
     }
 
     /// Makes the configuration. `Err` says which setting this build does not know or refuses.
@@ -257,11 +257,11 @@ mod tests {
     use crate::config::table::{CheckSpec, DutySpec, File, FileSpec, ServiceSpec};
     use villein_core::time::Duration;
 
-    fn found() -> Found {
+    fn found() -> HostFacts {
         let keys = [[1; 16], [2; 16]].map(|bytes| Key::from_bytes(&bytes).expect("it is long enough"));
         let [primary, other] = keys;
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-        Found {
+        HostFacts {
             host_name: "host".to_owned(),
             tags: [("a".into(), "b".into())].into(),
             keyring: Some(Keyring::new(primary, [other]).expect("there is room")),
@@ -273,7 +273,7 @@ mod tests {
             runtime_name: "smol".to_owned(),
             service_manager: Some(ServiceManager { watchdog: Some(Duration::from_secs(3)) }),
             start_lines: vec![(Level::Warn, "careful".to_owned())],
-            ..Found::new(SocketAddr::from(([127, 0, 0, 1], 7)), machine)
+            ..HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7)), machine)
         }
     }
 
@@ -330,10 +330,10 @@ mod tests {
         let flags = File { rpc_auth: Some("typed".into()), ..File::default() };
         let sources = Sources { paths: vec![OsString::from_vec(b"/c\xff".to_vec()).into()], flags, merged };
         let config = Config::of(sources.clone(), found()).expect("every value is right");
-        let recipe = Recipe::new(&sources, found());
+        let recipe = RecordedConfig::new(&sources, found());
         assert!(!format!("{recipe:?}").contains("sekret"));
         let written = postcard::to_stdvec(&recipe).expect("all of it can be written");
-        let read: Recipe = postcard::from_bytes(&written).expect("it was written so");
+        let read: RecordedConfig = postcard::from_bytes(&written).expect("it was written so");
         let again = read.config().expect("every value is still right");
         assert_eq!(again.sources, config.sources);
         assert_eq!(again.node.keyring, config.node.keyring);
@@ -342,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_setting_of_another_build_is_named() {
-        let mut recipe = Recipe::new(&Sources::default(), found());
+        let mut recipe = RecordedConfig::new(&Sources::default(), found());
         recipe.merged.push(("new_key".to_owned(), Value::Flag(true)));
         let why = recipe.config().expect_err("nobody knows it");
         assert_eq!(why, "this build does not know the setting 'new_key' of the recording");

@@ -10,7 +10,7 @@ use crate::config::entry::handler::Handler;
 use crate::config::settings::{self, Merged};
 use crate::config::{Changes, CheckSpec, Config, DutySpec, File, FileSpec, ServiceSpec, Setting};
 use crate::io::ConfigFile;
-use crate::model::tags::{TagChange, is_of_agent};
+use crate::model::tags::{TagChange, is_reserved};
 use std::collections::BTreeSet;
 use villein_core::crypto::Key;
 use villein_core::member::Tags;
@@ -54,7 +54,7 @@ impl Reloading {
     /// Creates the state for an agent that starts with this configuration.
     pub(crate) fn new(config: &Config) -> Reloading {
         let tags = settings::tags(&config.sources.merged).unwrap_or_default();
-        Reloading { mentioned: tags.into_keys().filter(|name| !is_of_agent(name)).collect() }
+        Reloading { mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect() }
     }
 
     /// Plans the changes that these files make, for an agent with these tags. `Err` is the message for the operator.
@@ -102,7 +102,7 @@ impl Reloading {
     /// file.
     fn change_of_tags(&mut self, file: &File, current: &Tags) -> Result<Option<TagChange>, String> {
         let mut set = settings::tags(file)?;
-        set.retain(|name, _| !is_of_agent(name));
+        set.retain(|name, _| !is_reserved(name));
         let gone = |name: &&Text| !set.contains_key(*name);
         let delete: Vec<Text> = self.mentioned.iter().filter(gone).cloned().collect();
         self.mentioned.extend(set.keys().cloned());

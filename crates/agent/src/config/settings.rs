@@ -19,7 +19,7 @@ use crate::config::kept;
 use crate::io::{ConfigFile, Sink};
 use crate::model::domain::Domain;
 use crate::model::service::SERVICES;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::escape;
 use std::net::IpAddr;
 use std::path::Path;
@@ -177,9 +177,10 @@ pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     if file.role.is_some() {
         notices.push(("role", "Deprecation warning: 'Role' has been replaced with 'Tags'".to_owned()));
     }
-    if file.tags.iter().any(|(name, _)| *name == *OUT) {
-        let text =
-            format!("Warning: the tag '{OUT}' has no effect here: 'villein drain' and the checks set it");
+    if file.tags.iter().any(|(name, _)| *name == *UNAVAILABLE_TAG) {
+        let text = format!(
+            "Warning: the tag '{UNAVAILABLE_TAG}' has no effect here: 'villein drain' and the checks set it"
+        );
         notices.push(("tags", text));
     }
     if file.tags.iter().any(|(name, _)| *name == *SERVICES) {
@@ -895,12 +896,12 @@ mod tests {
     #[test]
     fn each_default_of_the_table_is_the_one_in_force() {
         use crate::config::table::Slot;
-        use crate::config::{Found, SETTINGS, Sources};
+        use crate::config::{HostFacts, SETTINGS, Sources};
         let in_force = |merged: File| {
             let machine = Machine { os: String::new(), arch: String::new(), cpu_count: 1, pid: 1 };
             let config = Config::of(
                 Sources { merged, ..Sources::default() },
-                Found::new(([10, 0, 0, 1], 7946).into(), machine),
+                HostFacts::new(([10, 0, 0, 1], 7946).into(), machine),
             );
             format!("{:?}", Config { sources: Sources::default(), ..config.expect("a default is valid") })
         };

@@ -442,7 +442,7 @@ impl Setting {
 mod tests {
     use super::*;
     use crate::config::decode::decode;
-    use crate::config::{Config, Found, Machine, Sources};
+    use crate::config::{Config, HostFacts, Machine, Sources};
     use std::collections::BTreeSet;
     use std::net::SocketAddr;
 
@@ -458,7 +458,7 @@ mod tests {
     /// Everything that an agent with these settings is configured with, as text.
     fn told(merged: File) -> String {
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 1 };
-        let found = Found::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine);
+        let found = HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine);
         let config = Config::of(Sources { merged, ..Sources::default() }, found).expect("they are right");
         format!("{:?}", Config { sources: Sources::default(), ..config })
     }

@@ -1,6 +1,6 @@
 //! Counters for `stats`: refused input, and handlers.
 
-use crate::cx::faults::Troubles;
+use crate::cx::faults::Faults;
 use crate::cx::throttle::Throttle;
 use std::collections::BTreeMap;
 use villein_core::crypto::Key;
@@ -11,7 +11,7 @@ use villein_core::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Faults of this host that go on.
-    pub(crate) troubles: Troubles,
+    pub(crate) troubles: Faults,
     /// Time of day at which this host was drained, in seconds since 1970.
     pub(crate) drained_at: Option<i64>,
     /// Time since which this agent is cut off.

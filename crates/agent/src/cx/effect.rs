@@ -2,9 +2,9 @@
 //!
 //! The agent carries them out in order before its next input, so no part calls another one.
 
-use crate::cx::fanout::Survey;
+use crate::cx::fanout::FanOut;
 use crate::cx::ids::CallOwner;
-use crate::model::drain::Drained;
+use crate::model::drain::Drain;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use crate::ops::status::StatusErrand;
@@ -17,24 +17,24 @@ use villein_rpc::{Reply as Body, request};
 
 /// Work that one part leaves for another.
 #[derive(Debug)]
-pub(crate) enum Errand {
+pub(crate) enum Effect {
     /// Give the node a command; the reply goes to the waiter.
-    Command(Waiter, Command),
+    Command(ReplyTo, Command),
     /// Resolve and contact these addresses.
-    Join { purpose: Purpose, texts: Vec<Text>, replay: bool },
+    Join { purpose: JoinPurpose, texts: Vec<Text>, replay: bool },
     /// Handle the end of a join.
-    JoinEnded(Ended),
+    JoinEnded(JoinOutcome),
     /// Change the tags of this node, after writing them to the tags file if there is one. The reply goes to the waiter.
-    ChangeTags(Waiter, TagChange),
+    ChangeTags(ReplyTo, TagChange),
     /// Do something about the work of this host.
     Work(WorkErrand),
     /// Have another host run a command for this client.
-    Exec(Ticket, request::Exec),
+    Exec(RequestId, request::Exec),
     /// End the command of this client, or give its lease back.
-    Stop(Ticket),
+    Stop(RequestId),
     /// Tell a client what its command printed, or how it ended. More follows in the call, if there is one, when the
     /// client has room.
-    TellExec(Ticket, Vec<ExecRecord>, Option<StreamId>),
+    TellExec(RequestId, Vec<ExecRecord>, Option<StreamId>),
     /// Ask for the next part of an output.
     GoOnExec(StreamId),
     /// Forget the commands and leases of a client that has disconnected.
@@ -44,17 +44,17 @@ pub(crate) enum Errand {
     /// Say whether the cluster is well.
     Status(StatusErrand),
     /// Tell a client what was found out for it.
-    TellFound(Ticket, Body),
+    TellFound(RequestId, Body),
     /// Find out why this node was called failed, for this client.
-    Why(Ticket, Text),
+    Why(RequestId, Text),
     /// Ask other agents.
-    Survey(Box<Survey>),
+    Survey(Box<FanOut>),
     /// Give the answers of other agents to the part that has asked.
-    Surveyed(Box<Survey>),
+    Surveyed(Box<FanOut>),
     /// Write the next changed file.
-    KeepNext,
+    PersistNext,
     /// Give the waiter this reply to a command that was not sent to the node.
-    Reply(Waiter, Reply),
+    Reply(ReplyTo, Reply),
     /// Do what follows the start.
     Running,
     /// Read the configuration again.
@@ -71,7 +71,7 @@ pub(crate) enum Errand {
 #[derive(Debug)]
 pub(crate) enum EndErrand {
     /// End the agent for this client, which is answered when the node has left.
-    LeaveFor(Ticket),
+    LeaveFor(RequestId),
     /// Ask for more time for all leases, because the agent may end soon.
     Extend,
     /// Do the last things, and end the process with this status.
@@ -81,42 +81,42 @@ pub(crate) enum EndErrand {
     /// End all work that needs the cluster, because the agent goes.
     Withdraw,
     /// Answer the client whose leave is over.
-    Left(Ticket, Result<(), String>),
+    Left(RequestId, Result<(), String>),
 }
 
 /// Work about whether this host takes work.
 #[derive(Clone, Debug)]
 pub(crate) enum WorkErrand {
     /// Drain it, or end that, and answer the client.
-    Drain(Ticket, Option<Drained>),
+    Drain(RequestId, Option<Drain>),
     /// The same for one of its services.
-    DrainService(Ticket, Text, Option<Drained>),
+    DrainService(RequestId, Text, Option<Drain>),
     /// Tell the client why that is not possible.
-    Refuse(Ticket, String),
+    Refuse(RequestId, String),
     /// Take it out until the next boot, and answer the client.
-    Retire(Ticket),
+    Retire(RequestId),
     /// Answer the client when all members have followed.
-    Heed(Ticket, request::Heed),
+    Heed(RequestId, request::Heed),
 }
 
 /// Work about leases.
 #[derive(Debug)]
 pub(crate) enum LeaseErrand {
     /// Get a lease for this client.
-    Lock(Ticket, request::Lock),
+    Lock(RequestId, request::Lock),
     /// Take note of what this guard says of itself.
-    State(Ticket, request::LockState),
+    State(RequestId, request::LockState),
     /// Tell the guards of this lease that nothing runs any more, for this client.
-    Ended(Ticket, Text),
+    Ended(RequestId, Text),
     /// Tell a client what has become of its lease.
-    Tell(Ticket, LeaseRecord),
+    Tell(RequestId, LeaseRecord),
     /// List the leases for this client.
-    List(Ticket),
+    List(RequestId),
 }
 
 /// Receiver of the reply to a command.
 #[derive(Debug)]
-pub(crate) enum Waiter {
+pub(crate) enum ReplyTo {
     /// The join with this number.
     Join(u64),
     /// The life cycle, which waits until the members know that this agent comes back.
@@ -124,37 +124,37 @@ pub(crate) enum Waiter {
     /// The life cycle, which waits for the end of the leave.
     Leave,
     /// The client for whom another host is called.
-    Exec(Ticket),
+    Exec(RequestId),
     /// The doctor, who calls another agent.
     Doctor(DoctorCall),
     /// The lease with this number, for the packet that gives it back.
     Farewell(WantId),
     /// The survey with this number, which calls this member.
-    Survey(u64, Text),
+    FanOut(u64, Text),
     /// The part that asks this member whether it has followed.
-    Heed(Text),
+    Drain(Text),
     /// None: the outcome makes no difference.
     Nobody,
     /// The operator, who asked for a reload of the configuration.
     Reload,
     /// The part that says whether this host takes work.
-    Work,
+    Health,
     /// An HTTP client, by its connection.
     Http(u64),
     /// A client.
-    Rpc(Ticket, RequestKind),
+    Rpc(RequestId, RequestKind),
     /// The log, for a handler's answer to a query: the name of the query and the size of the answer in bytes.
     Script(Text, u64),
 }
 
-impl Waiter {
+impl ReplyTo {
     /// Part that gets the news of a call which this waiter has begun.
     pub(crate) fn call_owner(&self) -> Option<CallOwner> {
         match self {
-            Waiter::Exec(_) => Some(CallOwner::Exec),
-            Waiter::Doctor(_) => Some(CallOwner::Doctor),
-            Waiter::Survey(..) => Some(CallOwner::Survey),
-            Waiter::Heed(_) => Some(CallOwner::Heed),
+            ReplyTo::Exec(_) => Some(CallOwner::Exec),
+            ReplyTo::Doctor(_) => Some(CallOwner::Doctor),
+            ReplyTo::FanOut(..) => Some(CallOwner::FanOut),
+            ReplyTo::Drain(_) => Some(CallOwner::Drain),
             _ => None,
         }
     }
@@ -173,7 +173,7 @@ pub(crate) enum DoctorCall {
 
 /// A request that is not answered yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket {
+pub(crate) struct RequestId {
     pub(crate) conn: u64,
     pub(crate) seq: u64,
 }
@@ -197,7 +197,7 @@ pub(crate) enum RequestKind {
 
 /// Origin and purpose of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum JoinPurpose {
     /// `start_join` of the configuration; a failure ends the agent.
     Start,
     /// `retry_join` of the configuration; it is retried in the background.
@@ -211,15 +211,15 @@ pub(crate) enum Purpose {
         draw: u64,
     },
     /// A client's request.
-    Rpc(Ticket),
+    Rpc(RequestId),
     /// Multicast discovery.
     Discovery,
 }
 
 /// The end of a join.
 #[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) purpose: Purpose,
+pub(crate) struct JoinOutcome {
+    pub(crate) purpose: JoinPurpose,
     /// Number of addresses that answered, or the error text of agent.md 5.3.
     pub(crate) result: Result<usize, String>,
     /// Addresses, as they were written, at which a node answered.

@@ -4,10 +4,10 @@
 //! latest, and has no call open then.
 
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket, Waiter};
+use crate::cx::effect::{Effect, ReplyTo, RequestId};
 use crate::features::duties::Listing;
 use crate::limits::{SURVEY_CALLS, SURVEY_TIME, SURVEYS};
-use crate::model::peer::Words;
+use crate::model::peer::PeerMessage;
 use crate::ops::status::Viewer;
 use crate::ops::why::Question;
 use std::collections::BTreeMap;
@@ -21,8 +21,8 @@ use villein_core::time::Instant;
 /// Purpose of a survey, with what its part needs to make a result of the answers.
 #[derive(Debug)]
 pub(crate) enum Topic {
-    Why(Ticket, Question),
-    Duties(Ticket, Listing),
+    Why(RequestId, Question),
+    Duties(RequestId, Listing),
     /// The reports of all hosts, which were asked at this time of day.
     Status(i64, Listing),
     Member(Viewer, Question),
@@ -33,7 +33,7 @@ pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, String>>;
 
 /// One survey.
 #[derive(Debug)]
-pub(crate) struct Survey {
+pub(crate) struct FanOut {
     pub(crate) topic: Topic,
     pub(crate) answers: Answers,
     until: Instant,
@@ -44,21 +44,21 @@ pub(crate) struct Survey {
     open: usize,
 }
 
-impl Survey {
+impl FanOut {
     /// Begins to ask each of these members its question, in their order.
     pub(crate) fn begin<'a>(
         topic: Topic,
-        asked: impl IntoIterator<Item = (Member, Words<'a>)>,
+        asked: impl IntoIterator<Item = (Member, PeerMessage<'a>)>,
         cx: &mut Cx<'_>,
     ) {
-        let call = |(member, question): (Member, Words<'_>)| {
+        let call = |(member, question): (Member, PeerMessage<'_>)| {
             let to = SocketAddr::new(member.addr.ip(), member.port);
             (member.name, Command::Call { to, body: question.encode() })
         };
         let mut waiting: Vec<(Text, Command)> = asked.into_iter().map(call).collect();
         waiting.reverse();
         let (answers, until) = (Answers::new(), cx.clock.now + SURVEY_TIME);
-        cx.errand(Errand::Survey(Box::new(Survey {
+        cx.emit(Effect::Survey(Box::new(FanOut {
             topic,
             answers,
             until,
@@ -71,13 +71,13 @@ impl Survey {
 
 /// Surveys that are under way, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Surveys {
+pub(crate) struct FanOuts {
     next: u64,
-    all: BTreeMap<u64, Survey>,
+    all: BTreeMap<u64, FanOut>,
 }
 
-impl Surveys {
-    pub(crate) fn add(&mut self, survey: Survey, cx: &mut Cx<'_>) {
+impl FanOuts {
+    pub(crate) fn add(&mut self, survey: FanOut, cx: &mut Cx<'_>) {
         self.all.insert(self.next, survey);
         self.next += 1;
         if let Some((_, oldest)) = (self.all.len() > SURVEYS).then(|| self.all.pop_first()).flatten() {
@@ -95,7 +95,7 @@ impl Surveys {
                 survey.answers.insert(name, Err("this agent has too many calls open".to_owned()));
                 self.on_tick(cx);
             }
-            (None, Reply::Calling { call }) => cx.command(Waiter::Nobody, Command::HangUp(*call)),
+            (None, Reply::Calling { call }) => cx.command(ReplyTo::Nobody, Command::HangUp(*call)),
             (None, _) => {}
         }
     }
@@ -105,10 +105,10 @@ impl Surveys {
         let Some((name, survey)) = asked else { return };
         let answer = match news {
             CallNews::Heard { body, .. } => {
-                cx.command(Waiter::Nobody, Command::HangUp(call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(call));
                 Ok(body.clone())
             }
-            CallNews::Lost(why) => Err(format!("{SILENT}: {why}")),
+            CallNews::Lost(why) => Err(format!("{NO_ANSWER}: {why}")),
         };
         survey.answers.insert(name, answer);
         survey.open -= 1;
@@ -119,7 +119,7 @@ impl Surveys {
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_over =
-            |_: &u64, survey: &mut Survey| survey.until <= now || survey.open + survey.waiting.len() == 0;
+            |_: &u64, survey: &mut FanOut| survey.until <= now || survey.open + survey.waiting.len() == 0;
         for (_, survey) in self.all.extract_if(.., is_over) {
             end(survey, cx);
         }
@@ -128,7 +128,7 @@ impl Surveys {
                 && let Some((name, call)) = survey.waiting.pop()
             {
                 survey.open += 1;
-                cx.command(Waiter::Survey(*number, name), call);
+                cx.command(ReplyTo::FanOut(*number, name), call);
             }
         }
     }
@@ -139,13 +139,13 @@ impl Surveys {
 }
 
 /// Reason why a member that was called has no answer.
-pub(crate) const SILENT: &str = "it does not answer";
+pub(crate) const NO_ANSWER: &str = "it does not answer";
 
 /// Ends a survey. Members that were never called have no entry among the answers.
-fn end(mut survey: Survey, cx: &mut Cx<'_>) {
+fn end(mut survey: FanOut, cx: &mut Cx<'_>) {
     for (call, name) in std::mem::take(&mut survey.calls) {
-        cx.command(Waiter::Nobody, Command::HangUp(call));
-        survey.answers.insert(name, Err(SILENT.to_owned()));
+        cx.command(ReplyTo::Nobody, Command::HangUp(call));
+        survey.answers.insert(name, Err(NO_ANSWER.to_owned()));
     }
-    cx.errand(Errand::Surveyed(Box::new(survey)));
+    cx.emit(Effect::Surveyed(Box::new(survey)));
 }

@@ -3,41 +3,41 @@
 //! The part also writes the line for the log. Invariant: a fault that goes on keeps the time at which it began.
 
 use crate::limits::FAULT_MEMORY;
-use crate::model::problem::{Age, Finding, Weight, kind};
+use crate::model::problem::{Age, Problem, Severity, kind};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 
 /// Faults by their kind and subject.
 #[derive(Debug, Default)]
-pub(crate) struct Troubles(BTreeMap<(String, String), Trouble>);
+pub(crate) struct Faults(BTreeMap<(String, String), Fault>);
 
 #[derive(Debug)]
-struct Trouble {
-    finding: Finding,
+struct Fault {
+    problem: Problem,
     since: Instant,
     /// Time at which it is forgotten, if nothing will say that it is over.
     until: Option<Instant>,
 }
 
-impl Troubles {
+impl Faults {
     /// Notes a fault that lasts until it is cleared.
-    pub(crate) fn raise(&mut self, finding: Finding, now: Instant) {
+    pub(crate) fn raise(&mut self, finding: Problem, now: Instant) {
         let key = (finding.kind.clone(), finding.subject.clone());
         let since = self.0.get(&key).map_or(now, |known| known.since);
-        self.0.insert(key, Trouble { finding, since, until: None });
+        self.0.insert(key, Fault { problem: finding, since, until: None });
     }
 
     /// Notes something that has happened, and counts as a fault for a while.
-    pub(crate) fn remember(&mut self, finding: Finding, now: Instant, time: Duration) {
+    pub(crate) fn remember(&mut self, finding: Problem, now: Instant, time: Duration) {
         self.0.retain(|_, known| known.until.is_none_or(|until| now < until));
         let key = (finding.kind.clone(), finding.subject.clone());
-        self.0.insert(key, Trouble { finding, since: now, until: Some(now + time) });
+        self.0.insert(key, Fault { problem: finding, since: now, until: Some(now + time) });
     }
 
     /// Notes that one of the agent's own files could not be written.
     pub(crate) fn not_written(&mut self, file: &str, why: &str, now: Instant) {
-        let finding = Finding::new(
-            Weight::Odd,
+        let finding = Problem::new(
+            Severity::Warning,
             kind::WRITE,
             "not written, last tried",
             "make room on its disk, and look at its rights",
@@ -54,8 +54,8 @@ impl Troubles {
         self.retain(kind, |other| other != subject);
     }
 
-    pub(crate) fn findings(&self, now: Instant) -> impl Iterator<Item = Finding> {
-        self.0.values().filter_map(move |Trouble { finding, since, until }| {
+    pub(crate) fn problems(&self, now: Instant) -> impl Iterator<Item = Problem> {
+        self.0.values().filter_map(move |Fault { problem: finding, since, until }| {
             let seconds = now.since(*since).as_secs();
             let age = if until.is_some() { Age::Ago(seconds) } else { Age::For(seconds) };
             until.is_none_or(|until| now < until).then(|| finding.clone().aged(age))

@@ -11,8 +11,8 @@ use villein_core::io::StreamId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChildOwner {
     Handlers,
-    Follower,
-    Checks,
+    Files,
+    Health,
     Exec,
     Guards,
     Lifecycle,
@@ -21,7 +21,7 @@ pub(crate) enum ChildOwner {
 /// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileOwner {
-    Follower,
+    Files,
     Voter,
     Guards,
     Http,
@@ -30,25 +30,25 @@ pub(crate) enum FileOwner {
 /// Part that talks in calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallOwner {
-    Survey,
+    FanOut,
     Doctor,
     Duties,
     Exec,
-    Heed,
+    Drain,
     Status,
     Why,
 }
 
 /// Numbers that were given out, and their owners.
 #[derive(Debug, Default)]
-pub(crate) struct Owners {
+pub(crate) struct Ids {
     next_child: u64,
     next_file: BTreeMap<FileOwner, u64>,
     pub(crate) children: BTreeMap<ChildId, ChildOwner>,
     pub(crate) calls: BTreeMap<StreamId, CallOwner>,
 }
 
-impl Owners {
+impl Ids {
     /// A number for the next child.
     pub(crate) fn new_child(&mut self, owner: ChildOwner) -> ChildId {
         let id = ChildId(self.next_child);
@@ -72,7 +72,7 @@ impl FileOwner {
     }
 
     pub(crate) fn of(id: FileId) -> Option<FileOwner> {
-        let all = [FileOwner::Follower, FileOwner::Voter, FileOwner::Guards, FileOwner::Http];
+        let all = [FileOwner::Files, FileOwner::Voter, FileOwner::Guards, FileOwner::Http];
         all.get((id.0 >> 56) as usize).copied()
     }
 }

@@ -12,7 +12,7 @@ use villein_rpc::response::Member;
 
 /// Encoded lists of members; empty until a client asks for one.
 #[derive(Debug, Default)]
-pub(crate) struct Roster {
+pub(crate) struct MemberCache {
     /// All members, for clients of RPC.
     all: Option<Vec<u8>>,
     /// The list that a client of HTTP asked for last, with the parameters of that request.
@@ -30,9 +30,9 @@ struct Records {
     is_used: bool,
 }
 
-impl Roster {
+impl MemberCache {
     /// Drops the answers, because the node gets an input. The records stay for as long as they are used.
-    pub(crate) fn forget(&mut self, is_tick: bool) {
+    pub(crate) fn invalidate(&mut self, is_tick: bool) {
         self.records.take_if(|records| is_tick && !std::mem::take(&mut records.is_used));
         (self.all, self.chosen) = (None, None);
     }

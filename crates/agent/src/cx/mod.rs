@@ -1,6 +1,6 @@
 //! Context that every part of an agent works with: the clock, the node (read-only), the log, and two ways to act.
 //!
-//! A part never calls another part. It leaves an [`Errand`], and the agent carries out all errands in order before the
+//! A part never calls another part. It leaves an [`Effect`], and the agent carries out all errands in order before the
 //! next input. So each part borrows only itself, and the effects have one order.
 
 pub(crate) mod child;
@@ -15,16 +15,16 @@ pub(crate) mod telemetry;
 pub(crate) mod throttle;
 
 use self::counters::Counters;
-use self::effect::{Errand, Waiter};
-use self::ids::Owners;
+use self::effect::{Effect, ReplyTo};
+use self::ids::Ids;
 use self::log::Log;
-use self::member_cache::Roster;
+use self::member_cache::MemberCache;
 use self::telemetry::Telemetry;
 use crate::config::{Config, LogFormat};
 use crate::io::conn::is_on_socket;
 use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
-use crate::model::contact::Doubt;
+use crate::model::contact::StaleReason;
 use crate::ops::why::journal::Journal;
 use crate::text::escape;
 use std::collections::VecDeque;
@@ -39,15 +39,15 @@ pub(crate) struct Cx<'a> {
     pub(crate) config: &'a Config,
     pub(crate) node: &'a Node,
     /// Reason why this agent cannot know its members.
-    pub(crate) doubt: Option<Doubt>,
+    pub(crate) stale: Option<StaleReason>,
     /// Observations of this agent about failures.
     pub(crate) journal: &'a Journal,
-    pub(crate) roster: &'a mut Roster,
+    pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
-    pub(crate) owners: &'a mut Owners,
+    pub(crate) ids: &'a mut Ids,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,
-    pub(crate) errands: &'a mut VecDeque<Errand>,
+    pub(crate) effects: &'a mut VecDeque<Effect>,
     pub(crate) out: &'a mut Outbox,
 }
 
@@ -97,18 +97,18 @@ impl Cx<'_> {
         }
     }
 
-    pub(crate) fn errand(&mut self, errand: Errand) {
-        self.errands.push_back(errand);
+    pub(crate) fn emit(&mut self, errand: Effect) {
+        self.effects.push_back(errand);
     }
 
     /// Sends a command to the node.
-    pub(crate) fn command(&mut self, waiter: Waiter, command: Command) {
-        self.errand(Errand::Command(waiter, command));
+    pub(crate) fn command(&mut self, waiter: ReplyTo, command: Command) {
+        self.emit(Effect::Command(waiter, command));
     }
 
     /// Sends a command to the node before all waiting errands, because the decision for it depends on the node's
     /// present state.
-    pub(crate) fn command_now(&mut self, waiter: Waiter, command: Command) {
-        self.errands.push_front(Errand::Command(waiter, command));
+    pub(crate) fn command_now(&mut self, waiter: ReplyTo, command: Command) {
+        self.effects.push_front(Effect::Command(waiter, command));
     }
 }

@@ -17,8 +17,9 @@ pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::outbox::Outbox;
 pub use self::probe::{PROBE_ANSWER, Probe};
-pub use self::process_env::{Service, ServiceState, Surroundings};
+pub use self::process_env::{ProcessEnv, Service, ServiceState};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
+pub use crate::compat::names::io::*;
 
 use serde::{Deserialize, Serialize, Serializer};
 use std::borrow::Cow;
@@ -148,7 +149,7 @@ pub enum Signal {
 /// Event that the driver reports to the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Input<'a> {
-    /// The sockets are bound and the driver runs. Only [`Surroundings`](Input::Surroundings) comes before.
+    /// The sockets are bound and the driver runs. Only [`ProcessEnv`](Input::ProcessEnv) comes before.
     Started,
     /// The deadline has come, or may have come.
     Tick,
@@ -304,7 +305,7 @@ pub enum Input<'a> {
         now: Option<IpAddr>,
     },
     /// Surroundings of the process. This is the only input that comes before [`Started`](Input::Started).
-    Surroundings(Surroundings),
+    Surroundings(ProcessEnv),
     /// [Remarks](crate::config::lint) about the settings, a line each. If there are any, they follow
     /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
     Remarks(Vec<String>),

@@ -7,7 +7,7 @@ use villein_core::time::Duration;
 
 /// Surroundings of an agent's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Surroundings {
+pub struct ProcessEnv {
     /// Identifies this run of the host's kernel; empty if it is not known.
     pub boot: String,
     /// Beginning of the paths of this agent's files in the run folder, which last until the next boot: the folder, and a

@@ -7,12 +7,12 @@ const DAY: i64 = 24 * 3600;
 
 /// A drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Drained {
+pub(crate) struct Drain {
     /// Its end, in seconds since 1970-01-01 00:00 UTC; `None` if an operator ends it.
     pub(crate) until: Option<i64>,
 }
 
-impl fmt::Display for Drained {
+impl fmt::Display for Drain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(until) = self.until else { return f.write_str("drained") };
         let ((year, month, day), second) = (civil_date(until.div_euclid(DAY)), until.rem_euclid(DAY));
@@ -21,12 +21,12 @@ impl fmt::Display for Drained {
     }
 }
 
-impl Drained {
+impl Drain {
     /// Reads the first reason of a tag. `None` if it is no drain.
-    pub(crate) fn read(text: &str) -> Option<Drained> {
+    pub(crate) fn read(text: &str) -> Option<Drain> {
         let first = text.split("; ").next()?;
         if first == "drained" {
-            return Some(Drained { until: None });
+            return Some(Drain { until: None });
         }
         let (date, time) = first.strip_prefix("drained until ")?.strip_suffix(" UTC")?.split_once(' ')?;
         let [year, month, day] = numbers(date, '-')?;
@@ -34,7 +34,7 @@ impl Drained {
         let is_date = (1..=12).contains(&month) && (1..=31).contains(&day) && (1970..=9999).contains(&year);
         let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0..60).contains(&second);
         let until = days_to(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
-        (is_date && is_time).then_some(Drained { until: Some(until) })
+        (is_date && is_time).then_some(Drain { until: Some(until) })
     }
 }
 
@@ -45,7 +45,7 @@ fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
 
 /// Whether a value of the tag [`OUT`] says that an operator has drained the host.
 pub fn is_drain(why: &str) -> bool {
-    Drained::read(why).is_some()
+    Drain::read(why).is_some()
 }
 
 #[cfg(test)]
@@ -55,9 +55,9 @@ mod tests {
 
     #[test]
     fn a_drain_is_written_for_people() {
-        let until = Drained { until: Some(1_798_761_599) };
+        let until = Drain { until: Some(1_798_761_599) };
         assert_eq!(until.to_string(), "drained until 2026-12-31 23:59:59 UTC");
-        assert_eq!(Drained::read("drained; check web fails"), Some(Drained { until: None }));
+        assert_eq!(Drain::read("drained; check web fails"), Some(Drain { until: None }));
         for other in [
             "",
             "check web fails",
@@ -65,15 +65,15 @@ mod tests {
             "drained until 2026-13-01 00:00:00 UTC",
             "drained until x",
         ] {
-            assert_eq!(Drained::read(other), None, "{other}");
+            assert_eq!(Drain::read(other), None, "{other}");
         }
     }
 
     proptest! {
         #[test]
         fn what_is_written_is_read(until in 0_i64..250_000_000_000) {
-            let drained = Drained { until: Some(until) };
-            prop_assert_eq!(Drained::read(&drained.to_string()), Some(drained));
+            let drained = Drain { until: Some(until) };
+            prop_assert_eq!(Drain::read(&drained.to_string()), Some(drained));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A member as files, templates and names show it.
 
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::Node;
@@ -42,7 +42,7 @@ impl Host {
 
     /// Whether the member should get work: nobody has drained it, and its checks succeed.
     pub fn takes_work(&self) -> bool {
-        !self.member.tags.contains_key(&Text::from(OUT))
+        !self.member.tags.contains_key(&Text::from(UNAVAILABLE_TAG))
     }
 
     /// Whether the name or a tag has a control character, which could end a line or begin another one.

@@ -3,7 +3,7 @@
 //! The encoding is postcard: a new message stands at the end of its enum, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
-use crate::model::problem::Finding;
+use crate::model::problem::Problem;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::text::Text;
@@ -11,13 +11,13 @@ use villein_core::wire::native;
 
 /// A message in a call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Words<'a> {
+pub(crate) enum PeerMessage<'a> {
     /// Run this command. The first message of the agent that asks.
     Run(#[serde(borrow)] Request<'a>),
     /// End the command.
     Stop,
     /// Send the next part of the output.
-    GoOn,
+    Continue,
     /// The command is not run, for this reason.
     Refused(&'a str),
     /// A part of the output. Without an end, more follows when the agent that asks says so.
@@ -62,7 +62,7 @@ pub(crate) enum Words<'a> {
     Recalled(Recalled),
     /// Say when your files and your names have followed what this node says of its work. Only for members that
     /// [can](villein_core::member::Versions::can_heed).
-    Heed {
+    AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
         /// Why it takes no work; `None` if it does.
@@ -71,7 +71,7 @@ pub(crate) enum Words<'a> {
         services: Option<&'a [u8]>,
     },
     /// What still hinders that; `None` when it is done.
-    Heeded(Option<&'a str>),
+    DrainProgress(Option<&'a str>),
     /// Duties of a host, in a datagram to a voter. Like the next two, only for members that can heed.
     Offers {
         /// Name of the host.
@@ -83,7 +83,7 @@ pub(crate) enum Words<'a> {
     },
     /// Tell what you know of leases and offers, as a voter.
     ListDuties,
-    /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](Words::Leases).
+    /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](PeerMessage::Leases).
     Duties(KnownLeases, Vec<(Text, Offer)>),
     /// Say what is wrong on your host. Only for members that can heed.
     Report {
@@ -91,7 +91,7 @@ pub(crate) enum Words<'a> {
         has_details: bool,
     },
     /// The answer to that.
-    Reported(Box<Report>),
+    Reported(Box<HostReport>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.
@@ -130,12 +130,12 @@ pub(crate) struct Recalled {
     /// Number of times that the node was called failed in the last day.
     pub(crate) failures: u32,
     /// Names of nodes, what they saw, and how many milliseconds ago.
-    pub(crate) traces: Vec<(Vec<u8>, Sight, u64)>,
+    pub(crate) traces: Vec<(Vec<u8>, Observation, u64)>,
 }
 
 /// Something that a node sees of a member, or hears of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Sight {
+pub(crate) enum Observation {
     /// The last packet from it.
     Heard,
     /// It answers no pings, over other members neither, and makes no connection.
@@ -156,46 +156,56 @@ pub(crate) enum Sight {
     Back,
 }
 
-impl Sight {
+impl Observation {
     /// Whether the node suspects the member or calls it failed.
     pub(crate) fn accuses(self) -> bool {
-        matches!(self, Sight::Silent | Sight::Refusing | Sight::Accused | Sight::Told | Sight::CalledFailed)
+        matches!(
+            self,
+            Observation::Silent
+                | Observation::Refusing
+                | Observation::Accused
+                | Observation::Told
+                | Observation::CalledFailed
+        )
     }
 
     /// Whether the node found it out itself.
     pub(crate) fn is_found(self) -> bool {
-        matches!(self, Sight::Silent | Sight::Refusing | Sight::OnlyTcp | Sight::Relayed)
+        matches!(
+            self,
+            Observation::Silent | Observation::Refusing | Observation::OnlyTcp | Observation::Relayed
+        )
     }
 
     /// Word for programs.
     pub(crate) fn kind(self) -> &'static str {
         match self {
-            Sight::Heard => "heard",
-            Sight::Silent => "silent",
-            Sight::Refusing => "refusing",
-            Sight::OnlyTcp => "only-tcp",
-            Sight::Relayed => "relayed",
-            Sight::Accused => "accused",
-            Sight::Told => "told",
-            Sight::CalledFailed => "failed",
-            Sight::Back => "back",
+            Observation::Heard => "heard",
+            Observation::Silent => "silent",
+            Observation::Refusing => "refusing",
+            Observation::OnlyTcp => "only-tcp",
+            Observation::Relayed => "relayed",
+            Observation::Accused => "accused",
+            Observation::Told => "told",
+            Observation::CalledFailed => "failed",
+            Observation::Back => "back",
         }
     }
 
     /// Rest of a sentence that begins with the name of the node.
     pub(crate) fn told(self) -> &'static str {
         match self {
-            Sight::Heard => "got the last packet from it",
-            Sight::Silent => {
+            Observation::Heard => "got the last packet from it",
+            Observation::Silent => {
                 "accused it: no answer to pings, neither directly nor over other members nor over TCP"
             }
-            Sight::Refusing => "accused it: its host says that no agent listens there",
-            Sight::OnlyTcp => "reached it over TCP, but got no answer over UDP",
-            Sight::Relayed => "reached it only over other members",
-            Sight::Accused => "accused it",
-            Sight::Told => "heard from another member that it was gone",
-            Sight::CalledFailed => "called it failed",
-            Sight::Back => "said itself that it was there",
+            Observation::Refusing => "accused it: its host says that no agent listens there",
+            Observation::OnlyTcp => "reached it over TCP, but got no answer over UDP",
+            Observation::Relayed => "reached it only over other members",
+            Observation::Accused => "accused it",
+            Observation::Told => "heard from another member that it was gone",
+            Observation::CalledFailed => "called it failed",
+            Observation::Back => "said itself that it was there",
         }
     }
 }
@@ -261,7 +271,7 @@ pub(crate) struct Piece<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-impl Words<'_> {
+impl PeerMessage<'_> {
     pub(crate) fn encode(&self) -> Box<[u8]> {
         let mut bytes = Vec::new();
         native::append(self, &mut bytes);
@@ -269,18 +279,18 @@ impl Words<'_> {
     }
 
     /// Decodes a message; `None` if it is none that this release knows.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Words<'_>> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<PeerMessage<'_>> {
         postcard::from_bytes(bytes).ok()
     }
 }
 
 /// The report of an agent about its host. A new field needs a new message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Report {
+pub(crate) struct HostReport {
     pub(crate) version: String,
     /// Its time of day, in seconds since 1970.
     pub(crate) unix_seconds: i64,
-    pub(crate) findings: Vec<Finding>,
+    pub(crate) problems: Vec<Problem>,
     /// Seconds since it was drained.
     pub(crate) drained: Option<u64>,
     /// The same for each of its services that is drained.

@@ -34,22 +34,22 @@ pub(crate) mod kind {
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Weight {
+pub(crate) enum Severity {
     /// Something does not work.
-    Bad,
+    Critical,
     /// Somebody should look.
-    Odd,
+    Warning,
     /// No fault: nothing is wrong, or nothing is known.
-    Note,
+    Info,
 }
 
-impl Weight {
+impl Severity {
     /// Word for programs.
     pub(crate) fn word(self) -> &'static str {
         match self {
-            Weight::Bad => "bad",
-            Weight::Odd => "odd",
-            Weight::Note => "note",
+            Severity::Critical => "bad",
+            Severity::Warning => "odd",
+            Severity::Info => "note",
         }
     }
 }
@@ -66,8 +66,8 @@ pub(crate) enum Age {
 
 /// Something that was found on a host. Agents send it to each other, so a new field needs a new message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Finding {
-    pub(crate) weight: Weight,
+pub(crate) struct Problem {
+    pub(crate) severity: Severity,
     pub(crate) kind: String,
     /// The file, check or duty; empty for the host itself.
     pub(crate) subject: String,
@@ -79,18 +79,18 @@ pub(crate) struct Finding {
 }
 
 /// A finding with the name of its host.
-pub(crate) type Placed = (Text, Finding);
+pub(crate) type Placed = (Text, Problem);
 
-impl Finding {
+impl Problem {
     pub(crate) fn new(
-        weight: Weight,
+        weight: Severity,
         kind: &str,
         what: impl Into<String>,
         remedy: impl Into<String>,
-    ) -> Finding {
+    ) -> Problem {
         let (subject, why) = (String::new(), String::new());
-        Finding {
-            weight,
+        Problem {
+            severity: weight,
             kind: kind.to_owned(),
             subject,
             what: what.into(),
@@ -100,25 +100,25 @@ impl Finding {
         }
     }
 
-    pub(crate) fn of(self, subject: impl Into<String>) -> Finding {
-        Finding { subject: subject.into(), ..self }
+    pub(crate) fn of(self, subject: impl Into<String>) -> Problem {
+        Problem { subject: subject.into(), ..self }
     }
 
-    pub(crate) fn because(self, why: &str) -> Finding {
+    pub(crate) fn because(self, why: &str) -> Problem {
         let end = why.floor_char_boundary(FINDING_TEXT);
-        Finding { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
+        Problem { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
     }
 
-    pub(crate) fn aged(self, age: Age) -> Finding {
-        Finding { age, ..self }
+    pub(crate) fn aged(self, age: Age) -> Problem {
+        Problem { age, ..self }
     }
 
     pub(crate) fn is_fault(&self) -> bool {
-        self.weight != Weight::Note
+        self.severity != Severity::Info
     }
 
     /// The same finding after this time.
-    pub(crate) fn later(self, time: Duration) -> Finding {
+    pub(crate) fn later(self, time: Duration) -> Problem {
         let age = match self.age {
             Age::Unknown => Age::Unknown,
             Age::For(seconds) => Age::For(seconds.saturating_add(time.as_secs())),
@@ -130,7 +130,7 @@ impl Finding {
     /// The finding without its subject: `not written for 12 min: permission denied`.
     pub(crate) fn text(&self) -> String {
         let colon = if self.why.is_empty() { "" } else { ": " };
-        format!("{}{}{colon}{}", self.what, self.age.told(), self.why)
+        format!("{}{}{colon}{}", self.what, self.age.describe(), self.why)
     }
 
     /// The finding with its subject, as one sentence.
@@ -146,7 +146,7 @@ impl Finding {
 
 impl Age {
     /// Words for it, with a space before them.
-    pub(crate) fn told(self) -> String {
+    pub(crate) fn describe(self) -> String {
         match self {
             Age::Unknown => String::new(),
             Age::For(seconds) => format!(" for {}", span(Duration::from_secs(seconds))),
@@ -156,7 +156,7 @@ impl Age {
 }
 
 /// Puts equal findings of several hosts together, the worst first. Each has the age of the oldest one.
-pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Finding)> {
+pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
     // Hosts fail each for itself.
     let key = |(host, finding): &Placed| {
         (finding.clone().aged(Age::Unknown), (finding.kind == kind::FAILED).then(|| host.clone()))
@@ -166,9 +166,9 @@ pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Finding)> {
         let age = equal.iter().map(|(_, finding)| finding.age).max().unwrap_or(Age::Unknown);
         (equal.iter().map(|(host, _)| host.clone()).collect(), equal[0].1.clone().aged(age))
     };
-    let mut all: Vec<(Vec<Text>, Finding)> =
+    let mut all: Vec<(Vec<Text>, Problem)> =
         findings.chunk_by(|one, other| key(one) == key(other)).map(fold).collect();
-    all.sort_by_key(|(_, finding)| (finding.weight, finding.kind != kind::FAILED));
+    all.sort_by_key(|(_, finding)| (finding.severity, finding.kind != kind::FAILED));
     all
 }
 

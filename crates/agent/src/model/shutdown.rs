@@ -3,7 +3,7 @@
 //! A restart is followed by the next agent within moments, a shutdown ends the host, and a stop is for good. systemd knows
 //! what it is about to do; other supervisors say it with the signal. Decides nothing about what the agent does then.
 
-use crate::io::{Program, Service, Signal, Surroundings};
+use crate::io::{ProcessEnv, Program, Service, Signal};
 
 /// Kind of an agent's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ exec systemctl \"$0\" list-jobs --no-legend --full";
 
 /// Decides what a signal means. `leaves` says whether the agent leaves its cluster then, and `answer` is that of systemd;
 /// it is empty if there was none.
-pub(crate) fn decide(signal: Signal, leaves: bool, surroundings: &Surroundings, answer: &str) -> Departure {
+pub(crate) fn decide(signal: Signal, leaves: bool, surroundings: &ProcessEnv, answer: &str) -> Departure {
     let unit = surroundings.service.as_ref().map(|service| &*service.unit);
     // Lines are `NUMBER UNIT TYPE STATE`.
     let jobs =
@@ -77,9 +77,9 @@ mod tests {
 634 umount.target                      start waiting
 ";
 
-    fn service(is_first: bool) -> Surroundings {
+    fn service(is_first: bool) -> ProcessEnv {
         let service = Service { unit: "villein.service".to_owned(), is_of_user: false };
-        Surroundings { service: Some(service), is_first, ..Surroundings::default() }
+        ProcessEnv { service: Some(service), is_first, ..ProcessEnv::default() }
     }
 
     #[test]
@@ -120,8 +120,8 @@ mod tests {
 
     #[test]
     fn other_supervisors_say_it_with_the_signal() {
-        let alone = Surroundings::default();
-        let first = Surroundings { is_first: true, ..Surroundings::default() };
+        let alone = ProcessEnv::default();
+        let first = ProcessEnv { is_first: true, ..ProcessEnv::default() };
         let cases = [
             (Signal::Terminate, false, &alone, Ending::Restart, true),
             (Signal::Terminate, true, &alone, Ending::Stop, true),

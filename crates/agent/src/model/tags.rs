@@ -10,12 +10,12 @@ use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
 
-/// Value of [`OUT`] when there is no room for more.
+/// Value of [`UNAVAILABLE_TAG`] when there is no room for more.
 pub(crate) const SHORT: &str = "yes";
 
 /// Whether only the agent sets the tag with this name.
-pub fn is_of_agent(name: &[u8]) -> bool {
-    name == OUT.as_bytes() || name == SERVICES.as_bytes()
+pub fn is_reserved(name: &[u8]) -> bool {
+    name == UNAVAILABLE_TAG.as_bytes() || name == SERVICES.as_bytes()
 }
 
 /// The agent's tags, as far as they fit.
@@ -37,7 +37,7 @@ pub(crate) fn fit(now: &Tags, out: Option<&str>, services: &[Service], protocol:
     if let Some(out) = out {
         let forms = [Some(out), is_drain(out).then_some("drained")];
         let out = forms.into_iter().flatten().find(|out| with(out) == 0).unwrap_or(SHORT);
-        fitted.tags.insert(OUT.into(), out.into());
+        fitted.tags.insert(UNAVAILABLE_TAG.into(), out.into());
         fitted.excess = with(out);
     }
     fitted.tags.extend((count > 0).then(|| (SERVICES.into(), service::write(&services[..count]).into())));
@@ -51,8 +51,8 @@ pub(crate) fn excess(tags: &Tags, services: &[Service], protocol: u8) -> usize {
 
 fn too_many(tags: &Tags, out: &str, services: &[Service], protocol: u8) -> usize {
     let mut tags = tags.clone();
-    tags.retain(|name, _| !is_of_agent(name));
-    tags.insert(OUT.into(), out.into());
+    tags.retain(|name, _| !is_reserved(name));
+    tags.insert(UNAVAILABLE_TAG.into(), out.into());
     tags.extend((!services.is_empty()).then(|| (SERVICES.into(), service::write(services).into())));
     let mut bytes = Vec::new();
     encode_meta(&tags, protocol, &mut bytes);
@@ -60,10 +60,11 @@ fn too_many(tags: &Tags, out: &str, services: &[Service], protocol: u8) -> usize
 }
 
 /// Remedy for services that do not fit.
-pub(crate) const ROOM: &str = "shorten names or tags, or give tags that all services share to the host";
+pub(crate) const TAGS_TOO_LONG_REMEDY: &str =
+    "shorten names or tags, or give tags that all services share to the host";
 
 /// Tag of a host that should get no work: its value says why. Agents of Serf and of older releases carry it too.
-pub const OUT: &str = "villein_out";
+pub const UNAVAILABLE_TAG: &str = "villein_out";
 
 /// Change of tags. A name that is both deleted and set is set.
 #[derive(Debug)]

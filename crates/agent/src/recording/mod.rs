@@ -12,7 +12,7 @@
 
 pub mod replay;
 
-use crate::config::recorded::Recipe;
+use crate::config::recorded::RecordedConfig;
 use crate::io::{Clock, Input, Outbox, raw};
 use crc32fast::Hasher;
 use serde::{Deserialize, Serialize};
@@ -56,7 +56,7 @@ pub struct Header<'a> {
     /// Build that made the recording.
     pub build: Build,
     /// Configuration of the agent.
-    pub recipe: Recipe,
+    pub recipe: RecordedConfig,
     /// Random seed of the agent.
     pub seed: [u8; 32],
     /// Contents of its snapshot file.

@@ -5,7 +5,7 @@
 
 use super::{Contents, json};
 use crate::model::host::Host;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::escape;
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(super) fn render(members: &[Host]) -> Contents {
             host.member.tags.iter().filter(|(tag, _)| **tag != *crate::model::service::SERVICES)
         {
             let (tag, text) = (tag.to_string(), text.to_string());
-            if tag != OUT {
+            if tag != UNAVAILABLE_TAG {
                 groups.entry(group(&tag, &text)).or_default().insert(name.clone(), value!({}));
             }
             if !TEMPLATE.iter().any(|begin| tag.contains(begin) || text.contains(begin)) {
@@ -66,7 +66,7 @@ mod tests {
     fn tags_make_groups() {
         let members = [
             host("a", "10.0.0.1", &[("role", "web"), ("v", "{{ lookup('pipe', 'id') }}")]),
-            host("b.lan", "10.0.0.2", &[("role", "web"), (OUT, "drained")]),
+            host("b.lan", "10.0.0.2", &[("role", "web"), (UNAVAILABLE_TAG, "drained")]),
             host("web[1:50]", "10.0.0.3", &[]),
         ];
         let contents = render(&members);

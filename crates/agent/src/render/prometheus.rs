@@ -2,7 +2,7 @@
 
 use super::{Contents, OWN_PORT, json};
 use crate::model::host::Host;
-use crate::model::tags::is_of_agent;
+use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ fn group(host: &Host, port: u16) -> Option<Value> {
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
     // A label that comes and goes with a drain would begin all series and alarms of the host anew.
-    for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
+    for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_reserved(name)) {
         labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
     }
     let mut group = Map::new();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::config::{Config, Machine, Recipe};
+use villein_agent::config::{Config, Machine, RecordedConfig};
 use villein_agent::io::{
     Action, Caller, ChildStatus, Clock, Conn, ConnEvent, ConnOp, Input, Lookup, Outbox, Probe, Socket,
     StreamId,
@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Starts one more agent with this snapshot, and records its inputs.
-    pub(crate) fn start_recorded(&mut self, recipe: Recipe, snapshot: &[u8]) -> usize {
+    pub(crate) fn start_recorded(&mut self, recipe: RecordedConfig, snapshot: &[u8]) -> usize {
         let config = recipe.clone().config().expect("the settings are right");
         let restored = Restored::parse(snapshot, config.node.rejoin_after_leave);
         let place = self.add(config, restored);

@@ -10,7 +10,7 @@ use super::{Format, Outcome, connect, failed, output_format, say};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
@@ -43,7 +43,7 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
             ("encryption", _) => Some(Colour::Bad),
             ("checks" | "services", _) if value.starts_with("fails") => Some(Colour::Bad),
             ("doubt", _) => Some(Colour::Bad),
-            ("tags", OUT) => Some(Colour::Odd),
+            ("tags", UNAVAILABLE_TAG) => Some(Colour::Odd),
             _ => None,
         };
         terminal.paint(line, colour)

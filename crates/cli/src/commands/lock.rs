@@ -28,7 +28,7 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
-use villein_agent::internal::features::duties::guard::{GUARD, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{GUARD, GuardSpec, ORDER};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_rpc::Text;
 
@@ -53,13 +53,13 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
     }
     let order = order(args).map_err(|why| Failure::Remark(why.into()))?;
     let notes = File::from(memfd_create("lease", MemfdFlags::empty()).map_err(io::Error::from)?);
-    let order = Order { notes: Some(notes.as_raw_fd()), ..order };
+    let order = GuardSpec { notes: Some(notes.as_raw_fd()), ..order };
     let words = args.words[..1].iter().chain(command(args));
     let words: Vec<OsString> = words.map(|word| OsStr::from_bytes(word).to_owned()).collect();
     let ended = lead(&words, order.clone())?;
     // A killed guard has not run `-stop`. Another one does, and keeps the lease meanwhile.
     if matches!(ended, WaitStatus::Signaled(..)) && args.stop.is_some() && notes.metadata()?.len() > 0 {
-        lead(&words, Order { only_clears: true, ..order })?;
+        lead(&words, GuardSpec { only_clears: true, ..order })?;
     }
     match children::status_of(ended).unwrap_or(1) {
         0 => Ok(()),
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
 }
 
 /// Starts a guard with these words, and stays with it until it has ended. Returns its status.
-fn lead(words: &[OsString], order: Order) -> io::Result<WaitStatus> {
+fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;
     // A shell that has replaced itself by this program may have left children of its own.
     let others = children::descendants(&[]);
@@ -77,7 +77,7 @@ fn lead(words: &[OsString], order: Order) -> io::Result<WaitStatus> {
     fcntl_setfd(&lifeline, FdFlags::empty()).map_err(io::Error::from)?;
     let mut guard = Command::new("/proc/self/exe");
     guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
-    guard.env(ORDER, Order { front: Some(lifeline.as_raw_fd()), ..order }.encode());
+    guard.env(ORDER, GuardSpec { front: Some(lifeline.as_raw_fd()), ..order }.encode());
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);
@@ -135,7 +135,7 @@ fn command(args: &LockArgs) -> &[Text] {
 }
 
 /// The order for the guard. `Err` says which flag is wrong.
-fn order(args: &LockArgs) -> Result<Order, &'static str> {
+fn order(args: &LockArgs) -> Result<GuardSpec, &'static str> {
     let at_most = u8::try_from(args.at_most).ok().filter(|number| (1..=64).contains(number));
     let priority = i32::try_from(args.priority);
     let times = [args.grace_ns, args.ends_in_ns, args.at_least_ns, args.check_interval_ns - 1];
@@ -145,7 +145,7 @@ fn order(args: &LockArgs) -> Result<Order, &'static str> {
     if args.ends_in_ns > LEASE_ENDS_IN.as_nanos() as i64 {
         return Err("-ends-in is 1h at most.");
     }
-    Ok(Order {
+    Ok(GuardSpec {
         at_most: at_most.ok_or("-at-most is a number from 1 to 64.")?,
         priority: priority.map_err(|_| "-priority is a number between -2147483648 and 2147483647.")?,
         takes_back: args.take_back,
@@ -160,7 +160,7 @@ fn order(args: &LockArgs) -> Result<Order, &'static str> {
         at_least: args.at_least_ns.cast_unsigned(),
         rpc_addr: args.rpc.rpc_addr.clone(),
         token: args.rpc.rpc_auth.as_ref().map(|token| token.reveal().into()),
-        ..Order::default()
+        ..GuardSpec::default()
     })
 }
 
@@ -180,7 +180,8 @@ mod tests {
         let args = typed(
             "--try=true --ends-in=1m --at-least=2s --at-most=2 --priority=-3 --stop=a=b --grace=1ms web echo",
         );
-        let order = Order::decode(order(&args).expect("it is right").encode().as_bytes()).expect("it is one");
+        let order =
+            GuardSpec::decode(order(&args).expect("it is right").encode().as_bytes()).expect("it is one");
         let request = order.request("web".into());
         assert_eq!(
             (request.at_most, request.priority, request.wait, request.ends_in),

@@ -8,7 +8,7 @@ use villein_host::internal::fs::file_ops;
 
 use villein_agent::internal::config::entry::file::{self, ANY, MODE, Plan};
 use villein_agent::internal::cx::child::timeout::failure;
-use villein_agent::internal::features::files::round::{Answer, Change, Round, Wish};
+use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::internal::model::host::Host;
 use villein_agent::internal::render::selector::Choice;
 use villein_agent::internal::render::template::Template;
@@ -130,9 +130,9 @@ fn see_through(
 ) -> Result<Change, String> {
     loop {
         let answer = match round.wish() {
-            Wish::File(path, op) => Answer::Done(file_ops::work_on(&path, op)),
-            Wish::Make(_, now) => Answer::Made(make(now)),
-            Wish::Run(line) => Answer::Ran(run_shell(&line)),
+            Step::File(path, op) => Answer::Done(file_ops::work_on(&path, op)),
+            Step::Make(_, now) => Answer::Made(make(now)),
+            Step::Run(line) => Answer::Ran(run_shell(&line)),
         };
         if let Some(ends) = round.answer(answer) {
             return ends.into_iter().next().expect("there is one file").change;

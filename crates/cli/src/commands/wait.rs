@@ -6,7 +6,7 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::render::selector::Choice;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
             // The agent does not know that tags of a service count too.
             Some(choice) => ask(&mut client, args, &MemberFilter::default()).map(|members| {
                 let hosts = members.iter().filter_map(|member| choice.member(member));
-                hosts.filter(|host| !host.tags.contains_key(OUT.as_bytes())).count()
+                hosts.filter(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes())).count()
             }),
             None => ask(&mut client, args, &filter).map(|members| members.len()),
         };

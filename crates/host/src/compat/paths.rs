@@ -25,7 +25,7 @@ pub mod address {
     }
 
     pub mod place {
-        pub use crate::net::bind_plan::{Advertised, Place, hindrances, is_without_members};
+        pub use crate::net::bind_plan::{Advertised, BindPlan as Place, hindrances, is_without_members};
     }
 }
 
@@ -102,12 +102,12 @@ pub mod notify {
 
 #[doc(hidden)]
 pub mod outlets {
-    pub use crate::driver::writers::Outlets;
+    pub use crate::driver::writers::Writers as Outlets;
 }
 
 #[doc(hidden)]
 pub mod place {
-    pub use crate::net::bind_plan::{Advertised, Place, hindrances, is_without_members};
+    pub use crate::net::bind_plan::{Advertised, BindPlan as Place, hindrances, is_without_members};
 }
 
 #[doc(hidden)]

@@ -13,7 +13,7 @@ pub(crate) mod writers;
 
 use self::console::Console;
 use self::users::Users;
-use self::writers::Outlets;
+use self::writers::Writers;
 use crate::children::Children;
 use crate::inbox::{Arrival, ConnArrival, Credit, Inbox, Sender};
 use crate::limits;
@@ -35,7 +35,7 @@ use std::sync::{
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::io::{
-    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, Socket, Surroundings,
+    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, ProcessEnv, Socket,
 };
 use villein_core::time::Instant as Virtual;
 use villein_rpc::system::os_words;
@@ -52,7 +52,7 @@ pub trait Net {
     fn connect(&mut self, conn: Conn, to: SocketAddr);
     /// Writes these bytes after all earlier ones. Bytes for a connection that does not exist are dropped.
     fn write(&mut self, conn: Conn, bytes: &[u8]);
-    /// Whether all written bytes have left already. If not, [`ConnArrival::Drained`] follows.
+    /// Whether all written bytes have left already. If not, [`ConnArrival::Drain`] follows.
     fn drain(&mut self, conn: Conn) -> bool;
     /// Delivers the written bytes, within [`limits::CLOSE_LINGER`], then drops the connection.
     fn close(&mut self, conn: Conn);
@@ -82,7 +82,7 @@ pub struct Driver {
     machine: Machine,
     clock: Clock,
     outbox: Outbox,
-    surroundings: Surroundings,
+    surroundings: ProcessEnv,
     started: bool,
     /// Sockets that were opened after the start, and the way for more.
     late: (mpsc::Sender<Sockets>, mpsc::Receiver<Sockets>),
@@ -108,7 +108,7 @@ struct Machine {
     resolver: Resolver,
     users: Users,
     console: Console,
-    outlets: Outlets,
+    outlets: Writers,
 }
 
 /// Whether the agent accepts more bytes from a connection.
@@ -128,7 +128,7 @@ impl Driver {
         clock: Clock,
         (sender, inbox): (Sender, Inbox),
         console: Console,
-        outlets: Outlets,
+        outlets: Writers,
     ) -> Driver {
         let machine = Machine {
             answers: VecDeque::new(),
@@ -145,7 +145,7 @@ impl Driver {
             machine,
             clock,
             outbox: Outbox::new(),
-            surroundings: Surroundings::default(),
+            surroundings: ProcessEnv::default(),
             started: false,
             late: mpsc::channel(),
             deadline: None,
@@ -181,7 +181,7 @@ impl Driver {
     }
 
     /// Names the surroundings of the agent. Must be called before the first turn.
-    pub fn settle_in(&mut self, surroundings: Surroundings) {
+    pub fn settle_in(&mut self, surroundings: ProcessEnv) {
         self.surroundings = surroundings;
     }
 
@@ -605,7 +605,7 @@ mod tests {
         let agent = Agent::new(config, [7; 32], Restored::default(), clock.now());
         let (sender, inbox) = inbox();
         let console = Console::new(screen.clone(), sender.clone()).expect("a thread");
-        let outlets = Outlets::new(None, Sinks::default(), sender.clone()).expect("threads");
+        let outlets = Writers::new(None, Sinks::default(), sender.clone()).expect("threads");
         let driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
         let mut lab = Lab { driver, sender, screen, net: Paper::default() };
         assert_eq!(lab.driver.turn(&mut lab.net), Turn::Continue);
@@ -703,7 +703,7 @@ mod tests {
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
         lab.driver.machine.outlets =
-            Outlets::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
+            Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         let spawn = Spawn {
             command: b"sleep 1000".to_vec(),
             env: Vec::new(),
@@ -752,7 +752,7 @@ mod tests {
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
         lab.driver.machine.outlets =
-            Outlets::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
+            Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         for _ in 0..LINES {
             let action = Action::Store(StoreOp::Append(b"clock: 1\n"));
             assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);

@@ -34,7 +34,7 @@ use villein_rpc::system::os_words;
 
 /// All outlets of an agent.
 #[derive(Debug)]
-pub struct Outlets {
+pub struct Writers {
     inbox: Sender,
     snapshot: Option<Writer>,
     /// The events file, and its content until the agent has it.
@@ -110,11 +110,11 @@ impl FileJob {
     }
 }
 
-impl Outlets {
+impl Writers {
     /// Makes the outlets of an agent. Answers are put into `inbox`.
-    pub fn new(snapshot: Option<Snapshot>, sinks: Sinks, inbox: Sender) -> io::Result<Outlets> {
+    pub fn new(snapshot: Option<Snapshot>, sinks: Sinks, inbox: Sender) -> io::Result<Writers> {
         let snapshot = snapshot.map(|snapshot| Writer::start(snapshot, inbox.clone())).transpose()?;
-        Ok(Outlets {
+        Ok(Writers {
             inbox,
             snapshot,
             events: None,
@@ -319,9 +319,9 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_mins(1);
 
-    fn outlets(snapshot: Option<Snapshot>, sinks: Sinks) -> (Outlets, Inbox) {
+    fn outlets(snapshot: Option<Snapshot>, sinks: Sinks) -> (Writers, Inbox) {
         let (sender, inbox) = inbox();
-        (Outlets::new(snapshot, sinks, sender).expect("threads"), inbox)
+        (Writers::new(snapshot, sinks, sender).expect("threads"), inbox)
     }
 
     fn next(inbox: &mut Inbox) -> Arrival {
@@ -357,7 +357,7 @@ mod tests {
     fn a_configuration_names_interfaces_that_are_there() {
         let folder = Folder::new();
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
-        let mut read = |outlets: &mut Outlets, text: &str| {
+        let mut read = |outlets: &mut Writers, text: &str| {
             let path = folder.with("c.json", text);
             assert_eq!(outlets.read_config(&[path]), None);
             match next(&mut inbox) {

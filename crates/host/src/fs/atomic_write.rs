@@ -41,7 +41,7 @@ fn rename_draft(
     let mut name = OsString::from(".");
     name.push(target.file_name().unwrap_or_default());
     name.push(".villein");
-    let mut draft = Draft::create(target.with_file_name(name), PRIVATE)?;
+    let mut draft = AtomicWrite::create(target.with_file_name(name), PRIVATE)?;
     match old {
         Some(old) => draft.resemble(target, old)?,
         None => draft.allow(mode)?,
@@ -134,18 +134,18 @@ impl Failure {
 
 /// File that replaces another one when it is complete, and is removed otherwise.
 #[derive(Debug)]
-pub(crate) struct Draft {
+pub(crate) struct AtomicWrite {
     path: PathBuf,
     file: Option<File>,
 }
 
-impl Draft {
+impl AtomicWrite {
     /// Creates an empty draft, and removes one that a crash has left. Writes append to it.
-    pub(crate) fn create(path: PathBuf, mode: u32) -> Result<Draft, Failure> {
+    pub(crate) fn create(path: PathBuf, mode: u32) -> Result<AtomicWrite, Failure> {
         // If an old draft cannot be removed, creating the new one fails and reports it.
         let _ = fs::remove_file(&path);
         let file = OpenOptions::new().append(true).create_new(true).mode(mode).open(&path);
-        Ok(Draft { path, file: Some(file.map_err(Failure::of("open"))?) })
+        Ok(AtomicWrite { path, file: Some(file.map_err(Failure::of("open"))?) })
     }
 
     /// Takes over the attributes of the old file, and its mode, group and owner if it may. If the group cannot be kept, the
@@ -211,7 +211,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for AtomicWrite {
     fn drop(&mut self) {
         if self.file.is_some() {
             // If this fails, the next draft removes the file first.
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(exchanged(Some("one\n"), "three\n"), Ok(Some(b"two\n".to_vec())));
         assert_eq!(exchanged(None, "three\n"), Ok(Some(b"two\n".to_vec())));
         // The last moment: the file was looked at, and then a line came.
-        let draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let draft = AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
         let changed = draft.exchange(&path, Known::Holds(Some(b"")));
         assert!(matches!(changed, Err(Unsaved::Changed(Some(now))) if now == b"two\n"));
         assert_eq!((folder.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
@@ -294,11 +294,12 @@ mod tests {
     fn a_draft_that_is_not_put_leaves_nothing() {
         let folder = Folder::new();
         let target = folder.with("target", "old");
-        let mut draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let mut draft =
+            AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
         draft.fill(b"new").expect("there is room");
         drop(draft);
         assert_eq!(folder.names(), ["target"]);
-        let draft = Draft::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let draft = AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
         let failure = draft.put(&folder.at("nodir/x")).expect_err("there is no such directory");
         assert_eq!(failure.said(&target), format!("rename {}: no such file or directory", target.display()));
         assert_eq!((folder.names(), read(&target)), (vec!["target".to_owned()], Ok(Some(b"old".to_vec()))));

@@ -239,15 +239,15 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::thread;
     use std::time::{Duration, Instant};
-    use villein_agent::config::{Found, Recipe, Sources};
+    use villein_agent::config::{HostFacts, RecordedConfig, Sources};
     use villein_agent::recording::{self, Reader};
     use villein_core::time::Instant as Virtual;
 
     const CLOCK: Clock = Clock { now: Virtual::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
 
     fn header() -> Header<'static> {
-        let found = Found::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine());
-        let recipe = Recipe::new(&Sources::default(), found);
+        let found = HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine());
+        let recipe = RecordedConfig::new(&Sources::default(), found);
         Header { build: Build::of(b""), recipe, seed: [0; 32], snapshot: b"", clock: CLOCK }
     }
 

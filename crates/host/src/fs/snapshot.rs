@@ -8,7 +8,7 @@
 //!
 //! Invariant: as long as a snapshot is open, its file is locked (flock), and no other agent uses it.
 
-use crate::fs::atomic_write::{Draft, Failure};
+use crate::fs::atomic_write::{AtomicWrite, Failure};
 use crate::fs::files::{destination, folder_of, read_whole, said};
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
@@ -212,7 +212,7 @@ impl Snapshot {
 
     /// Writes a new file beside the old one, and renames it to the old name.
     fn renamed(&self, lines: &[u8]) -> Result<File, Failure> {
-        let mut draft = Draft::create(compact(&self.target), self.kind.mode)?;
+        let mut draft = AtomicWrite::create(compact(&self.target), self.kind.mode)?;
         if let Ok(old) = fs::metadata(&self.target) {
             draft.resemble(&self.target, &old)?;
         }

@@ -24,7 +24,7 @@ const PRIVATE: &str = "private";
 
 /// Addresses and interfaces of an agent, from its settings.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct BindPlan {
     /// Interface of the agent, if the settings name one.
     pub interface: Option<Interface>,
     /// Interface of discovery, if it is another one.
@@ -53,7 +53,7 @@ pub struct Advertised {
     pub warning: Option<String>,
 }
 
-impl Place {
+impl BindPlan {
     /// Reads the addresses from the settings; names are looked up. An address chosen here is reported to `say`. `Err`
     /// is the message for the operator.
     pub fn of(
@@ -61,7 +61,7 @@ impl Place {
         interface: Option<Interface>,
         mdns_interface: Option<Interface>,
         say: impl FnOnce(&str),
-    ) -> Result<Place, String> {
+    ) -> Result<BindPlan, String> {
         let (mut bind, private) = listening(file).map_err(|why| format!("Invalid bind address: {why}"))?;
         if let Some(interface) = &interface {
             let (narrowed, is_chosen) = interface.narrow(bind)?;
@@ -77,7 +77,7 @@ impl Place {
         let private = private && interface.is_none() && advertise.is_none();
         let seeds = [&file.retry_join[..], &file.start_join].concat();
         let has_key = file.encrypt_key.is_some() || file.keyring_file.is_some();
-        Ok(Place { interface, mdns_interface, bind, advertise, private, dual_stack, seeds, has_key })
+        Ok(BindPlan { interface, mdns_interface, bind, advertise, private, dual_stack, seeds, has_key })
     }
 
     /// Whether the agent listens on a private address of its own choice.
@@ -207,7 +207,7 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
         && advertise.as_ref().is_none_or(Result::is_ok)
         && bind.is_ok();
     if all_right {
-        let place = Place::of(file, interface.clone().and_then(Result::ok), None, |_| ());
+        let place = BindPlan::of(file, interface.clone().and_then(Result::ok), None, |_| ());
         let told = place.map_err(|why| ("interface", why)).and_then(|mut place| {
             // An agent that can do without an address for others needs none.
             if place.private && is_without_members(file, &Text::default(), b"") {
@@ -327,7 +327,7 @@ mod tests {
         let told = |bind: &str, advertise: &str| {
             let advertise = text(advertise).filter(|text| !text.is_empty());
             let file = File { bind: text(bind), advertise, ..File::default() };
-            let mut place = Place::of(&file, None, None, |_| ()).expect("both are addresses");
+            let mut place = BindPlan::of(&file, None, None, |_| ()).expect("both are addresses");
             let told = place.find_advertised(|| false).expect("nothing needs to be chosen");
             (place.bind.shown(7946), told.addr, told.port)
         };

@@ -142,7 +142,7 @@ pub(crate) fn text(states: &[ServiceState]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::writers::Outlets;
+    use crate::driver::writers::Writers;
     use crate::fs::files::tests::Folder;
     use crate::inbox::{Arrival, inbox};
     use crate::net::sinks::Sinks;
@@ -152,10 +152,10 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_mins(1);
 
-    fn outlets(socket: impl Into<OsString>, inbox: crate::inbox::Sender) -> Outlets {
+    fn outlets(socket: impl Into<OsString>, inbox: crate::inbox::Sender) -> Writers {
         let manager = ServiceManager { socket: socket.into(), watchdog: None };
         let sinks = Sinks { service_manager: Some(manager), ..Sinks::default() };
-        Outlets::new(None, sinks, inbox).expect("no thread is needed yet")
+        Writers::new(None, sinks, inbox).expect("no thread is needed yet")
     }
 
     fn received(socket: &UnixDatagram) -> String {
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn an_agent_without_a_manager_has_nobody_to_tell() {
         let (sender, mut inbox) = inbox();
-        let mut outlets = Outlets::new(None, Sinks::default(), sender).expect("no thread is needed");
+        let mut outlets = Writers::new(None, Sinks::default(), sender).expect("no thread is needed");
         assert_eq!(outlets.notify(&[ServiceState::Ready]), None);
         outlets.finish();
         assert_eq!(inbox.take(), None);

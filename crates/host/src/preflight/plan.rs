@@ -4,7 +4,7 @@
 //! `validate` use it. Invariant: no port and no lock is taken, and no file is made or changed.
 
 use crate::fs::files;
-use crate::net::bind_plan::Place;
+use crate::net::bind_plan::BindPlan;
 use crate::net::interface::Interface;
 use crate::net::sinks;
 use crate::os::machine;
@@ -29,7 +29,7 @@ pub(crate) struct CheckedSettings {
     /// Address families of discovery.
     pub(crate) families: Option<Vec<Family>>,
     pub(crate) runtime: Runtime,
-    pub(crate) place: Place,
+    pub(crate) place: BindPlan,
     /// Domain below which members have names.
     pub(crate) dns_domain: Option<String>,
     key: Option<Given>,
@@ -63,7 +63,7 @@ pub(crate) fn check_settings(file: &File, mut say: impl FnMut(&str)) -> Result<C
         sinks::syslog_available().map_err(|why| format!("Syslog setup failed: {why}"))?;
     }
     let runtime = check::runtime(file)?;
-    let place = Place::of(file, interface, mdns_interface, say)?;
+    let place = BindPlan::of(file, interface, mdns_interface, say)?;
     let key = check::key(file)?;
     check::profile(file)?;
     let dns_domain = check::dns_domain(file)?;

@@ -11,7 +11,7 @@ use crate::limits;
 use crate::net::advertise::Network;
 use crate::net::bind::gossip;
 use crate::os::worker::thread_named;
-use crate::run::rebind::Late;
+use crate::run::rebind::Rebinder;
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
@@ -42,7 +42,7 @@ pub struct Announced {
 /// Watches this host's addresses, and puts [`Arrival::AddressLost`] into the inbox when the host loses the one that
 /// others are told. An address that the host does not have (behind NAT) is not watched.
 /// `own_port` is the port of an agent that listens on this address alone, and may choose another one.
-pub(crate) fn watch(told: Announced, late: Late, own_port: Option<u16>) -> io::Result<()> {
+pub(crate) fn watch(told: Announced, late: Rebinder, own_port: Option<u16>) -> io::Result<()> {
     let interface = interface_of(told.ip, &Network::of_machine());
     if interface.is_none() && own_port.is_none() {
         return Ok(());
@@ -61,7 +61,7 @@ pub(crate) fn watch(told: Announced, late: Late, own_port: Option<u16>) -> io::R
 fn follow(
     (mut told, mut interface): (Announced, Option<String>),
     news: &OwnedFd,
-    late: &Late,
+    late: &Rebinder,
     own_port: Option<u16>,
 ) {
     // The first look is at once, because an address may have come since it was chosen.

@@ -5,7 +5,7 @@ pub use crate::port::Port;
 
 use crate::children::events_file;
 use crate::driver::console::Console;
-use crate::driver::writers::Outlets;
+use crate::driver::writers::Writers;
 use crate::driver::{Driver, signals};
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
@@ -14,12 +14,12 @@ use crate::net::sinks::Sinks;
 use crate::os::clock::Clock;
 use crate::os::machine;
 use crate::run::address_watch::{self, Announced};
-use crate::run::rebind::Late;
+use crate::run::rebind::Rebinder;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 use villein_agent::Agent;
-use villein_agent::config::{Config, Recipe};
+use villein_agent::config::{Config, RecordedConfig};
 use villein_agent::io::Socket;
 use villein_agent::recording::Header;
 use villein_core::snapshot::Restored;
@@ -48,7 +48,7 @@ pub struct Kept {
     /// Other receivers of metrics and log lines.
     pub sinks: Sinks,
     /// Recording of all inputs of the agent, and the recipe of its configuration.
-    pub recording: Option<(Recording, Recipe)>,
+    pub recording: Option<(Recording, RecordedConfig)>,
 }
 
 /// Destinations that one UDP socket can reach.
@@ -109,7 +109,7 @@ impl Boot {
         let (seed, start) = (seed()?, clock.read());
         let (sender, inbox) = inbox();
         let console = Console::new(out, sender.clone())?.with_format(config.log_format);
-        let mut outlets = Outlets::new(kept.snapshot, kept.sinks, sender.clone())?;
+        let mut outlets = Writers::new(kept.snapshot, kept.sinks, sender.clone())?;
         kept.events.map_or(Ok(()), |events| outlets.keep_events(events))?;
         outlets.flags = config.sources.flags.clone().into();
         if let Some((recording, recipe)) = kept.recording {
@@ -140,8 +140,8 @@ impl Boot {
     }
 
     /// Way for sockets that are opened after the start.
-    pub(crate) fn late(&self) -> Late {
-        Late { sockets: self.driver.late_sockets(), inbox: self.inbox.clone() }
+    pub(crate) fn late(&self) -> Rebinder {
+        Rebinder { sockets: self.driver.late_sockets(), inbox: self.inbox.clone() }
     }
 }
 

@@ -16,7 +16,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use villein_agent::config::File;
-use villein_agent::io::{Service, Surroundings};
+use villein_agent::io::{ProcessEnv, Service};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 
@@ -34,7 +34,7 @@ const CARRIERS: [&str; 5] = ["tini", "docker-init", "podman-init", "catatonit", 
 
 /// Finds out the surroundings of this process, which runs the agent `name` with these settings. The text warns if there
 /// can be no files in the run folder.
-pub(crate) fn find(file: &File, name: &Text) -> (Surroundings, Option<String>) {
+pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
     let (run_files, warning) = match run_files(file, name) {
         Ok(files) => (files, None),
         Err(why) => {
@@ -44,7 +44,7 @@ pub(crate) fn find(file: &File, name: &Text) -> (Surroundings, Option<String>) {
     };
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let runs_systemd = Path::new("/run/systemd/system").is_dir();
-    let surroundings = Surroundings {
+    let surroundings = ProcessEnv {
         boot: process::boot().unwrap_or_default(),
         run_files,
         service: runs_systemd.then(|| service_of(&groups)).flatten(),

@@ -15,7 +15,7 @@ use villein_agent::io::Socket;
 
 /// Way to the driver.
 #[derive(Clone, Debug)]
-pub(crate) struct Late {
+pub(crate) struct Rebinder {
     pub(crate) sockets: mpsc::Sender<Sockets>,
     pub(crate) inbox: Sender,
 }
@@ -52,7 +52,7 @@ fn none() -> Sockets {
     Sockets { udp: Vec::new(), tcp: Vec::new(), memberships: Vec::new() }
 }
 
-impl Late {
+impl Rebinder {
     /// Hands over the sockets that replace those for gossip. The arrival that tells the agent must follow.
     pub(crate) fn gossip_on(&self, Listeners { udp, tcp, .. }: Listeners) {
         let sockets =

@@ -10,7 +10,7 @@ use crate::fs::files::{self, ConfigRead};
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::net::bind::{self, Clients, Listeners};
-use crate::net::bind_plan::{Place, is_without_members};
+use crate::net::bind_plan::{BindPlan, is_without_members};
 use crate::net::listener::{Listener, UNIX};
 use crate::net::multicast;
 use crate::net::sinks::Sinks;
@@ -35,7 +35,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use villein_agent::config::decode::decode;
 use villein_agent::config::settings::{self as check, Merged};
-use villein_agent::config::{Config, Family, File, Found, LogFormat, RPC_ADDR, Recipe, Runtime, Sources};
+use villein_agent::config::{
+    Config, Family, File, HostFacts, LogFormat, RPC_ADDR, RecordedConfig, Runtime, Sources,
+};
 use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::text::escape;
 use villein_agent::io::ConfigFile;
@@ -192,7 +194,7 @@ fn start_with<L>(
         .map(|text| (Level::Warn, text));
     let recording = recording(file)?;
     let recorded = recording.as_ref().map(|(_, line)| (Level::Info, line.clone()));
-    let found = Found {
+    let found = HostFacts {
         host_name,
         tags: node.tags,
         keyring,
@@ -209,7 +211,7 @@ fn start_with<L>(
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
-    let recording = recording.map(|(file, _)| (file, Recipe::new(&sources, found.clone())));
+    let recording = recording.map(|(file, _)| (file, RecordedConfig::new(&sources, found.clone())));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
     let config = Config::of(sources, found).map_err(creating)?;
     let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
@@ -224,7 +226,7 @@ fn start_with<L>(
 }
 
 /// Has the agent follow its host from this address to another one, as far as the settings allow that.
-fn follow_address(boot: &Boot, place: &Place, (ip, port): (IpAddr, u16)) {
+fn follow_address(boot: &Boot, place: &BindPlan, (ip, port): (IpAddr, u16)) {
     let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
     let told = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
     if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
@@ -308,7 +310,7 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
 
 /// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
 /// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
-fn open(file: &File, place: &Place, families: Option<&[Family]>) -> Result<Opened, String> {
+fn open(file: &File, place: &BindPlan, families: Option<&[Family]>) -> Result<Opened, String> {
     let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
     let rpc_socket = file.rpc_socket.as_ref().map(|path| {

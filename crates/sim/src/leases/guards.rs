@@ -1,11 +1,11 @@
-//! Guards in a world with leases: the [`Course`] of production, between made-up processes and the leases of its host.
+//! Guards in a world with leases: the [`GuardState`] of production, between made-up processes and the leases of its host.
 
 use super::faults::{Climate, Fault};
 use super::happening::{Happening, News};
 use super::mistakes::Mistake;
 use super::rules::Verdict;
 use super::world::World;
-use villein_agent::internal::features::duties::guard::{Action, Course, Input, Job};
+use villein_agent::internal::features::duties::guard::{Action, GuardState, Input, Job};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -19,7 +19,7 @@ const KILLED: u8 = 137;
 pub(super) struct Guard {
     /// A number that no other guard or process of its host has.
     id: u64,
-    course: Course,
+    course: GuardState,
     /// Its last request to the present agent.
     pub(super) want: Option<WantId>,
     /// Commands that run, each with the number of its process.
@@ -31,7 +31,7 @@ impl World {
     /// Gives a running agent a guard, unless there is one.
     pub(super) fn start_guard(&mut self, host: usize) {
         if self.hosts[host].leases.is_some() && self.hosts[host].guard.is_none() {
-            let (id, course) = (self.hosts[host].new_id(), Course::new(self.duty.wishes.clone()));
+            let (id, course) = (self.hosts[host].new_id(), GuardState::new(self.duty.wishes.clone()));
             self.hosts[host].guard =
                 Some(Guard { id, course, want: None, jobs: Vec::new(), alarm: Instant::NEVER });
             self.tell_guard(host, Input::Time);

@@ -27,7 +27,7 @@ const HALF: usize = 8;
 
 /// Numbered events.
 #[derive(Debug, Default)]
-pub(super) struct Journal {
+pub(super) struct EventLog {
     life: String,
     /// Number of the last entry.
     last: u64,
@@ -73,25 +73,25 @@ pub(super) struct Sequel {
     pub(super) is_whole: bool,
 }
 
-impl Journal {
+impl EventLog {
     /// Makes the journal of this agent, and begins to read that of the last one.
-    pub(super) fn open(cx: &mut Cx<'_>) -> Journal {
+    pub(super) fn open(cx: &mut Cx<'_>) -> EventLog {
         let start =
             format!("{} {} {}", cx.clock.unix_seconds, cx.clock.now.as_nanos(), cx.config.machine.pid);
-        let mut journal = Journal::new(cx.node.name(), start.as_bytes());
+        let mut journal = EventLog::new(cx.node.name(), start.as_bytes());
         if let Some(snapshot) = &cx.config.sources.merged.snapshot_path
             && snapshot.as_os_str() != "/dev/null"
         {
-            let (id, path) = (cx.owners.new_file(FileOwner::Http), snapshot.with_added_extension("stream"));
+            let (id, path) = (cx.ids.new_file(FileOwner::Http), snapshot.with_added_extension("stream"));
             cx.out.file(id, path.clone(), FileOp::Take);
             (journal.reading, journal.path) = (Some(id), Some(path));
         }
         journal
     }
 
-    fn new(node: &[u8], start: &[u8]) -> Journal {
+    fn new(node: &[u8], start: &[u8]) -> EventLog {
         let life = format!("{:0HALF$x}{:0HALF$x}", crc32fast::hash(node), crc32fast::hash(start));
-        Journal { before: format!("{life}-0"), life, ..Journal::default() }
+        EventLog { before: format!("{life}-0"), life, ..EventLog::default() }
     }
 
     /// The operation that must end before a client gets events.
@@ -122,7 +122,7 @@ impl Journal {
     /// Writes the file for the next agent.
     pub(super) fn close(&self, cx: &mut Cx<'_>) {
         if let (Some(path), None) = (&self.path, self.reading) {
-            let id = cx.owners.new_file(FileOwner::Http);
+            let id = cx.ids.new_file(FileOwner::Http);
             cx.out.file(id, path.clone(), FileOp::Keep(Contents(&self.file(cx.clock.unix_seconds))));
         }
     }
@@ -215,13 +215,13 @@ mod tests {
         Fields::from_iter([("name".to_owned(), text.into())])
     }
 
-    fn told(journal: &Journal, id: &str) -> Option<(usize, bool)> {
+    fn told(journal: &EventLog, id: &str) -> Option<(usize, bool)> {
         journal.since(id).map(|sequel| (sequel.records.len(), sequel.is_whole))
     }
 
     #[test]
     fn a_client_goes_on_or_hears_that_it_cannot() {
-        let mut journal = Journal::new(b"a", b"1");
+        let mut journal = EventLog::new(b"a", b"1");
         let (all, last) = (HTTP_JOURNAL_RECORDS, HTTP_JOURNAL_RECORDS + 5);
         for _ in 0..last {
             journal.push(event("x"));
@@ -232,16 +232,16 @@ mod tests {
             (id(last - 2), Some((2, true))),
             (id(5), Some((all, true))),
             (id(4), Some((all, false))),
-            (Journal::new(b"a", b"0").before, Some((all, false))),
+            (EventLog::new(b"a", b"0").before, Some((all, false))),
             ("6b2dd3a1-7".to_owned(), Some((all, false))),
-            (Journal::new(b"b", b"0").before, None),
+            (EventLog::new(b"b", b"0").before, None),
             (id(last + 1), None),
             (String::new(), None),
         ] {
             assert_eq!(told(&journal, &id), expected, "{id}");
         }
         assert_eq!(journal.recent().len(), HTTP_RECENT_RECORDS);
-        let mut long = Journal::new(b"node", b"start");
+        let mut long = EventLog::new(b"node", b"start");
         for kind in ["member-join", "user"] {
             let fields = [("type", kind.to_owned()), ("more", "x".repeat(HTTP_RECENT_MEMBERS_BYTES))];
             long.push(fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect());
@@ -255,11 +255,11 @@ mod tests {
         /// Each life has some events, and ends with a quick restart, a long pause, or a file that is cut off.
         #[test]
         fn no_event_is_lost_in_silence_or_told_twice(lives in prop::collection::vec((1..4_usize, 0..3_u8), 1..6)) {
-            let (mut journal, mut ids) = (Journal::new(b"a", b""), Vec::new());
+            let (mut journal, mut ids) = (EventLog::new(b"a", b""), Vec::new());
             let mut whole_from = 0;
             for (life, (events, end)) in lives.into_iter().enumerate() {
                 let file = journal.file(0);
-                journal = Journal::new(b"a", &[life as u8]);
+                journal = EventLog::new(b"a", &[life as u8]);
                 journal.push(event("before the file is read"));
                 journal.resume(&file[..file.len() - usize::from(end == 2)], i64::from(end) * 3600);
                 if end > 0 {

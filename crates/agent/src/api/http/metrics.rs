@@ -7,7 +7,7 @@ use crate::api::rpc::stats;
 use crate::cx::Cx;
 use crate::features::duties::HELD;
 use crate::model::problem::kind;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::local;
 use crate::text::escape;
 use std::fmt::Write as _;
@@ -64,7 +64,7 @@ pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
     let members = [("status=alive", alive), ("status=failed", stats.failed), ("status=left", stats.left)];
     let members = members.map(|(status, count)| (status, count as f64));
     page.put("members", "gauge", "Members that this agent knows.", &members);
-    let is_sure = f64::from(u8::from(cx.doubt.is_none()));
+    let is_sure = f64::from(u8::from(cx.stale.is_none()));
     let help = "1 while this agent can know its members; 0 before it has found them and while it seems to be cut off.";
     page.put("sees_cluster", "gauge", help, &[("", is_sure)]);
     let health = f64::from(stats.health_score);
@@ -126,14 +126,15 @@ fn of_handlers(page: &mut Page, cx: &Cx<'_>) {
 
 /// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
 fn of_faults(page: &mut Page, cx: &Cx<'_>) {
-    let findings = local::findings(cx);
+    let findings = local::problems(cx);
     let labels = kind::COUNTED.map(|kind| {
         (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
     });
     let faults: Vec<(&str, f64)> =
         labels.iter().map(|(label, count)| (label.as_str(), *count as f64)).collect();
     page.put("faults", "gauge", "Faults of this host; 'villein status' names them.", &faults);
-    let out = cx.node.tagged(OUT.as_bytes()).filter(|member| member.status == Status::Alive).count();
+    let out =
+        cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| member.status == Status::Alive).count();
     // A voter that has failed or is expected back has an alarm of its own, or needs none.
     let is_missing = |voter: &&Text| {
         cx.node.member(voter).is_none_or(|member| match member.status {
@@ -149,7 +150,7 @@ fn of_faults(page: &mut Page, cx: &Cx<'_>) {
         (
             "takes_work",
             "1 if this host takes work.",
-            f64::from(!cx.node.local_member().tags.contains_key(OUT.as_bytes())),
+            f64::from(!cx.node.local_member().tags.contains_key(UNAVAILABLE_TAG.as_bytes())),
         ),
         (
             "voters_missing",

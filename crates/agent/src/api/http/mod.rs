@@ -15,18 +15,18 @@ mod response;
 mod routes;
 mod session;
 
-use self::event_log::Journal;
+use self::event_log::EventLog;
 use self::request::{Method, Request};
-use self::response::{Answer, JSON, begin_stream, refuse};
+use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
 use self::session::{Doing, Session};
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Waiter};
+use crate::cx::effect::{Effect, ReplyTo};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
-use crate::model::contact::Standing;
+use crate::model::contact::Readiness;
 use crate::ops::status::{self, StatusErrand, Viewer};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ use villein_rpc::response::Status;
 #[derive(Debug, Default)]
 pub(crate) struct Http {
     sessions: BTreeMap<u64, Session>,
-    journal: Option<Journal>,
+    journal: Option<EventLog>,
     state: member_list::State,
     queries: BTreeMap<QueryKey, u64>,
     /// Time at which idle connections are looked for.
@@ -51,7 +51,7 @@ pub(crate) struct Http {
 
 impl Http {
     /// Handles an event of a connection.
-    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, standing: Standing, cx: &mut Cx<'_>) {
+    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, standing: Readiness, cx: &mut Cx<'_>) {
         if let ConnEvent::Accepted { from } = event {
             return self.accept(conn, from, cx);
         }
@@ -107,7 +107,7 @@ impl Http {
     }
 
     /// Handles the waiting requests, until one has to wait or none is whole.
-    fn run(&mut self, conn: u64, standing: Standing, cx: &mut Cx<'_>) {
+    fn run(&mut self, conn: u64, standing: Readiness, cx: &mut Cx<'_>) {
         while let Some(session) = self.sessions.get_mut(&conn)
             && session.is_free()
         {
@@ -164,25 +164,22 @@ impl Http {
             }
             Next::Status(node) => {
                 session.doing = Doing::Looking { has_body: request.method != Method::Head };
-                cx.errand(Errand::Status(StatusErrand::of(
-                    Viewer::Http(conn),
-                    StatusOf { node, gone: false },
-                )));
+                cx.emit(Effect::Status(StatusErrand::of(Viewer::Http(conn), StatusOf { node, gone: false })));
             }
             Next::Fire(command) => {
                 session.doing = Doing::Firing;
-                cx.command(Waiter::Http(conn), command);
+                cx.command(ReplyTo::Http(conn), command);
             }
             Next::Ask(asking, params) => {
                 session.doing = Doing::Asking(asking);
-                cx.command(Waiter::Http(conn), Command::Query(params));
+                cx.command(ReplyTo::Http(conn), Command::Query(params));
             }
         }
     }
 
     /// Sends a new stream the events that it has not seen. The state comes first, unless these are all that followed.
     fn catch_up(&mut self, conn: u64, cx: &mut Cx<'_>) {
-        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let journal = self.journal.get_or_insert_with(|| EventLog::open(cx));
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| journal.reading().is_none()) else {
             return;
         };
@@ -233,7 +230,7 @@ impl Http {
         }
     }
 
-    fn answer(&mut self, conn: u64, answer: &Answer, has_body: bool, cx: &mut Cx<'_>) {
+    fn answer(&mut self, conn: u64, answer: &Response, has_body: bool, cx: &mut Cx<'_>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let mut bytes = Vec::with_capacity(answer.body.len() + 256);
         answer.write(session.is_last, has_body, cx.clock, &mut bytes);
@@ -249,7 +246,7 @@ impl Http {
         &mut self,
         conn: u64,
         status: Result<&Status, &String>,
-        standing: Standing,
+        standing: Readiness,
         cx: &mut Cx<'_>,
     ) {
         let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) else {
@@ -257,19 +254,19 @@ impl Http {
         };
         let answer = status.map_or_else(
             |why| refuse(404, why),
-            |status| Answer::new(JSON, status::json(status).into_bytes()),
+            |status| Response::new(JSON, status::json(status).into_bytes()),
         );
         self.answer(conn, &answer, *has_body, cx);
         self.run(conn, standing, cx);
     }
 
     /// Handles the node's reply to the command of a client.
-    pub(crate) fn on_reply(&mut self, conn: u64, reply: &Reply, standing: Standing, cx: &mut Cx<'_>) {
+    pub(crate) fn on_reply(&mut self, conn: u64, reply: &Reply, standing: Readiness, cx: &mut Cx<'_>) {
         match reply {
             Reply::Failed(why) => self.answer(conn, &refuse(400, &why.to_string()), true, cx),
             Reply::QueryStarted { key } => {
                 let Some(session) = self.sessions.get_mut(&conn) else {
-                    return cx.command(Waiter::Nobody, Command::EndQuery(*key));
+                    return cx.command(ReplyTo::Nobody, Command::EndQuery(*key));
                 };
                 self.queries.insert(*key, conn);
                 let mut head = Vec::new();
@@ -277,13 +274,13 @@ impl Http {
                 session.write(&head, cx);
                 return;
             }
-            _ => self.answer(conn, &Answer::new(JSON, b"{}\n".to_vec()), true, cx),
+            _ => self.answer(conn, &Response::new(JSON, b"{}\n".to_vec()), true, cx),
         }
         self.run(conn, standing, cx);
     }
 
     /// Sends an event to all streams, and answers to the client that asked.
-    pub(crate) fn on_event(&mut self, event: &Event, standing: Standing, cx: &mut Cx<'_>) {
+    pub(crate) fn on_event(&mut self, event: &Event, standing: Readiness, cx: &mut Cx<'_>) {
         let (Event::QueryAck { key, .. }
         | Event::QueryResponse { key, .. }
         | Event::QueryFailed { key, .. }
@@ -314,7 +311,7 @@ impl Http {
         if !cx.config.answers_http && self.journal.is_none() {
             return;
         }
-        let journal = self.journal.get_or_insert_with(|| Journal::open(cx));
+        let journal = self.journal.get_or_insert_with(|| EventLog::open(cx));
         let Some(fields) = fields(cx) else { return };
         let record = journal.push(fields);
         let streams = self.sessions.values().filter(|session| session.is_streaming());
@@ -377,7 +374,7 @@ impl Http {
             self.queries.iter().filter(|(_, asker)| **asker == conn).map(|(key, _)| *key).collect();
         for key in asked {
             self.queries.remove(&key);
-            cx.command(Waiter::Nobody, Command::EndQuery(key));
+            cx.command(ReplyTo::Nobody, Command::EndQuery(key));
         }
     }
 }

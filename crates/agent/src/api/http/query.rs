@@ -17,21 +17,21 @@ use villein_core::time::Duration;
 
 /// A running query.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct PendingQuery {
     /// Members that were asked and have not confirmed it.
     silent: BTreeSet<Text>,
     acks: u64,
     responses: u64,
 }
 
-impl Asking {
+impl PendingQuery {
     /// Makes the query of a request, with its body as payload. `Err` says what is wrong.
     pub(super) fn of(
         request: &Request,
         name: &Text,
         body: &[u8],
         node: &Node,
-    ) -> Result<(Asking, QueryParams), String> {
+    ) -> Result<(PendingQuery, QueryParams), String> {
         let timeout = request.parameter("timeout").map(|text| duration(&text.to_string())).transpose()?;
         // As for the command, 0 leaves the time to the size of the cluster.
         let timeout = timeout.filter(|time| *time > Duration::ZERO);
@@ -76,7 +76,7 @@ impl Asking {
             failures: true,
             ..QueryParams::default()
         };
-        Ok((Asking { silent, ..Asking::default() }, params))
+        Ok((PendingQuery { silent, ..PendingQuery::default() }, params))
     }
 
     /// The record of an answer, and whether it is the last one.

@@ -10,7 +10,7 @@ pub(super) const JSON: &str = "application/json";
 
 /// A complete answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) status: u16,
     /// Value of `Content-Type`.
     pub(super) kind: &'static str,
@@ -20,7 +20,7 @@ pub(super) struct Answer {
 }
 
 /// An answer that says why a request is refused.
-pub(super) type Refusal = Answer;
+pub(super) type Refusal = Response;
 
 /// Refuses a request for this reason.
 pub(super) fn refuse(status: u16, why: &str) -> Refusal {
@@ -30,13 +30,13 @@ pub(super) fn refuse(status: u16, why: &str) -> Refusal {
         503 => "Retry-After: 1\r\n",
         _ => "",
     };
-    Answer { status, kind: JSON, headers, body: body.into_bytes().into() }
+    Response { status, kind: JSON, headers, body: body.into_bytes().into() }
 }
 
-impl Answer {
+impl Response {
     /// A successful answer.
-    pub(super) fn new(kind: &'static str, body: impl Into<Arc<[u8]>>) -> Answer {
-        Answer { status: 200, kind, headers: "", body: body.into() }
+    pub(super) fn new(kind: &'static str, body: impl Into<Arc<[u8]>>) -> Response {
+        Response { status: 200, kind, headers: "", body: body.into() }
     }
 
     /// Appends the answer to `out`, without its body if only the head is wanted.

@@ -1,14 +1,14 @@
 //! The routes: what each path answers.
 
-use super::query::Asking;
+use super::query::PendingQuery;
 use super::records::{self, line};
 use super::request::{Method, Request};
-use super::response::{Answer, JSON, refuse};
+use super::response::{JSON, Response, refuse};
 use super::{access, metrics};
 use crate::api::access::Need;
 use crate::api::rpc::stats;
 use crate::cx::Cx;
-use crate::model::contact::Standing;
+use crate::model::contact::Readiness;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::model::service::instance::{self, state};
@@ -28,7 +28,7 @@ const PAGE: &[u8] = include_bytes!("page.html");
 /// Consequence of a request.
 #[derive(Debug)]
 pub(super) enum Next {
-    Answer(Answer),
+    Answer(Response),
     /// Stream events, as a browser's `EventSource` reads them or as lines, after the one with this identifier.
     Events {
         for_browser: bool,
@@ -39,7 +39,7 @@ pub(super) enum Next {
     /// Give the node this command, and answer when it is done.
     Fire(Command),
     /// Send this query, and stream the answers.
-    Ask(Asking, QueryParams),
+    Ask(PendingQuery, QueryParams),
 }
 
 /// The method of a path, the right that it needs, and its parameters.
@@ -71,7 +71,7 @@ fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
 pub(super) fn next(
     request: &Request,
     body: &[u8],
-    (peer, standing): (SocketAddr, Standing),
+    (peer, standing): (SocketAddr, Readiness),
     cx: &mut Cx<'_>,
 ) -> Next {
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
@@ -93,18 +93,18 @@ pub(super) fn next(
         return Next::Answer(refuse(400, &why));
     }
     let result = match path[..] {
-        [""] => Ok(Answer { headers: POLICY, ..Answer::new("text/html; charset=utf-8", PAGE.to_vec()) }),
+        [""] => Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.to_vec()) }),
         ["livez"] => Ok(health(true, "the agent runs", standing)),
         ["readyz"] if standing.is_ready => Ok(health(true, "ready", standing)),
         ["readyz"] => Ok(health(false, "the first attempt to join is under way", standing)),
         ["metrics"] => {
             let is_open = request.accept.contains("application/openmetrics-text");
-            Ok(Answer::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, cx)))
+            Ok(Response::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, cx)))
         }
         ["v1", "members"] => {
             let node = cx.node;
-            let body = cx.roster.chosen(&request.query, || members(request, node));
-            body.map(|body| Answer::new(JSON, body))
+            let body = cx.member_cache.chosen(&request.query, || members(request, node));
+            body.map(|body| Response::new(JSON, body))
         }
         ["v1", "status"] => match request.parameter("node") {
             Some(node) if node.is_empty() => {
@@ -124,7 +124,7 @@ pub(super) fn next(
         ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
         ["v1", "services", ref name @ ..] => services(name.first().copied(), request, cx),
         ["v1", "events", _] => return fire(request, body),
-        _ => match Asking::of(request, &request.path[2], body, cx.node) {
+        _ => match PendingQuery::of(request, &request.path[2], body, cx.node) {
             Ok((asking, params)) => return Next::Ask(asking, params),
             Err(why) => Err(why),
         },
@@ -142,7 +142,7 @@ fn fire(request: &Request, body: &[u8]) -> Next {
     Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce })
 }
 
-fn wrong_method(wanted: Method, path: &[&str]) -> Answer {
+fn wrong_method(wanted: Method, path: &[&str]) -> Response {
     let (why, headers) = match (wanted, path) {
         (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
         (_, ["v1", "events"]) => {
@@ -150,7 +150,7 @@ fn wrong_method(wanted: Method, path: &[&str]) -> Answer {
         }
         _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
     };
-    Answer { headers, ..refuse(405, why) }
+    Response { headers, ..refuse(405, why) }
 }
 
 /// Policy for the browser: nothing on the page leads elsewhere.
@@ -158,10 +158,10 @@ const POLICY: &str = "Content-Security-Policy: default-src 'none'; connect-src '
                       style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n\
                       Referrer-Policy: no-referrer\r\n";
 
-fn health(is_well: bool, text: &str, standing: Standing) -> Answer {
-    let doubt = standing.doubt.map(|(_, why)| format!(", but {why}")).unwrap_or_default();
+fn health(is_well: bool, text: &str, standing: Readiness) -> Response {
+    let doubt = standing.stale.map(|(_, why)| format!(", but {why}")).unwrap_or_default();
     let body = format!("{text}{doubt}\n").into_bytes();
-    Answer { status: if is_well { 200 } else { 503 }, ..Answer::new("text/plain; charset=utf-8", body) }
+    Response { status: if is_well { 200 } else { 503 }, ..Response::new("text/plain; charset=utf-8", body) }
 }
 
 /// The expressions of a request that choose members.
@@ -199,7 +199,7 @@ fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
     Ok(line(&json!({"members": members})))
 }
 
-fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     let service = request.parameter("service");
     let port = match request.parameter("port") {
         None if service.is_some() => Some(OWN_PORT),
@@ -209,41 +209,41 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
         port.ok_or("the port that Prometheus asks is missing, or none: write port=9100, or service=NAME")?;
     let choice =
         Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
-    if let Some((_, why)) = cx.doubt {
+    if let Some((_, why)) = cx.stale {
         // After an error Prometheus keeps its targets. A shorter list would end alarms.
         return Ok(refuse(503, why));
     }
     let form = Form::Prometheus { port };
-    let chosen = choice.of(&form, cx.roster.records(cx.node).iter(), |_| None);
-    Ok(Answer::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
+    let chosen = choice.of(&form, cx.member_cache.records(cx.node).iter(), |_| None);
+    Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
 }
 
-fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Answer, String> {
+fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     let states = [state::WELL, state::ILL, state::STARTING, state::DRAINED, state::OUT, state::FAILED];
     let wanted = request.parameter("state");
     if wanted.is_some_and(|wanted| !states.iter().any(|state| *wanted == **state)) {
         return Err(format!("state is one of {}", states.join(", ")));
     }
-    if let Some((_, why)) = cx.doubt {
+    if let Some((_, why)) = cx.stale {
         return Ok(refuse(503, why));
     }
-    let members = cx.roster.records(cx.node);
+    let members = cx.member_cache.records(cx.node);
     let mut all = instance::of(members.iter());
     all.retain(|one| {
         name.is_none_or(|name| one.service == name) && wanted.is_none_or(|state| *state == *one.state)
     });
-    Ok(Answer::new(JSON, line(&json!({"services": instance::json(&all)}))))
+    Ok(Response::new(JSON, line(&json!({"services": instance::json(&all)}))))
 }
 
-fn info(with_commands: bool, cx: &Cx<'_>) -> Answer {
+fn info(with_commands: bool, cx: &Cx<'_>) -> Response {
     let sections = stats::of_agent(with_commands, cx).into_iter().map(|(name, values)| {
         let values = serde_json::to_value(Object(&values)).expect("keys are texts");
         (name.to_string(), values)
     });
-    Answer::new(JSON, line(&Value::Object(sections.collect())))
+    Response::new(JSON, line(&Value::Object(sections.collect())))
 }
 
-fn coordinates(cx: &mut Cx<'_>) -> Result<Answer, String> {
+fn coordinates(cx: &mut Cx<'_>) -> Result<Response, String> {
     let node = cx.node;
     let known = node.members().filter_map(|member| {
         let coordinate = node.coordinate(&member.name)?;
@@ -254,7 +254,7 @@ fn coordinates(cx: &mut Cx<'_>) -> Result<Answer, String> {
     // Every page asks for them when it opens. No list of members has such a parameter.
     let key = [("coordinates".into(), Text::default())];
     let body = cx
-        .roster
+        .member_cache
         .chosen(&key, || Ok(line(&json!({"coordinates": known.collect::<Map<String, Value>>()}))))?;
-    Ok(Answer::new(JSON, body))
+    Ok(Response::new(JSON, body))
 }

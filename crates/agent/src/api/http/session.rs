@@ -2,7 +2,7 @@
 //!
 //! Invariant: a slow client costs a bounded amount of memory, and loses its stream when that is used up.
 
-use super::query::Asking;
+use super::query::PendingQuery;
 use super::response::{LAST_CHUNK, piece};
 use crate::cx::Cx;
 use crate::io::{Conn, ConnOp};
@@ -51,7 +51,7 @@ pub(super) enum Doing {
     /// Events are streamed; for a browser each has the lines of an `EventSource`.
     Streaming { for_browser: bool },
     /// Answers to a query are streamed.
-    Asking(Asking),
+    Asking(PendingQuery),
 }
 
 impl Session {

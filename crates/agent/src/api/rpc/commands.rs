@@ -9,15 +9,17 @@ use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
 use crate::config::entry::handler::EventFilter;
 use crate::cx::Cx;
-use crate::cx::effect::{EndErrand, Errand, LeaseErrand, Purpose, RequestKind, Ticket, Waiter, WorkErrand};
+use crate::cx::effect::{
+    Effect, EndErrand, JoinPurpose, LeaseErrand, ReplyTo, RequestId, RequestKind, WorkErrand,
+};
 use crate::cx::log::level_named;
 use crate::cx::throttle::Throttle;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
-use crate::model::drain::Drained;
+use crate::model::drain::Drain;
 use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{self, SERVICES};
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::doctor::Examination;
 use crate::ops::status::{StatusErrand, Viewer};
 use crate::text::escape;
@@ -59,41 +61,41 @@ impl Session {
             Request::Members => self.members(seq, cx),
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
             Request::Join(body) => {
-                let purpose = Purpose::Rpc(self.wait(seq));
-                cx.errand(Errand::Join { purpose, texts: body.existing, replay: body.replay });
+                let purpose = JoinPurpose::Rpc(self.wait(seq));
+                cx.emit(Effect::Join { purpose, texts: body.existing, replay: body.replay });
                 Outcome::Answered
             }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
-            Request::Leave => self.pass_on(seq, |ticket| Errand::End(EndErrand::LeaveFor(ticket)), cx),
+            Request::Leave => self.pass_on(seq, |ticket| Effect::End(EndErrand::LeaveFor(ticket)), cx),
             Request::Tags(body) => self.tags(seq, body, cx),
             Request::Drain(body) => {
                 let drained = drained(body.off, body.seconds, cx);
-                self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Drain(ticket, drained)), cx)
+                self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Drain(ticket, drained)), cx)
             }
             Request::DrainService(body) => {
                 let drained = drained(body.off, body.seconds, cx);
                 self.pass_on(
                     seq,
-                    |ticket| Errand::Work(WorkErrand::DrainService(ticket, body.name, drained)),
+                    |ticket| Effect::Work(WorkErrand::DrainService(ticket, body.name, drained)),
                     cx,
                 )
             }
             Request::Heed(body) => {
-                self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Heed(ticket, body)), cx)
+                self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Heed(ticket, body)), cx)
             }
-            Request::Retire => self.pass_on(seq, |ticket| Errand::Work(WorkErrand::Retire(ticket)), cx),
+            Request::Retire => self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Retire(ticket)), cx),
             Request::Exec(body) => self.exec(seq, body, cx),
             Request::Doctor(body) => self.doctor(seq, body.nodes, cx),
             Request::Status(body) => {
-                self.pass_on(seq, |ticket| Errand::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
+                self.pass_on(seq, |ticket| Effect::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
             }
             Request::Lock(body) => self.lock(seq, body, cx),
             Request::LockState(body) => self.lock_state(seq, body, cx),
             Request::Ended(body) => {
-                self.pass_on(seq, |ticket| Errand::Lease(LeaseErrand::Ended(ticket, body.name)), cx)
+                self.pass_on(seq, |ticket| Effect::Lease(LeaseErrand::Ended(ticket, body.name)), cx)
             }
             Request::Duties => self.duties(seq, cx),
-            Request::Why(body) => self.pass_on(seq, |ticket| Errand::Why(ticket, body.node), cx),
+            Request::Why(body) => self.pass_on(seq, |ticket| Effect::Why(ticket, body.node), cx),
             Request::Stream(body) => self.stream(seq, &body.filter, cx),
             Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),
             Request::Stop(body) => self.stop(seq, body.stop, cx),
@@ -123,13 +125,13 @@ impl Session {
     fn doctor(&mut self, seq: u64, names: Vec<Text>, cx: &mut Cx<'_>) -> Outcome {
         let may_change = self.may(Need::Change, cx.config);
         let request = |client| Examination { client, names, may_change };
-        self.pass_on(seq, |client| Errand::Status(StatusErrand::Doctor(request(client))), cx)
+        self.pass_on(seq, |client| Effect::Status(StatusErrand::Doctor(request(client))), cx)
     }
 
     /// Leaves a request to the part of the agent that answers it later.
-    fn pass_on(&mut self, seq: u64, errand: impl FnOnce(Ticket) -> Errand, cx: &mut Cx<'_>) -> Outcome {
+    fn pass_on(&mut self, seq: u64, errand: impl FnOnce(RequestId) -> Effect, cx: &mut Cx<'_>) -> Outcome {
         let ticket = self.wait(seq);
-        cx.errand(errand(ticket));
+        cx.emit(errand(ticket));
         Outcome::Answered
     }
 
@@ -187,14 +189,14 @@ impl Session {
         cx: &mut Cx<'_>,
     ) -> Outcome {
         let ticket = self.wait(seq);
-        cx.command(Waiter::Rpc(ticket, awaited), command);
+        cx.command(ReplyTo::Rpc(ticket, awaited), command);
         Outcome::Answered
     }
 
     fn members(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
         let mut bytes = Vec::new();
         ResponseHeader::ok(seq).encode(&mut bytes);
-        bytes.extend_from_slice(cx.roster.of(cx.node));
+        bytes.extend_from_slice(cx.member_cache.of(cx.node));
         self.write(&bytes, cx);
         Outcome::Answered
     }
@@ -222,11 +224,11 @@ impl Session {
     }
 
     fn tags(&mut self, seq: u64, body: TagChange, cx: &mut Cx<'_>) -> Outcome {
-        let out = Text::from(OUT);
+        let out = Text::from(UNAVAILABLE_TAG);
         if body.tags.contains_key(&out) || body.delete_tags.contains(&out) {
             return self.refuse(
                 seq,
-                &format!("only 'drain' and the checks of this host change the tag {OUT}"),
+                &format!("only 'drain' and the checks of this host change the tag {UNAVAILABLE_TAG}"),
                 cx,
             );
         }
@@ -248,15 +250,15 @@ impl Session {
                 cx,
             );
         }
-        let waiter = Waiter::Rpc(self.wait(seq), RequestKind::Plain);
-        cx.errand(Errand::ChangeTags(waiter, change));
+        let waiter = ReplyTo::Rpc(self.wait(seq), RequestKind::Plain);
+        cx.emit(Effect::ChangeTags(waiter, change));
         Outcome::Answered
     }
 
     fn exec(&mut self, seq: u64, body: request::Exec, cx: &mut Cx<'_>) -> Outcome {
         self.has_commands = true;
         let outcome = self.accept(seq, None, cx);
-        cx.errand(Errand::Exec(Ticket { conn: self.conn, seq }, body));
+        cx.emit(Effect::Exec(RequestId { conn: self.conn, seq }, body));
         outcome
     }
 
@@ -266,14 +268,14 @@ impl Session {
         }
         self.has_commands = true;
         let outcome = self.accept(seq, None, cx);
-        cx.errand(Errand::Lease(LeaseErrand::Lock(Ticket { conn: self.conn, seq }, body)));
+        cx.emit(Effect::Lease(LeaseErrand::Lock(RequestId { conn: self.conn, seq }, body)));
         outcome
     }
 
     fn lock_state(&mut self, seq: u64, body: request::LockState, cx: &mut Cx<'_>) -> Outcome {
         self.has_commands = true;
         let outcome = self.accept(seq, None, cx);
-        cx.errand(Errand::Lease(LeaseErrand::State(Ticket { conn: self.conn, seq }, body)));
+        cx.emit(Effect::Lease(LeaseErrand::State(RequestId { conn: self.conn, seq }, body)));
         outcome
     }
 
@@ -282,7 +284,7 @@ impl Session {
             return self.refuse(seq, NO_VOTERS, cx);
         }
         let ticket = self.wait(seq);
-        cx.errand(Errand::Lease(LeaseErrand::List(ticket)));
+        cx.emit(Effect::Lease(LeaseErrand::List(ticket)));
         Outcome::Answered
     }
 
@@ -317,7 +319,7 @@ impl Session {
     fn stop(&mut self, seq: u64, stopped: u64, cx: &mut Cx<'_>) -> Outcome {
         self.streams.remove(&stopped);
         if self.has_commands {
-            cx.errand(Errand::Stop(Ticket { conn: self.conn, seq: stopped }));
+            cx.emit(Effect::Stop(RequestId { conn: self.conn, seq: stopped }));
         }
         self.monitor.take_if(|monitor| monitor.seq == stopped);
         self.accept(seq, None, cx)
@@ -368,8 +370,8 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
     why.to_string()
 }
 
-fn drained(off: bool, seconds: u64, cx: &Cx<'_>) -> Option<Drained> {
-    (!off).then(|| Drained {
+fn drained(off: bool, seconds: u64, cx: &Cx<'_>) -> Option<Drain> {
+    (!off).then(|| Drain {
         until: (seconds > 0).then(|| cx.clock.unix_seconds.saturating_add_unsigned(seconds)),
     })
 }
@@ -383,7 +385,7 @@ fn why_incomplete(cx: &Cx<'_>) -> &'static str {
         incomplete::LEAVING
     } else if cx.node.awaited() > 0 {
         incomplete::AWAITING
-    } else if cx.doubt.is_some() {
+    } else if cx.stale.is_some() {
         if is_alone { incomplete::ALONE } else { incomplete::CUT_OFF }
     } else if seeks && is_alone {
         incomplete::FIRST

@@ -18,7 +18,7 @@ pub(crate) use self::commands::equal_in_constant_time;
 use self::session::{Outcome, Session};
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, RequestKind, Ticket, Waiter};
+use crate::cx::effect::{Effect, ReplyTo, RequestId, RequestKind};
 use crate::io::{Caller, Conn, ConnEvent, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP,
@@ -44,7 +44,7 @@ pub(crate) struct Rpc {
     /// Connections whose users are being looked up, with the ends of their time, in the order of these.
     unknown: VecDeque<(Instant, u64)>,
     /// Client request to which each running query belongs. Queries of clients that have disconnected go on.
-    queries: BTreeMap<QueryKey, Ticket>,
+    queries: BTreeMap<QueryKey, RequestId>,
     /// Number of the log line up to which all monitors are up to date.
     lines_seen: u64,
 }
@@ -185,7 +185,7 @@ impl Rpc {
         self.unknown.retain(|&(_, unknown)| unknown != conn);
         let session = self.sessions.remove(&conn);
         if session.as_ref().is_some_and(|session| session.has_commands) {
-            cx.errand(Errand::Forget(conn));
+            cx.emit(Effect::Forget(conn));
         }
         session.is_some()
     }
@@ -200,7 +200,7 @@ impl Rpc {
     /// Answers a request that waited for the node.
     pub(crate) fn on_reply(
         &mut self,
-        (ticket, awaited): (Ticket, RequestKind),
+        (ticket, awaited): (RequestId, RequestKind),
         reply: &Reply,
         cx: &mut Cx<'_>,
     ) {
@@ -240,14 +240,14 @@ impl Rpc {
         let weight = |&(conn, count): &(&u64, &usize)| (!self.sessions.contains_key(conn), *count);
         let heaviest = running.iter().max_by_key(weight).map(|(&conn, _)| conn);
         if let Some((&key, _)) = self.queries.iter().find(|(_, ticket)| Some(ticket.conn) == heaviest) {
-            cx.command(Waiter::Nobody, Command::EndQuery(key));
+            cx.command(ReplyTo::Nobody, Command::EndQuery(key));
         }
     }
 
     /// Sends a client what its command on another host has printed, or how it ended.
     pub(crate) fn on_exec(
         &mut self,
-        client: Ticket,
+        client: RequestId,
         records: &[ExecRecord],
         more: Option<StreamId>,
         cx: &mut Cx<'_>,
@@ -258,29 +258,35 @@ impl Rpc {
     }
 
     /// Sends a client what has become of the lease that it wants.
-    pub(crate) fn on_lease(&mut self, client: Ticket, record: LeaseRecord, cx: &mut Cx<'_>) {
+    pub(crate) fn on_lease(&mut self, client: RequestId, record: LeaseRecord, cx: &mut Cx<'_>) {
         if let Some(session) = self.sessions.get_mut(&client.conn) {
             session.put_lease(client.seq, record, cx);
         }
     }
 
     /// Answers `status`, `doctor`, `duties` and `why`.
-    pub(crate) fn on_found(&mut self, client: Ticket, found: &Body, cx: &mut Cx<'_>) {
+    pub(crate) fn on_found(&mut self, client: RequestId, found: &Body, cx: &mut Cx<'_>) {
         self.answer(client, Ok(()), Some(found), cx);
     }
 
     /// Answers `join`.
-    pub(crate) fn on_joined(&mut self, ticket: Ticket, result: Result<usize, String>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_joined(&mut self, ticket: RequestId, result: Result<usize, String>, cx: &mut Cx<'_>) {
         let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
         self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
     }
 
     /// Answers `leave` and `ended`.
-    pub(crate) fn on_left(&mut self, ticket: Ticket, result: Result<(), String>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_left(&mut self, ticket: RequestId, result: Result<(), String>, cx: &mut Cx<'_>) {
         self.answer(ticket, result, None, cx);
     }
 
-    fn answer(&mut self, ticket: Ticket, result: Result<(), String>, body: Option<&Body>, cx: &mut Cx<'_>) {
+    fn answer(
+        &mut self,
+        ticket: RequestId,
+        result: Result<(), String>,
+        body: Option<&Body>,
+        cx: &mut Cx<'_>,
+    ) {
         if let Some(session) = self.sessions.get_mut(&ticket.conn) {
             session.answer_waiting(ticket.seq, result, body, cx);
             self.run(ticket.conn, cx);

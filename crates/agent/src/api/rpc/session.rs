@@ -11,7 +11,7 @@ use super::access::User;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket};
+use crate::cx::effect::{Effect, RequestId};
 use crate::io::{Caller, Conn, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
@@ -168,9 +168,9 @@ impl Session {
     }
 
     /// Marks the request as waiting for the node.
-    pub(super) fn wait(&mut self, seq: u64) -> Ticket {
+    pub(super) fn wait(&mut self, seq: u64) -> RequestId {
         self.waiting = true;
-        Ticket { conn: self.conn, seq }
+        RequestId { conn: self.conn, seq }
     }
 
     /// Answers the waiting request.
@@ -219,7 +219,7 @@ impl Session {
             self.write(&bytes, cx);
         }
         if self.has_room() {
-            self.held_calls.drain(..).for_each(|call| cx.errand(Errand::GoOnExec(call)));
+            self.held_calls.drain(..).for_each(|call| cx.emit(Effect::GoOnExec(call)));
         }
         self.pump_monitor(cx);
     }
@@ -237,7 +237,7 @@ impl Session {
             self.write(&encoded(seq, &Record::Exec(record.clone())), cx);
         }
         if let Some(call) = more {
-            if self.has_room() { cx.errand(Errand::GoOnExec(call)) } else { self.held_calls.push(call) }
+            if self.has_room() { cx.emit(Effect::GoOnExec(call)) } else { self.held_calls.push(call) }
         }
     }
 

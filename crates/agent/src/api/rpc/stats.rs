@@ -70,7 +70,7 @@ pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
     if !strangers.is_empty() {
         stats.insert("encryption".into(), strangers);
     }
-    if let Some((_, why)) = cx.doubt {
+    if let Some((_, why)) = cx.stale {
         stats.insert("doubt".into(), section([("reason", why.into())]));
     }
     let duties = duties(cx);

@@ -17,7 +17,7 @@ use villein_core::time::Duration;
 
 /// The method of a check.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Test {
+pub enum CheckKind {
     /// Runs this command line, which must end with 0.
     Command(Text),
     /// Connects. If there is a request, it is sent, and the answer must have a status of 2xx.
@@ -33,15 +33,19 @@ pub enum Test {
     Listens(u16),
 }
 
-impl Test {
+impl CheckKind {
     /// Reads the `check` of a service at this port. `Err` says what is wrong with it.
-    pub fn of_service(check: &[u8], port: u16) -> Result<Test, String> {
+    pub fn of_service(check: &[u8], port: u16) -> Result<CheckKind, String> {
         let text = String::from_utf8_lossy(check.trim_ascii());
         let url = text
             .split_once("://")
             .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()));
         let Some((scheme, rest)) = url else {
-            return Ok(if text.is_empty() { Test::Listens(port) } else { Test::Command(check.into()) });
+            return Ok(if text.is_empty() {
+                CheckKind::Listens(port)
+            } else {
+                CheckKind::Command(check.into())
+            });
         };
         let is_http = scheme.eq_ignore_ascii_case("http");
         if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
@@ -68,18 +72,22 @@ impl Test {
         let head = format!(
             "GET {slash}{path} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: villein\r\nConnection: close\r\n\r\n"
         );
-        Ok(Test::Connect { host: host.to_owned(), port, request: if is_http { head } else { String::new() } })
+        Ok(CheckKind::Connect {
+            host: host.to_owned(),
+            port,
+            request: if is_http { head } else { String::new() },
+        })
     }
 
     pub(crate) fn start(&self, longest: Duration, cx: &mut Cx<'_>) -> Run {
         let probe = match self.clone() {
-            Test::Command(line) => {
-                return Run::Command(Command::start(ChildOwner::Checks, &line, longest, cx));
+            CheckKind::Command(line) => {
+                return Run::Command(Command::start(ChildOwner::Health, &line, longest, cx));
             }
-            Test::Connect { host, port, request } => Probe::Connect { host, port, request, longest },
-            Test::Listens(port) => Probe::Listeners { port },
+            CheckKind::Connect { host, port, request } => Probe::Connect { host, port, request, longest },
+            CheckKind::Listens(port) => Probe::Listeners { port },
         };
-        let id = cx.owners.new_child(ChildOwner::Checks);
+        let id = cx.ids.new_child(ChildOwner::Health);
         cx.out.probe(id, probe);
         Run::Probe { id, until: cx.clock.now + longest, longest }
     }
@@ -103,8 +111,8 @@ impl Test {
     /// Judges what a probe has found. `Err` is one line.
     pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
-            Test::Connect { request, .. } if !request.is_empty() => http_status(found),
-            Test::Listens(port) => {
+            CheckKind::Connect { request, .. } if !request.is_empty() => http_status(found),
+            CheckKind::Listens(port) => {
                 let all: Vec<IpAddr> =
                     String::from_utf8_lossy(found).lines().filter_map(|ip| ip.parse().ok()).collect();
                 match all.first() {
@@ -155,36 +163,36 @@ pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
     found
 }
 
-pub(crate) fn rule(spec: &CheckSpec) -> Result<Rule, (&'static str, String)> {
+pub(crate) fn rule(spec: &CheckSpec) -> Result<CheckRule, (&'static str, String)> {
     let given = |key, text: &Option<Text>| {
         text.clone().filter(|text| !text.is_empty()).ok_or((key, "is missing".to_owned()))
     };
     let what = (
         kind::CHECK,
         given("name", &spec.name)?.to_string(),
-        Test::Command(given("command", &spec.command)?),
+        CheckKind::Command(given("command", &spec.command)?),
     );
-    Rule::new(what, [spec.every_ns, spec.timeout_ns, spec.failures])
+    CheckRule::new(what, [spec.every_ns, spec.timeout_ns, spec.failures])
 }
 
 /// A check, with defaults for what was not given.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Rule {
+pub(crate) struct CheckRule {
     /// Kind of its findings: [`crate::model::problem::kind::CHECK`] or [`crate::model::problem::kind::SERVICE`].
     pub(crate) kind: &'static str,
     pub(crate) name: String,
-    pub(crate) test: Test,
+    pub(crate) method: CheckKind,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
     pub(crate) failures: u32,
 }
 
-impl Rule {
+impl CheckRule {
     /// Takes the keys `every`, `timeout` and `failures`. `Err` names the one that is wrong.
     pub(crate) fn new(
-        (kind, name, test): (&'static str, String, Test),
+        (kind, name, test): (&'static str, String, CheckKind),
         [every_ns, timeout_ns, failures]: [Option<i64>; 3],
-    ) -> Result<Rule, (&'static str, String)> {
+    ) -> Result<CheckRule, (&'static str, String)> {
         let time = |key, nanos: Option<i64>| {
             let time = u64::try_from(nanos.unwrap_or(10_000_000_000)).ok().map(Duration::from_nanos);
             time.filter(|time| *time >= CHECK_PAUSE).ok_or((key, "must be at least 100ms".to_owned()))
@@ -194,7 +202,7 @@ impl Rule {
             ..1 => return Err(("failures", "must be at least 1".to_owned())),
             failures => u32::try_from(failures).unwrap_or(u32::MAX),
         };
-        Ok(Rule { kind, name, test, every, timeout, failures })
+        Ok(CheckRule { kind, name, method: test, every, timeout, failures })
     }
 }
 
@@ -205,8 +213,8 @@ mod tests {
 
     #[test]
     fn a_check_is_a_url_or_a_command() {
-        let told = |text: &str| match Test::of_service(text.as_bytes(), 81) {
-            Ok(Test::Connect { host, port, request }) => {
+        let told = |text: &str| match CheckKind::of_service(text.as_bytes(), 81) {
+            Ok(CheckKind::Connect { host, port, request }) => {
                 format!("{host} {port} {}", request.replace("\r\n", "|"))
             }
             other => format!("{other:?}"),
@@ -231,7 +239,8 @@ mod tests {
 
     #[test]
     fn findings_are_judged() {
-        let (http, listens) = (Test::of_service(b"http://x", 1).expect("it is a URL"), Test::Listens(1));
+        let (http, listens) =
+            (CheckKind::of_service(b"http://x", 1).expect("it is a URL"), CheckKind::Listens(1));
         for (test, found, expected) in [
             (&http, "HTTP/1.0 204\r\n", ""),
             (&http, "HTTP/1.1 503 Service Unavailable\r\nA: b", "503 Service Unavailable"),
@@ -250,7 +259,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_url_adds_a_line_to_its_request(rest in "[a-z:/?#\\[\\]@ \r\n0-9é]{0,20}") {
-            if let Ok(Test::Connect { request, .. }) = Test::of_service(format!("http://{rest}").as_bytes(), 1) {
+            if let Ok(CheckKind::Connect { request, .. }) = CheckKind::of_service(format!("http://{rest}").as_bytes(), 1) {
                 prop_assert_eq!((request.matches('\n').count(), request.matches(' ').count()), (5, 5));
             }
         }

@@ -1,6 +1,6 @@
 //! Parses the entries of `services`.
 
-use crate::config::entry::check::{Rule, Test};
+use crate::config::entry::check::{CheckKind, CheckRule};
 use crate::config::table::ServiceSpec;
 use crate::model::problem::kind;
 use crate::model::service::{Service, State, is_name};
@@ -26,7 +26,7 @@ pub(crate) fn services(specs: &[ServiceSpec]) -> Vec<Service> {
     specs.iter().filter_map(|spec| Some(read(spec).ok()?.0)).collect()
 }
 
-pub(crate) fn read(spec: &ServiceSpec) -> Result<(Service, Rule), (&'static str, String)> {
+pub(crate) fn read(spec: &ServiceSpec) -> Result<(Service, CheckRule), (&'static str, String)> {
     let name = spec.name.as_ref().filter(|name| !name.is_empty()).ok_or(("name", "is missing".to_owned()))?;
     if !is_name(name) {
         return Err(("name", "is no name for DNS: write up to 63 letters, digits and '-'".to_owned()));
@@ -37,16 +37,18 @@ pub(crate) fn read(spec: &ServiceSpec) -> Result<(Service, Rule), (&'static str,
         .ok()
         .filter(|port| *port > 0)
         .ok_or(("port", "is no port: 1 to 65535".to_owned()))?;
-    if spec.tags.iter().any(|(tag, _)| *tag == "port" || crate::model::tags::is_of_agent(tag)) {
+    if spec.tags.iter().any(|(tag, _)| *tag == "port" || crate::model::tags::is_reserved(tag)) {
         return Err((
             "tags",
             "has a tag that the agent sets: leave out port, villein_out and villein_services".to_owned(),
         ));
     }
-    let test =
-        Test::of_service(spec.check.as_deref().unwrap_or_default(), port).map_err(|why| ("check", why))?;
-    let rule =
-        Rule::new((kind::SERVICE, name.to_string(), test), [spec.every_ns, spec.timeout_ns, spec.failures])?;
+    let test = CheckKind::of_service(spec.check.as_deref().unwrap_or_default(), port)
+        .map_err(|why| ("check", why))?;
+    let rule = CheckRule::new(
+        (kind::SERVICE, name.to_string(), test),
+        [spec.every_ns, spec.timeout_ns, spec.failures],
+    )?;
     let tags = spec.tags.iter().cloned().collect();
     Ok((Service { name: name.to_string(), port, tags, state: State::Unknown }, rule))
 }

@@ -18,7 +18,7 @@ use self::address::Purpose;
 use self::suspicious::blank_end;
 use crate::config::File;
 use crate::config::decode::Problem;
-use crate::config::entry::check::Test;
+use crate::config::entry::check::CheckKind;
 use crate::config::entry::handler::Handler;
 use crate::config::entry::service;
 use crate::config::table::{Record, Slot};
@@ -122,7 +122,7 @@ pub fn values(file: &File) -> Vec<Value> {
         match slot {
             Slot::Text(Some(text))
                 if key.starts_with("services[")
-                    && !matches!(Test::of_service(text, 1), Ok(Test::Command(_))) => {}
+                    && !matches!(CheckKind::of_service(text, 1), Ok(CheckKind::Command(_))) => {}
             Slot::Text(Some(text)) => add(key.to_owned(), text),
             Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),
             Slot::Texts(texts) => (0..).zip(texts).for_each(|(at, text)| add(format!("{key}[{at}]"), text)),
@@ -183,7 +183,7 @@ fn of_services(file: &File) -> Option<Flaw> {
     (excess > 0).then(|| {
         Flaw::new(
             format!("and tags are {excess} bytes too long together, so not all are offered"),
-            tags::ROOM,
+            tags::TAGS_TOO_LONG_REMEDY,
         )
     })
 }

@@ -23,7 +23,7 @@ pub(crate) struct Command {
 impl Command {
     /// Starts a command line in a shell.
     pub(crate) fn start(owner: ChildOwner, line: &[u8], longest: Duration, cx: &mut Cx<'_>) -> Command {
-        let id = cx.owners.new_child(owner);
+        let id = cx.ids.new_child(owner);
         let spawn = Spawn {
             command: line.to_vec(),
             env: Vec::new(),

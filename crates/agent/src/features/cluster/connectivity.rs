@@ -15,14 +15,14 @@
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
-use crate::model::contact::{Contact, Doubt, Standing};
+use crate::model::contact::{Contact, Readiness, StaleReason};
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]
-pub(crate) struct Certainty {
+pub(crate) struct Connectivity {
     /// Whether there are members to find, and none was found yet.
     seeks: bool,
     /// Time after which an agent that finds nobody is the first of its cluster; `None` if there must be others.
@@ -56,11 +56,11 @@ pub(crate) struct Certainty {
     reunion: Option<Instant>,
 }
 
-impl Certainty {
-    pub(crate) fn new(config: &Config, restored: &Restored) -> Certainty {
+impl Connectivity {
+    pub(crate) fn new(config: &Config, restored: &Restored) -> Connectivity {
         let remembered = restored.alive.iter().filter(|(name, _)| *name != config.node.name).count();
         let joins = !config.start_join.is_empty() || !config.retry_join.is_empty() || remembered > 0;
-        Certainty {
+        Connectivity {
             seeks: joins || config.discover.is_some(),
             recalls_tags: !restored.details.is_empty() || config.node.tags.is_empty(),
             lacks_tags: false,
@@ -95,18 +95,18 @@ impl Certainty {
 
     /// Looks at the members. Call this with every input. `is_mute` says that nothing can be sent from this host. Returns
     /// the event if the agent has just been cut off, or knows its cluster again; the log is told here.
-    pub(crate) fn look(&mut self, is_mute: bool, cx: &mut Cx<'_>) -> Option<Contact> {
-        self.judge(is_mute, cx);
+    pub(crate) fn poll(&mut self, is_mute: bool, cx: &mut Cx<'_>) -> Option<Contact> {
+        self.evaluate(is_mute, cx);
         if !self.is_told
             && (self.is_cut_off || self.hears_few)
-            && let Some((level, why)) = self.doubt()
+            && let Some((level, why)) = self.stale_reason()
         {
             self.is_told = true;
             cx.counters.cut_off_since = Some(cx.clock.now);
             cx.log(level, "agent", why);
-            return Some(Contact::CutOff);
+            return Some(Contact::Partitioned);
         }
-        if self.is_told && self.doubt().is_none() {
+        if self.is_told && self.stale_reason().is_none() {
             self.is_told = false;
             cx.counters.cut_off_since = None;
             cx.log(Level::Info, "agent", "this agent knows its cluster again");
@@ -115,7 +115,7 @@ impl Certainty {
         None
     }
 
-    fn judge(&mut self, is_mute: bool, cx: &Cx<'_>) {
+    fn evaluate(&mut self, is_mute: bool, cx: &Cx<'_>) {
         let now = cx.clock.now;
         let began = *self.began.get_or_insert(now);
         self.awaits = cx.node.awaited() > 0;
@@ -148,7 +148,7 @@ impl Certainty {
     }
 
     /// Reason why the members that this agent knows are not all, and how much it matters; `None` if they are.
-    pub(crate) fn doubt(&self) -> Option<Doubt> {
+    pub(crate) fn stale_reason(&self) -> Option<StaleReason> {
         if self.seeks {
             Some((Level::Info, "this agent has not reached its cluster yet"))
         } else if self.is_cut_off {
@@ -178,8 +178,8 @@ impl Certainty {
 
     /// Reason why generated files must stay as they are. An awaited member is none: it keeps its place in them, while
     /// other members come and go.
-    pub(crate) fn doubt_for_files(&self) -> Option<Doubt> {
-        self.doubt().filter(|_| self.lacks_tags || !self.misses_nobody())
+    pub(crate) fn stale_reason_for_files(&self) -> Option<StaleReason> {
+        self.stale_reason().filter(|_| self.lacks_tags || !self.misses_nobody())
     }
 
     /// Records that the start is complete.
@@ -192,8 +192,8 @@ impl Certainty {
         self.has_to_try = false;
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        Standing { is_ready: self.is_running && !self.has_to_try, doubt: self.doubt() }
+    pub(crate) fn readiness(&self) -> Readiness {
+        Readiness { is_ready: self.is_running && !self.has_to_try, stale: self.stale_reason() }
     }
 
     /// Time at which a doubt ends by itself.

@@ -5,7 +5,7 @@
 
 use crate::config::{Discover, Family};
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Purpose};
+use crate::cx::effect::{Effect, JoinPurpose};
 use crate::io::Socket;
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -85,7 +85,7 @@ impl Discovery {
             hosts.iter().filter(|host| !is_member(host)).map(|host| Text::from(host.to_string())).collect();
         if !texts.is_empty() {
             let replay = cx.config.replay_on_join;
-            cx.errand(Errand::Join { purpose: Purpose::Discovery, texts, replay });
+            cx.emit(Effect::Join { purpose: JoinPurpose::Discovery, texts, replay });
         }
     }
 

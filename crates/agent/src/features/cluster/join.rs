@@ -8,7 +8,7 @@
 
 use crate::config::entry::join::Target;
 use crate::cx::Cx;
-use crate::cx::effect::{Ended, Errand, Purpose, Waiter};
+use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use crate::io::{Lookup, ResolveId};
 use crate::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
 use crate::text::escape;
@@ -32,7 +32,7 @@ pub(crate) struct Joins {
 
 #[derive(Debug)]
 struct Join {
-    purpose: Purpose,
+    purpose: JoinPurpose,
     replay: bool,
     targets: Vec<Attempt>,
     /// Lookups that have not started: the index of the target, and what to look up.
@@ -53,14 +53,14 @@ struct Attempt {
 
 impl Joins {
     /// Starts a join.
-    pub(crate) fn begin(&mut self, purpose: Purpose, texts: &[Text], replay: bool, cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, purpose: JoinPurpose, texts: &[Text], replay: bool, cx: &mut Cx<'_>) {
         let level = if purpose.is_quiet() { Level::Debug } else { Level::Info };
         cx.log(level, "agent", &format!("joining: {} replay: {replay}", shown(texts)));
         if texts.len() > JOIN_ADDRESSES || !self.has_place(purpose) {
             let what =
                 if texts.len() > JOIN_ADDRESSES { "addresses in one join" } else { "joins are under way" };
             let result = Err(format!("too many {what}"));
-            report(Ended { purpose, result, reached: Vec::new(), missed: false, refused: false }, cx);
+            report(JoinOutcome { purpose, result, reached: Vec::new(), missed: false, refused: false }, cx);
             return;
         }
         let number = self.next_join;
@@ -89,7 +89,7 @@ impl Joins {
     }
 
     /// Whether another join may start. The agent's own joins always may, because they run one at a time.
-    fn has_place(&self, purpose: Purpose) -> bool {
+    fn has_place(&self, purpose: JoinPurpose) -> bool {
         purpose.is_own() || self.running.values().filter(|join| !join.purpose.is_own()).count() < JOINS
     }
 
@@ -128,7 +128,7 @@ impl Joins {
             return;
         }
         join.live_before = cx.node.live_nodes();
-        if let Purpose::Healing { draw } = join.purpose {
+        if let JoinPurpose::Healing { draw } = join.purpose {
             join.leave_members_alone(draw, cx);
         }
         let addrs: Vec<SocketAddr> =
@@ -139,14 +139,14 @@ impl Joins {
         } else {
             Command::Join { addrs, ignore_old }
         };
-        cx.command(Waiter::Join(number), command);
+        cx.command(ReplyTo::Join(number), command);
     }
 
     /// Handles the node's reply.
     pub(crate) fn on_reply(&mut self, number: u64, reply: &Reply, cx: &mut Cx<'_>) {
         let Some(join) = self.running.remove(&number) else { return };
         let (purpose, reached) = (join.purpose, Vec::new());
-        let mut ended = Ended { purpose, result: Ok(0), reached, missed: false, refused: false };
+        let mut ended = JoinOutcome { purpose, result: Ok(0), reached, missed: false, refused: false };
         match reply {
             Reply::Joined { contacted, failures } => {
                 ended.refused = failures.iter().any(|(_, error)| *error == ExchangeError::TooMany);
@@ -174,7 +174,7 @@ impl Joins {
                 ended.result = Err("the node gave no answer to the join".to_owned());
             }
         }
-        if matches!(join.purpose, Purpose::Healing { .. }) {
+        if matches!(join.purpose, JoinPurpose::Healing { .. }) {
             let brought = cx.node.live_nodes().saturating_sub(join.live_before);
             if brought > 0 && !ended.reached.is_empty() {
                 let members = if brought == 1 { "live member" } else { "live members" };
@@ -186,15 +186,15 @@ impl Joins {
     }
 }
 
-impl Purpose {
+impl JoinPurpose {
     /// Whether the join is repeated in the background for ever, so that only its changes are worth logging.
     fn is_quiet(self) -> bool {
-        matches!(self, Purpose::Healing { .. } | Purpose::Early)
+        matches!(self, JoinPurpose::Healing { .. } | JoinPurpose::Early)
     }
 
     /// Whether the agent joins its seeds by itself.
     fn is_own(self) -> bool {
-        !matches!(self, Purpose::Rpc(_) | Purpose::Discovery)
+        !matches!(self, JoinPurpose::Rpc(_) | JoinPurpose::Discovery)
     }
 }
 
@@ -231,7 +231,7 @@ impl Join {
 
     /// Keeps for `doctor` why no node answered, or at which address one answered that announces another.
     fn observe(&self, failures: &[(SocketAddr, ExchangeError)], failure: Option<&String>, cx: &mut Cx<'_>) {
-        if matches!(self.purpose, Purpose::Retry | Purpose::Early) {
+        if matches!(self.purpose, JoinPurpose::Retry | JoinPurpose::Early) {
             cx.counters.join_failure = failure.cloned();
         }
         let tried = self.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten();
@@ -333,7 +333,7 @@ fn error_list(bullets: &[String]) -> String {
 }
 
 /// Logs the outcome and returns it to the part that asked (agent.md 8.3).
-fn report(ended: Ended, cx: &mut Cx<'_>) {
+fn report(ended: JoinOutcome, cx: &mut Cx<'_>) {
     let (said, failed) =
         if ended.purpose.is_quiet() { (Level::Debug, Level::Debug) } else { (Level::Info, Level::Warn) };
     match &ended.result {
@@ -341,7 +341,7 @@ fn report(ended: Ended, cx: &mut Cx<'_>) {
         Ok(count) => cx.log(said, "agent", &format!("joined: {count} nodes")),
         Err(why) => cx.log(failed, "agent", &format!("error joining: {why}")),
     }
-    cx.errand(Errand::JoinEnded(ended));
+    cx.emit(Effect::JoinEnded(ended));
 }
 
 #[cfg(test)]
@@ -356,7 +356,7 @@ mod tests {
     fn bullets_stand_in_the_order_of_the_texts() {
         let attempt = |text: &str, found| Attempt { text: text.into(), found };
         let join = Join {
-            purpose: Purpose::Start,
+            purpose: JoinPurpose::Start,
             replay: false,
             to_look_up: VecDeque::new(),
             lookups: 0,

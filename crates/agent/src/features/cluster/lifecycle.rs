@@ -6,7 +6,7 @@
 
 use crate::config::entry::join;
 use crate::cx::Cx;
-use crate::cx::effect::{EndErrand, Errand, Purpose, Ticket, Waiter};
+use crate::cx::effect::{Effect, EndErrand, JoinPurpose, ReplyTo, RequestId};
 use crate::cx::ids::ChildOwner;
 use crate::features::cluster::banner;
 use crate::io::{ChildId, Kill, Printed, Signal};
@@ -43,17 +43,17 @@ enum Phase {
     Clearing {
         outage: Option<Outage>,
         leaves: bool,
-        clients: Vec<Ticket>,
+        clients: Vec<RequestId>,
     },
     /// The members are told that this agent comes back. Then it leaves its cluster, if it `leaves`, and ends.
     Announcing {
         leaves: bool,
-        clients: Vec<Ticket>,
+        clients: Vec<RequestId>,
     },
     /// The node is leaving. All clients that asked for the leave wait for its end.
     Leaving {
         until: Instant,
-        clients: Vec<Ticket>,
+        clients: Vec<RequestId>,
     },
     Done,
 }
@@ -107,7 +107,7 @@ impl Lifecycle {
         let replay = cx.config.replay_on_join;
         cx.announce(&format!("Joining cluster...(replay: {replay})"));
         let texts = cx.config.start_join.iter().map(|text| Text::from(text.as_str())).collect();
-        cx.errand(Errand::Join { purpose: Purpose::Start, texts, replay });
+        cx.emit(Effect::Join { purpose: JoinPurpose::Start, texts, replay });
     }
 
     /// Handles the outcome of the start join, which no longer matters after a signal.
@@ -132,7 +132,7 @@ impl Lifecycle {
         self.phase = Phase::Running;
         cx.print("\n==> Log data will now stream in as it occurs:\n\n");
         cx.log.open_console(cx.out);
-        cx.errand(Errand::Running);
+        cx.emit(Effect::Running);
     }
 
     /// Acts on a signal (agent.md 10). When the end has begun, SIGHUP is ignored; the others end the process at once.
@@ -150,7 +150,7 @@ impl Lifecycle {
             Signal::Hangup => {
                 cx.announce("Caught signal: hangup");
                 cx.announce("Reloading configuration...");
-                cx.errand(Errand::Reload);
+                cx.emit(Effect::Reload);
                 return;
             }
         };
@@ -158,11 +158,11 @@ impl Lifecycle {
         if graceful {
             cx.announce("Gracefully shutting down agent...");
         }
-        cx.errand(Errand::End(EndErrand::Extend));
+        cx.emit(Effect::End(EndErrand::Extend));
         let Some(service) = &cx.config.surroundings.service else {
             return self.decide(signal, graceful, "", cx);
         };
-        let (question, program) = (cx.owners.new_child(ChildOwner::Lifecycle), shutdown::question(service));
+        let (question, program) = (cx.ids.new_child(ChildOwner::Lifecycle), shutdown::question(service));
         cx.out.run(question, program);
         let until = cx.clock.now + ENDING_QUESTION;
         self.phase = Phase::Asking { signal, leaves: graceful, question, until };
@@ -184,14 +184,14 @@ impl Lifecycle {
     }
 
     /// Begins the end.
-    fn depart(&mut self, departure: Departure, leaves: bool, client: Option<Ticket>, cx: &mut Cx<'_>) {
+    fn depart(&mut self, departure: Departure, leaves: bool, client: Option<RequestId>, cx: &mut Cx<'_>) {
         let outage = match departure.ending {
             Ending::Restart => Some(Outage::Restart),
             Ending::Shutdown if !cx.config.away_time.is_zero() => Some(Outage::Shutdown(cx.config.away_time)),
             Ending::Shutdown | Ending::Stop => None,
         };
         self.phase = Phase::Clearing { outage, leaves, clients: client.into_iter().collect() };
-        cx.errand(Errand::End(EndErrand::Depart(departure)));
+        cx.emit(Effect::End(EndErrand::Depart(departure)));
     }
 
     /// Whether the agent waits for the end of its duties.
@@ -204,9 +204,9 @@ impl Lifecycle {
         let Phase::Clearing { outage, leaves, clients } = &mut self.phase else { return };
         let outage = *outage;
         self.phase = Phase::Announcing { leaves: *leaves, clients: std::mem::take(clients) };
-        cx.errand(Errand::End(EndErrand::Withdraw));
+        cx.emit(Effect::End(EndErrand::Withdraw));
         match outage {
-            Some(outage) => cx.command(Waiter::Absence, Command::AnnounceAbsence(outage)),
+            Some(outage) => cx.command(ReplyTo::Absence, Command::AnnounceAbsence(outage)),
             None => self.on_announced(cx),
         }
     }
@@ -224,7 +224,7 @@ impl Lifecycle {
     }
 
     /// Begins to end the agent for a client, or adds the client to those that wait for its end.
-    pub(crate) fn on_leave_wanted(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn on_leave_wanted(&mut self, client: RequestId, cx: &mut Cx<'_>) {
         match &mut self.phase {
             Phase::Leaving { clients, .. } => clients.push(client),
             Phase::Clearing { outage, leaves, clients } => {
@@ -244,7 +244,7 @@ impl Lifecycle {
     }
 
     /// Has the node leave, and these clients wait for that.
-    fn leave(&mut self, clients: Vec<Ticket>, cx: &mut Cx<'_>) {
+    fn leave(&mut self, clients: Vec<RequestId>, cx: &mut Cx<'_>) {
         cx.log.open_console(cx.out);
         if !clients.is_empty() {
             cx.log(Level::Info, "agent.ipc", "Graceful leave triggered");
@@ -252,7 +252,7 @@ impl Lifecycle {
         cx.log(Level::Info, "agent", "requesting graceful leave from Serf");
         let until = cx.clock.now + allowance(!clients.is_empty(), cx);
         self.phase = Phase::Leaving { until, clients };
-        cx.command(Waiter::Leave, Command::Leave);
+        cx.command(ReplyTo::Leave, Command::Leave);
     }
 
     /// Handles the node's reply to the leave.
@@ -277,7 +277,7 @@ impl Lifecycle {
         {
             let why = "timeout while waiting for graceful leave";
             for client in clients.drain(..) {
-                cx.errand(Errand::End(EndErrand::Left(client, Err(why.to_owned()))));
+                cx.emit(Effect::End(EndErrand::Left(client, Err(why.to_owned()))));
             }
             self.shut_down(1, false, cx);
         }
@@ -322,7 +322,7 @@ impl Lifecycle {
         let Phase::Leaving { clients, .. } = &mut self.phase else { return };
         let from_signal = clients.is_empty();
         for client in clients.drain(..) {
-            cx.errand(Errand::End(EndErrand::Left(client, result.clone())));
+            cx.emit(Effect::End(EndErrand::Left(client, result.clone())));
         }
         match result {
             Ok(()) => self.shut_down(0, true, cx),
@@ -348,7 +348,7 @@ impl Lifecycle {
     /// Ends the process, after the node has written its last records to the snapshot.
     fn end(&mut self, status: u8, cx: &mut Cx<'_>) {
         self.phase = Phase::Done;
-        cx.errand(Errand::End(EndErrand::Close(status)));
+        cx.emit(Effect::End(EndErrand::Close(status)));
     }
 }
 

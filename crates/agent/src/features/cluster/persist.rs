@@ -6,7 +6,7 @@
 
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Waiter};
+use crate::cx::effect::{Effect, ReplyTo};
 use crate::io::SaveId;
 use crate::limits::KEPT_CHANGES;
 use crate::model::tags::TagChange;
@@ -21,7 +21,7 @@ use villein_core::note::Level;
 
 /// Changes that are to be written to files.
 #[derive(Debug, Default)]
-pub(crate) struct Keeping {
+pub(crate) struct Persistence {
     /// Waiting changes in order, each with the path of its file.
     changes: VecDeque<(PathBuf, Change)>,
     /// The change that is being written.
@@ -31,50 +31,50 @@ pub(crate) struct Keeping {
 
 #[derive(Debug)]
 enum Change {
-    Tags(Waiter, TagChange),
+    Tags(ReplyTo, TagChange),
     Keys { token: u64, keys: Vec<Key> },
 }
 
 /// Next step after a file is written.
 #[derive(Debug)]
 enum Saving {
-    Tags(Waiter, Tags),
+    Tags(ReplyTo, Tags),
     Keys { token: u64 },
 }
 
-impl Keeping {
+impl Persistence {
     /// Changes the tags, after writing them to the tags file if there is one.
-    pub(crate) fn change_tags(&mut self, waiter: Waiter, change: TagChange, cx: &mut Cx<'_>) {
+    pub(crate) fn change_tags(&mut self, waiter: ReplyTo, change: TagChange, cx: &mut Cx<'_>) {
         let Some(path) = cx.config.tags_file.clone() else {
             let tags = change.applied_to(cx.node.local_member().tags);
             cx.command_now(waiter, Command::SetTags(tags));
             return;
         };
         if self.changes.len() >= KEPT_CHANGES {
-            cx.errand(Errand::Reply(waiter, Reply::Failed(CommandError::Busy)));
+            cx.emit(Effect::Reply(waiter, Reply::Failed(CommandError::Busy)));
             return;
         }
         self.changes.push_back((path, Change::Tags(waiter, change)));
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Writes changed keys to the keyring file.
-    pub(crate) fn keep_keyring(&mut self, token: u64, keys: &[Key], cx: &mut Cx<'_>) {
+    pub(crate) fn save_keyring(&mut self, token: u64, keys: &[Key], cx: &mut Cx<'_>) {
         let Some(path) = cx.config.keyring_file.clone() else {
-            cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Ok(()) });
+            cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
             return;
         };
         if self.changes.len() >= KEPT_CHANGES {
-            keys_not_kept(token, "too many changes wait to be written", cx);
+            keys_not_saved(token, "too many changes wait to be written", cx);
             return;
         }
         self.changes.push_back((path, Change::Keys { token, keys: keys.to_vec() }));
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Writes the file of the next change, unless one is being written. Tags that the node would not accept are refused
     /// before they are written.
-    pub(crate) fn go_on(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) {
         while self.saving.is_none()
             && let Some((path, change)) = self.changes.pop_front()
         {
@@ -85,7 +85,7 @@ impl Keeping {
                         Ok(()) => {
                             self.save(path, &gojson::pretty(&Object(&tags)), Saving::Tags(waiter, tags), cx);
                         }
-                        Err(why) => cx.errand(Errand::Reply(waiter, Reply::Failed(why))),
+                        Err(why) => cx.emit(Effect::Reply(waiter, Reply::Failed(why))),
                     }
                 }
                 Change::Keys { token, keys } => {
@@ -106,7 +106,7 @@ impl Keeping {
     pub(crate) fn on_saved(&mut self, id: SaveId, result: Result<(), &str>, cx: &mut Cx<'_>) {
         let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
         // The next change starts from the result of this one, once the node has it.
-        cx.errand(Errand::KeepNext);
+        cx.emit(Effect::PersistNext);
         let file = if matches!(saved, Saving::Tags(..)) { "the tags file" } else { "the keyring file" };
         match result {
             Ok(()) => cx.counters.troubles.clear(crate::model::problem::kind::WRITE, file),
@@ -117,12 +117,12 @@ impl Keeping {
             (Saving::Tags(waiter, _), Err(why)) => {
                 let text = format!("Failed to write tags file: {}", escape::line(why.as_bytes()));
                 cx.log(Level::Err, "agent", &text);
-                cx.errand(Errand::Reply(waiter, Reply::Failed(CommandError::TagsNotKept(text))));
+                cx.emit(Effect::Reply(waiter, Reply::Failed(CommandError::TagsNotKept(text))));
             }
             (Saving::Keys { token }, Ok(())) => {
-                cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Ok(()) });
+                cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
             }
-            (Saving::Keys { token }, Err(why)) => keys_not_kept(token, why, cx),
+            (Saving::Keys { token }, Err(why)) => keys_not_saved(token, why, cx),
         }
     }
 }
@@ -138,9 +138,9 @@ impl TagChange {
 }
 
 /// Reports to the node that the keys were not written. The node uses them all the same, and tells the node that asked.
-fn keys_not_kept(token: u64, why: &str, cx: &mut Cx<'_>) {
+fn keys_not_saved(token: u64, why: &str, cx: &mut Cx<'_>) {
     let why = format!("Failed to write keyring file: {}", escape::line(why.as_bytes()));
-    cx.command(Waiter::Nobody, Command::KeyringKept { token, result: Err(why) });
+    cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Err(why) });
 }
 
 #[cfg(test)]

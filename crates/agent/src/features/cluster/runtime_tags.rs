@@ -6,8 +6,8 @@
 
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::Waiter;
-use crate::model::tags::{TagChange, is_of_agent};
+use crate::cx::effect::ReplyTo;
+use crate::model::tags::{TagChange, is_reserved};
 use crate::text::escape;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -24,12 +24,12 @@ const NONE: &str = "-";
 
 /// Tags of this node that do not come from its configuration.
 #[derive(Debug)]
-pub(crate) struct OwnTags {
+pub(crate) struct RuntimeTags {
     configured: Tags,
     /// Names of the tags that commands have changed.
     commanded: BTreeSet<Text>,
     /// The changes as they stand in the snapshot.
-    kept: Text,
+    stored: Text,
 }
 
 /// One tag that a command has changed.
@@ -40,11 +40,11 @@ struct Change {
     configured: Option<Text>,
 }
 
-impl OwnTags {
+impl RuntimeTags {
     /// Gives the node of an agent that starts the tags that an earlier life has `kept`, and has the log say so.
-    pub(crate) fn restore(config: &mut Config, kept: &Text) -> OwnTags {
+    pub(crate) fn restore(config: &mut Config, kept: &Text) -> RuntimeTags {
         let configured = config.node.tags.clone();
-        let mut own = OwnTags { configured, commanded: BTreeSet::new(), kept: kept.clone() };
+        let mut own = RuntimeTags { configured, commanded: BTreeSet::new(), stored: kept.clone() };
         let mut changes = if config.tags_file.is_some() { Vec::new() } else { read(kept) };
         changes.retain(|change| own.configured.get(&change.name) == change.configured.as_ref());
         if changes.is_empty() {
@@ -77,18 +77,18 @@ impl OwnTags {
     /// Takes note of the tags that a client is about to change.
     pub(crate) fn on_command(&mut self, change: &TagChange) {
         let names = change.delete.iter().chain(change.set.keys());
-        self.commanded.extend(names.filter(|name| !is_of_agent(name)).cloned());
+        self.commanded.extend(names.filter(|name| !is_reserved(name)).cloned());
     }
 
     /// Takes up the tags of a configuration that was read again, which sets or deletes all that it has or had.
     pub(crate) fn on_reload(&mut self, configured: Tags, cx: &mut Cx<'_>) {
         let before = std::mem::replace(&mut self.configured, configured);
         self.commanded.retain(|name| !before.contains_key(name) && !self.configured.contains_key(name));
-        self.keep(cx);
+        self.persist(cx);
     }
 
     /// Has the snapshot keep the tags as they are now.
-    pub(crate) fn keep(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn persist(&mut self, cx: &mut Cx<'_>) {
         let tags = cx.node.local_member().tags;
         let is_wanted = cx.config.tags_file.is_none();
         self.commanded.retain(|name| is_wanted && tags.get(name) != self.configured.get(name));
@@ -98,9 +98,9 @@ impl OwnTags {
             configured: self.configured.get(name).cloned(),
         };
         let kept = write(self.commanded.iter().map(change));
-        if self.kept != kept {
-            self.kept = kept.clone();
-            cx.command(Waiter::Nobody, Command::RememberTags(kept));
+        if self.stored != kept {
+            self.stored = kept.clone();
+            cx.command(ReplyTo::Nobody, Command::RememberTags(kept));
         }
     }
 }
@@ -126,7 +126,7 @@ fn read(kept: &[u8]) -> Vec<Change> {
     let change = |word: &[u8]| {
         let parts: Vec<Option<Text>> = word.split(|byte| *byte == b':').map(part).collect::<Option<_>>()?;
         let [name, value, configured] = parts.try_into().ok()?;
-        Some(Change { name: name.filter(|name| !is_of_agent(name))?, value, configured })
+        Some(Change { name: name.filter(|name| !is_reserved(name))?, value, configured })
     };
     kept.split(|byte| *byte == b' ').filter_map(change).collect()
 }

@@ -58,7 +58,7 @@ impl Notifier {
     }
 
     /// Checks the agent after an input was handled, and reports what is new.
-    pub(crate) fn look(
+    pub(crate) fn poll(
         &mut self,
         now: Instant,
         is_tick: bool,
@@ -190,7 +190,7 @@ mod tests {
     /// Returns the reports that a tick causes.
     fn said(notifier: &mut Notifier, now: Instant, node: &Node) -> Vec<ServiceState> {
         let mut out = Outbox::new();
-        notifier.look(now, true, (&Lifecycle::new(), node), &mut out);
+        notifier.poll(now, true, (&Lifecycle::new(), node), &mut out);
         let states = out.actions().map(|action| match action {
             Action::Notify(states) => states.to_vec(),
             other => panic!("it only talks: {other:?}"),

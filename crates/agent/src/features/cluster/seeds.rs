@@ -11,7 +11,7 @@
 
 use crate::config::entry::join::Target;
 use crate::cx::Cx;
-use crate::cx::effect::{Ended, Errand, Purpose, Waiter};
+use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use crate::limits::{FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 use villein_core::command::Command;
 use villein_core::gotext;
@@ -36,7 +36,7 @@ struct Retry {
     attempts: u32,
     /// Time of the next attempt; `None` while one runs.
     at: Option<Instant>,
-    /// Time of the next [early](Purpose::Early) attempt, and the pause after it.
+    /// Time of the next [early](JoinPurpose::Early) attempt, and the pause after it.
     early: Option<Instant>,
     pause: Duration,
 }
@@ -96,7 +96,7 @@ impl Seeds {
             let replay = cx.config.replay_on_join;
             cx.log(Level::Info, "agent", &format!("Joining cluster...(replay: {replay})"));
             let texts = texts(&cx.config.retry_join).collect();
-            cx.errand(Errand::Join { purpose: Purpose::Retry, texts, replay });
+            cx.emit(Effect::Join { purpose: JoinPurpose::Retry, texts, replay });
         }
         if let Some(retry) = &mut self.retry
             && retry.early.take_if(|at| *at <= cx.clock.now).is_some()
@@ -105,7 +105,7 @@ impl Seeds {
             let is_waiting = retry.attempts == 0;
             let texts =
                 if is_waiting { addresses(cx).collect() } else { texts(&cx.config.retry_join).collect() };
-            cx.errand(Errand::Join { purpose: Purpose::Early, texts, replay: cx.config.replay_on_join });
+            cx.emit(Effect::Join { purpose: JoinPurpose::Early, texts, replay: cx.config.replay_on_join });
         }
         let Healing::Waits(at) = &mut self.healing else { return };
         let soon = cx.clock.now + cx.config.retry_interval;
@@ -128,7 +128,7 @@ impl Seeds {
     }
 
     /// Handles the outcome of an attempt of the retry join. Returns whether no attempt is left.
-    pub(crate) fn on_retried(&mut self, ended: &Ended, cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn on_retried(&mut self, ended: &JoinOutcome, cx: &mut Cx<'_>) -> bool {
         let Some(retry) = &mut self.retry else { return false };
         match &ended.result {
             Ok(count) => {
@@ -137,7 +137,7 @@ impl Seeds {
                 self.wait(cx);
                 false
             }
-            Err(_) if ended.purpose == Purpose::Early => {
+            Err(_) if ended.purpose == JoinPurpose::Early => {
                 if retry.attempts > 0 && retry.early.is_none() {
                     retry.hurry(cx.clock.now);
                 }
@@ -179,7 +179,7 @@ impl Seeds {
         if self.healing == Healing::Off {
             self.wait(cx);
         }
-        cx.command(Waiter::Nobody, Command::RememberSeeds(seeds));
+        cx.command(ReplyTo::Nobody, Command::RememberSeeds(seeds));
     }
 
     fn learn(&mut self, text: &Text) {
@@ -204,7 +204,11 @@ impl Seeds {
         }
         self.healing = Healing::Runs;
         let replay = cx.config.replay_on_join;
-        cx.errand(Errand::Join { purpose: Purpose::Healing { draw: self.rng.u64() }, texts: seeds, replay });
+        cx.emit(Effect::Join {
+            purpose: JoinPurpose::Healing { draw: self.rng.u64() },
+            texts: seeds,
+            replay,
+        });
     }
 
     /// Sets the time of the next round. A long wait has a large random part, so that nodes that started together do not

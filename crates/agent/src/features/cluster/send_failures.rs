@@ -8,7 +8,7 @@
 
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::Waiter;
+use crate::cx::effect::ReplyTo;
 use crate::limits::{MUTE_PATIENCE, MUTE_REMINDER, SEND_SETTLED};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -87,12 +87,12 @@ impl SendFailures {
             "agent",
             &format!("this host has moved from {lost} to {now}; telling the others"),
         );
-        cx.command(Waiter::Nobody, Command::Move(now));
+        cx.command(ReplyTo::Nobody, Command::Move(now));
     }
 
     /// Checks whether packets can be sent again. Call this with every input that is not a failure, so that all failures
     /// of earlier packets are known.
-    pub(crate) fn look(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn poll(&mut self, cx: &mut Cx<'_>) {
         if let Some(since) = self.end_of_silence(cx.clock.now) {
             let seconds = cx.clock.now.since(since).as_secs();
             let text = format!("packets can be sent from {} again, after {seconds} s", self.from);

@@ -6,7 +6,7 @@
 
 use crate::model::domain::is_label;
 use crate::model::service::{self, SERVICES, State};
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -80,7 +80,7 @@ impl Index {
             let offered = service::of(&member.tags);
             member.tags.remove(SERVICES.as_bytes());
             let label = label(&member.name).filter(|label| index.by_name.get(&lower(label)) == Some(&place));
-            if member.status == Status::Alive && !member.tags.contains_key(OUT.as_bytes()) {
+            if member.status == Status::Alive && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()) {
                 // A service counts instead of a tag that says the same.
                 let is_service = |name: &[u8], value: &[u8]| {
                     name.eq_ignore_ascii_case(SERVICE)
@@ -268,7 +268,7 @@ pub(super) mod tests {
             member(b"a", 1, &[("service", "web"), ("port", "1")]),
             member(b"b", 2, &[("service", "web"), (SERVICES, "!web:2;+db:5")]),
             member(b"c", 3, &[("service", "web"), ("port", "1"), (SERVICES, "+Web:3")]),
-            member(b"d", 4, &[(OUT, "drained"), (SERVICES, "+web:4")]),
+            member(b"d", 4, &[(UNAVAILABLE_TAG, "drained"), (SERVICES, "+web:4")]),
         ]);
         let hosts =
             |name: &[u8]| index.tagged(SERVICE, name).map(|host| (last(host), host.port)).collect::<Vec<_>>();
@@ -290,7 +290,7 @@ pub(super) mod tests {
         let dead = Member { status: Status::Failed, ..member(b"a", 1, &[("role", "web")]) };
         let nowhere =
             Member { addr: WireAddr::from_ip(IpAddr::from([0; 4])), ..member(b"b", 2, &[("role", "web")]) };
-        let drained = member(b"c", 3, &[("role", "web"), (OUT, "drained")]);
+        let drained = member(b"c", 3, &[("role", "web"), (UNAVAILABLE_TAG, "drained")]);
         let index = index([dead, nowhere, drained, member(b"d", 4, &[("Role", "Web")])]);
         assert_eq!(index.tagged(b"ROLE", b"web").map(last).collect::<Vec<_>>(), [4]);
         assert_eq!(

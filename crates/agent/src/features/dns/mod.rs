@@ -30,7 +30,7 @@ use villein_core::time::Instant;
 
 /// Everything that answers questions for names; it does nothing without a domain.
 #[derive(Debug)]
-pub(crate) struct Names {
+pub(crate) struct Dns {
     zone: Option<Zone>,
     index: Index,
     /// Number of changes of the members, and the time, when the index was made.
@@ -38,11 +38,11 @@ pub(crate) struct Names {
     streams: BTreeMap<u64, Stream>,
 }
 
-impl Names {
-    pub(crate) fn new(config: &Config) -> Names {
+impl Dns {
+    pub(crate) fn new(config: &Config) -> Dns {
         let domain = config.dns_domain.as_deref().and_then(|domain| Domain::parse(domain).ok());
         let zone = domain.map(|domain| Zone::new(domain, &config.node.name));
-        Names { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
+        Dns { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
     }
 
     /// Answers a question that came as a datagram. `is_sure` says whether the agent knows its members.

@@ -2,7 +2,7 @@
 
 use super::{address, packed};
 use crate::cx::Cx;
-use crate::cx::effect::Waiter;
+use crate::cx::effect::ReplyTo;
 use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -11,13 +11,13 @@ use villein_core::time::Instant;
 
 /// The last message to all, and those that have not got it yet.
 #[derive(Debug, Default)]
-pub(super) struct Spreading {
+pub(super) struct Broadcast {
     body: Box<[u8]>,
     left: Vec<SocketAddr>,
     next: Instant,
 }
 
-impl Spreading {
+impl Broadcast {
     /// Begins to tell all other members that understand it. An earlier message goes no further.
     pub(super) fn begin(&mut self, message: &[u8], cx: &mut Cx<'_>) {
         let own = cx.node.name();
@@ -35,7 +35,7 @@ impl Spreading {
         }
         self.next = cx.clock.now + SPREAD_PAUSE;
         for to in self.left.drain(..self.left.len().min(SPREAD_AT_ONCE)) {
-            cx.command(Waiter::Nobody, Command::Tell { to, body: self.body.clone() });
+            cx.command(ReplyTo::Nobody, Command::Tell { to, body: self.body.clone() });
         }
     }
 

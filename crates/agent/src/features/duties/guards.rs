@@ -4,7 +4,7 @@
 
 use super::Duties;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, LeaseErrand, Ticket};
+use crate::cx::effect::{Effect, LeaseErrand, RequestId};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::note::Level;
@@ -14,10 +14,10 @@ use villein_rpc::response::LeaseRecord;
 
 /// Last words of each guard, by its connection.
 #[derive(Debug, Default)]
-pub(super) struct Guards(BTreeMap<u64, (Ticket, LockState)>);
+pub(super) struct Guards(BTreeMap<u64, (RequestId, LockState)>);
 
 impl Guards {
-    fn hear(&mut self, client: Ticket, told: LockState, cx: &mut Cx<'_>) {
+    fn hear(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
         let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, told)| told.state);
         let name = escape::line(&told.name).into_owned();
         if before != told.state {
@@ -43,7 +43,8 @@ impl Guards {
     /// Has `info` show what hinders this host.
     fn show(&self, cx: &mut Cx<'_>) {
         let hindered = self.0.values().filter(|(_, told)| told.state != Ability::Able);
-        let line = |(_, told): &(Ticket, LockState)| (told.name.to_string(), escape::line(&told.why).into());
+        let line =
+            |(_, told): &(RequestId, LockState)| (told.name.to_string(), escape::line(&told.why).into());
         cx.counters.hindered = hindered.map(line).collect();
         cx.counters.stuck = self.stuck().map(ToString::to_string).collect();
     }
@@ -68,9 +69,9 @@ impl Guards {
 
 impl Duties {
     /// Takes note of what a guard says of itself.
-    pub(crate) fn on_state(&mut self, client: Ticket, told: LockState, cx: &mut Cx<'_>) {
+    pub(crate) fn on_state(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
         if told.duty != 0 {
-            self.offered.on_asked(client, (&told.name, told.duty), cx);
+            self.supervisor.on_asked(client, (&told.name, told.duty), cx);
         }
         self.guards.hear(client, told, cx);
     }
@@ -78,10 +79,10 @@ impl Duties {
     /// Tells the guards of this lease that nothing runs any more: an operator has said so. `Err` says that no guard waits
     /// for that.
     pub(crate) fn on_all_ended(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
-        let is_meant = |(_, told): &&(Ticket, LockState)| {
+        let is_meant = |(_, told): &&(RequestId, LockState)| {
             told.name == *name && matches!(told.state, Ability::Idle | Ability::Stuck)
         };
-        let guards: Vec<Ticket> =
+        let guards: Vec<RequestId> =
             self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();
         let shown = escape::line(name);
         if guards.is_empty() {
@@ -89,7 +90,7 @@ impl Duties {
         }
         cx.log(Level::Warn, "agent", &format!("an operator says that nothing of {shown} runs here any more"));
         for client in guards {
-            cx.errand(Errand::Lease(LeaseErrand::Tell(client, LeaseRecord::Ended)));
+            cx.emit(Effect::Lease(LeaseErrand::Tell(client, LeaseRecord::Ended)));
         }
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Knowledge of the voters about all leases, gathered for a client.
 
-use super::summary::{Offered, merged};
+use super::summary::{OfferTable, merged};
 use crate::cx::Cx;
-use crate::cx::fanout::{Answers, SILENT};
+use crate::cx::fanout::{Answers, NO_ANSWER};
 use crate::limits::LEASES_LISTED;
-use crate::model::peer::{KnownLease, KnownLeases, Offer, Words};
+use crate::model::peer::{KnownLease, KnownLeases, Offer, PeerMessage};
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -30,7 +30,7 @@ pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
 /// List that waits for the answers of the voters.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    offers: Offered,
+    offers: OfferTable,
     /// The voters, with the knowledge of each or why there is none.
     voters: Vec<(Text, Result<KnownLeases, String>)>,
 }
@@ -41,10 +41,10 @@ impl Listing {
         mut own: Option<KnownLeases>,
         offers: Vec<(Text, Offer)>,
         cx: &Cx<'_>,
-    ) -> (Listing, Vec<(Member, Words<'static>)>) {
-        let mut listing = Listing { offers: Offered::new(), voters: Vec::new() };
+    ) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
+        let mut listing = Listing { offers: OfferTable::new(), voters: Vec::new() };
         add(&mut listing.offers, offers);
-        let mut asked: Vec<(Member, Words<'_>)> = Vec::new();
+        let mut asked: Vec<(Member, PeerMessage<'_>)> = Vec::new();
         for name in &cx.config.lease_voters {
             let known = match cx.node.member(name) {
                 _ if **name == *cx.node.name() => own.take().ok_or("it has just started".to_owned()),
@@ -53,10 +53,13 @@ impl Listing {
                     Err("its agent knows no leases: it is one of Serf or an older Villein".to_owned())
                 }
                 Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
-                    let question =
-                        if member.versions.can_heed() { Words::ListDuties } else { Words::ListLeases };
+                    let question = if member.versions.can_heed() {
+                        PeerMessage::ListDuties
+                    } else {
+                        PeerMessage::ListLeases
+                    };
                     asked.push((member, question));
-                    Err(SILENT.to_owned())
+                    Err(NO_ANSWER.to_owned())
                 }
                 Some(member) => Err(format!("it has the status '{}'", member.status.name())),
             };
@@ -70,10 +73,10 @@ impl Listing {
         for (name, known) in &mut self.voters {
             let Some(answer) = answers.get(name) else { continue };
             *known = answer.clone().and_then(|body| {
-                let told = match Words::decode(&body) {
-                    Some(Words::Leases(known)) => known.map(|known| (known, Vec::new())),
-                    Some(Words::Duties(known, offers)) => Some((known, offers)),
-                    Some(Words::Reported(report)) => report.voter,
+                let told = match PeerMessage::decode(&body) {
+                    Some(PeerMessage::Leases(known)) => known.map(|known| (known, Vec::new())),
+                    Some(PeerMessage::Duties(known, offers)) => Some((known, offers)),
+                    Some(PeerMessage::Reported(report)) => report.voter,
                     _ => return Err("its agent knows no leases".to_owned()),
                 };
                 let (known, offers) =
@@ -87,7 +90,7 @@ impl Listing {
 }
 
 /// Takes note of offers. The first word about a host counts, because this host knows itself best.
-fn add(all: &mut Offered, offers: Vec<(Text, Offer)>) {
+fn add(all: &mut OfferTable, offers: Vec<(Text, Offer)>) {
     for (node, offer) in offers {
         all.entry(offer.name.clone()).or_default().entry(node).or_insert(offer);
     }

@@ -11,11 +11,11 @@ use villein_core::time::Instant;
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]
-pub(super) struct Absence(BTreeMap<Text, Instant>);
+pub(super) struct MissingVoters(BTreeMap<Text, Instant>);
 
-impl Absence {
+impl MissingVoters {
     /// Looks which voters are missing now, and warns if it is time.
-    pub(super) fn look(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
         let (patience, pause) = VOTER_MISSING;
         for voter in &cx.config.lease_voters {
             let why = match cx.node.member(voter) {

@@ -21,20 +21,20 @@ mod storage;
 mod summary;
 pub(crate) mod supervisor;
 
-use self::broadcast::Spreading;
+use self::broadcast::Broadcast;
 use self::guards::Guards;
 pub(crate) use self::listing::Listing;
-use self::missing_voters::Absence;
+use self::missing_voters::MissingVoters;
 use self::offers::Offers;
-use self::routes::Ways;
-use self::shutdown::Clearing;
-use self::storage::{Disk, Found, News};
+use self::routes::Routes;
+use self::shutdown::Shutdown;
+use self::storage::{Found, News, Storage};
 pub(crate) use self::summary::{ENDED, SOON, STARTED};
-use self::supervisor::Offered;
+use self::supervisor::Supervisor;
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, LeaseErrand, Ticket, Waiter};
+use crate::cx::effect::{Effect, LeaseErrand, ReplyTo, RequestId};
 use crate::io::{FileContents, FileId};
-use crate::model::peer::{KnownLeases, Offer, Words};
+use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -71,27 +71,27 @@ pub(crate) struct Duties {
     next_want: WantId,
     clients: BTreeMap<WantId, Client>,
     /// Requests from before the file was read.
-    early: Vec<(Ticket, Lock)>,
-    disk: Disk,
-    pub(crate) offered: Offered,
+    early: Vec<(RequestId, Lock)>,
+    storage: Storage,
+    pub(crate) supervisor: Supervisor,
     offers: Offers,
-    absence: Absence,
+    missing_voters: MissingVoters,
     guards: Guards,
-    spreading: Spreading,
-    ways: Ways,
+    broadcast: Broadcast,
+    routes: Routes,
     /// Set when the agent is about to end.
-    clearing: Option<Clearing>,
+    shutdown: Option<Shutdown>,
 }
 
 /// Client that wants a lease.
 #[derive(Debug)]
 struct Client {
-    ticket: Ticket,
+    request: RequestId,
     name: Text,
     /// The lease as the client is told it, without the packets that give it back.
     held: Option<Held>,
     /// Why it waits, if the configurations of the hosts do not fit together.
-    obstacle: Option<Text>,
+    blocker: Option<Text>,
 }
 
 impl Duties {
@@ -104,14 +104,14 @@ impl Duties {
             next_want: 0,
             clients: BTreeMap::new(),
             early: Vec::new(),
-            disk: Disk::default(),
-            offered: Offered::default(),
+            storage: Storage::default(),
+            supervisor: Supervisor::default(),
             offers: Offers::default(),
-            absence: Absence::default(),
+            missing_voters: MissingVoters::default(),
             guards: Guards::default(),
-            spreading: Spreading::default(),
-            ways: Ways::default(),
-            clearing: None,
+            broadcast: Broadcast::default(),
+            routes: Routes::default(),
+            shutdown: None,
         }
     }
 
@@ -124,8 +124,8 @@ impl Duties {
         if let Some((what, remedy)) = forgetful(cx) {
             cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
         }
-        self.absence.look(cx);
-        if !self.disk.read(cx) {
+        self.missing_voters.poll(cx);
+        if !self.storage.read(cx) {
             self.found = Some(Found::default());
         }
         self.start(cx);
@@ -134,15 +134,15 @@ impl Duties {
     /// Begins to offer the duties of the configuration: the agent runs.
     pub(crate) fn offer(&mut self, cx: &mut Cx<'_>) {
         if !cx.config.lease_voters.is_empty() {
-            self.offered.begin(cx);
+            self.supervisor.begin(cx);
         }
     }
 
     /// Takes up the duties of the configuration after it was read.
-    pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
-        self.offered.replace(cx);
+    pub(crate) fn reload(&mut self, cx: &mut Cx<'_>) {
+        self.supervisor.reload(cx);
         for name in self.guards.idle() {
-            self.offered.renew(name, cx);
+            self.supervisor.renew(name, cx);
         }
     }
 
@@ -153,11 +153,11 @@ impl Duties {
         let (own, voters) = (cx.node.name().into(), cx.config.lease_voters.clone());
         let terms = Terms::new(own, voters, cx.config.lease_time).expect("the start has checked the voters");
         let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
-        let memory = self.disk.take_memory();
+        let memory = self.storage.take_memory();
         let boot = cx.config.surroundings.boot.as_bytes();
         let past = Past { bound, clock, longest, boot, memory: &memory };
         self.leases = Some(Leases::new(terms, self.seed, past, self.now(cx)));
-        self.give(lease::Input::Tick, cx);
+        self.drive(lease::Input::Tick, cx);
         for (ticket, lock) in std::mem::take(&mut self.early) {
             self.lock(ticket, lock, cx);
         }
@@ -171,24 +171,25 @@ impl Duties {
     pub(crate) fn on_clock(&mut self, ahead: Duration, cx: &mut Cx<'_>) {
         self.ahead = self.ahead.max(Some(ahead));
         self.start(cx);
-        self.give(lease::Input::Tick, cx);
+        self.drive(lease::Input::Tick, cx);
     }
 
     /// Begins to ask for a lease for this client.
-    pub(crate) fn lock(&mut self, ticket: Ticket, lock: Lock, cx: &mut Cx<'_>) {
+    pub(crate) fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
         if self.leases.is_none() && !cx.config.lease_voters.is_empty() {
             return self.early.push((ticket, lock));
         }
         let id = self.next_want;
         self.next_want += 1;
-        self.clients.insert(id, Client { ticket, name: lock.name.clone(), held: None, obstacle: None });
+        self.clients
+            .insert(id, Client { request: ticket, name: lock.name.clone(), held: None, blocker: None });
         if lock.duty != 0 {
-            self.offered.on_asked(ticket, (&lock.name, lock.duty), cx);
+            self.supervisor.on_asked(ticket, (&lock.name, lock.duty), cx);
         }
         let Lock { name, at_most, priority, take_back: takes_back, wait: waits, ends_in, resume, .. } = lock;
         for voter in resume.iter().flat_map(|lease| &lease.voters) {
             if let Ok(to) = voter.to.to_string().parse() {
-                self.ways.learn(&voter.node, to);
+                self.routes.learn(&voter.node, to);
             }
         }
         let ends_in = Duration::from_nanos(ends_in);
@@ -198,7 +199,7 @@ impl Duties {
                 None => lease::Input::Want { id, want },
                 Some(lease) if !has_voters(&lease, cx) => {
                     let client = &self.clients[&id];
-                    tell(client, LeaseRecord::Refused("the voters have changed".into()), cx);
+                    notify(client, LeaseRecord::Refused("the voters have changed".into()), cx);
                     self.remove(id, cx);
                     return;
                 }
@@ -207,34 +208,34 @@ impl Duties {
                     lease::Input::Resume { id, want, grip: Grip { life, number, place, ballot, until } }
                 }
             };
-            self.give(input, cx);
+            self.drive(input, cx);
         } else {
             self.on_event(id, lease::Event::Refused(lease::Why::NoVoters), cx);
         }
     }
 
     /// Gives a lease back: its client does nothing under it any more.
-    pub(crate) fn give_back(&mut self, ticket: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn give_back(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| *early != ticket);
-        for id in self.wants_of(|client| client.ticket == ticket) {
+        for id in self.wants_of(|client| client.request == ticket) {
             if let Some((name, held)) = self.remove(id, cx) {
                 cx.log(Level::Info, "agent", &format!("gave back {name} (lease {})", held.number));
             }
-            self.give(lease::Input::GiveBack { id }, cx);
+            self.drive(lease::Input::GiveBack { id }, cx);
         }
     }
 
     /// Lets the leases of a client run out that is gone without a word.
     pub(crate) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| early.conn != conn);
-        self.offered.on_gone(conn, cx);
+        self.supervisor.on_gone(conn, cx);
         self.guards.forget(conn, cx);
-        for id in self.wants_of(|client| client.ticket.conn == conn) {
+        for id in self.wants_of(|client| client.request.conn == conn) {
             if let Some((name, held)) = self.remove(id, cx) {
                 let text = format!("whoever held {name} is gone: its lease {} runs out", held.number);
                 cx.log(Level::Warn, "agent", &text);
             }
-            self.give(lease::Input::Abandon { id }, cx);
+            self.drive(lease::Input::Abandon { id }, cx);
         }
     }
 
@@ -252,7 +253,7 @@ impl Duties {
     }
 
     /// Gives the machine an input and carries out its actions.
-    fn give(&mut self, input: lease::Input<'_>, cx: &mut Cx<'_>) {
+    fn drive(&mut self, input: lease::Input<'_>, cx: &mut Cx<'_>) {
         let (now, ahead) = (self.now(cx), self.ahead.unwrap_or_default());
         let Some(leases) = &mut self.leases else { return };
         let (mut actions, mut saved) = (Vec::new(), Vec::new());
@@ -264,27 +265,27 @@ impl Duties {
         for action in actions {
             match action {
                 lease::Action::Send { to, bytes } => {
-                    if let Some(to) = self.ways.to(&to, cx) {
+                    if let Some(to) = self.routes.to(&to, cx) {
                         let body = packed(cx.node.name(), &bytes);
-                        cx.command(Waiter::Nobody, Command::Tell { to, body });
+                        cx.command(ReplyTo::Nobody, Command::Tell { to, body });
                     }
                 }
-                lease::Action::Spread(bytes) => self.spreading.begin(&bytes, cx),
-                lease::Action::Save(bound) => saved.extend(self.disk.save(bound, cx)),
-                lease::Action::SaveTime(time) => saved.extend(self.disk.save_time(time, cx)),
+                lease::Action::Spread(bytes) => self.broadcast.begin(&bytes, cx),
+                lease::Action::Save(bound) => saved.extend(self.storage.save(bound, cx)),
+                lease::Action::SaveTime(time) => saved.extend(self.storage.save_time(time, cx)),
                 lease::Action::Event(id, event) => self.on_event(id, event, cx),
             }
         }
         for input in saved {
-            self.give(input, cx);
+            self.drive(input, cx);
         }
     }
 
     fn on_event(&mut self, id: WantId, event: lease::Event, cx: &mut Cx<'_>) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        client.obstacle = match &event {
+        client.blocker = match &event {
             lease::Event::Waiting(why @ (lease::Why::OtherList(_) | lease::Why::TwoLists(_))) => {
-                Some(reasons::told(why, cx).into())
+                Some(reasons::describe(why, cx).into())
             }
             _ => None,
         };
@@ -293,7 +294,7 @@ impl Duties {
             lease::Event::Waiting(why) => refusal(&why, true, cx),
             lease::Event::Refused(why) => {
                 let record = refusal(&why, false, cx);
-                tell(client, record, cx);
+                notify(client, record, cx);
                 self.remove(id, cx);
                 return;
             }
@@ -306,7 +307,7 @@ impl Duties {
             lease::Event::GiveWay => LeaseRecord::End("a host with a higher priority takes it back".into()),
             lease::Event::Lost => LeaseRecord::End("the lease has ended".into()),
         };
-        tell(client, record, cx);
+        notify(client, record, cx);
     }
 
     /// Has the packet made that gives the lease back. The client is told of the lease with it.
@@ -321,7 +322,7 @@ impl Duties {
         let (stop, until) = (stop.as_nanos(), until.as_nanos());
         client.held = Some(Held { number, life, place, ballot, stop, until, ..Held::default() });
         let body = packed(cx.node.name(), &leases.farewell(&receipt));
-        cx.command(Waiter::Farewell(id), Command::Seal { body });
+        cx.command(ReplyTo::Farewell(id), Command::Seal { body });
     }
 
     /// Tells the client of its lease.
@@ -330,9 +331,9 @@ impl Duties {
         let Some(held) = &client.held else { return };
         let others = cx.config.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
         let parting = |to: SocketAddr| Parting { packet: packet.to_vec(), to: to.to_string().into() };
-        let farewell = others.filter_map(|voter| self.ways.to(voter, cx)).map(parting).collect();
+        let farewell = others.filter_map(|voter| self.routes.to(voter, cx)).map(parting).collect();
         let voter = |node: &Text| {
-            let to = self.ways.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
+            let to = self.routes.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
             Voter { node: node.clone(), to: to.into() }
         };
         let voters = cx.config.lease_voters.iter().map(voter).collect();
@@ -340,18 +341,18 @@ impl Duties {
         let (boot, folder) =
             (cx.config.surroundings.boot.as_str().into(), cx.config.surroundings.run_files.clone());
         let held = Held { farewell, voters, clock, boot, folder, ..held.clone() };
-        tell(client, LeaseRecord::Held(held), cx);
+        notify(client, LeaseRecord::Held(held), cx);
     }
 
     /// Takes note of members that have come or gone. Voters tell them which list they have.
     pub(crate) fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
-        self.absence.look(cx);
+        self.missing_voters.poll(cx);
         for member in members {
             match kind {
                 MemberEventKind::Join => self.on_joined(&member.name, cx),
                 MemberEventKind::Leave | MemberEventKind::Reap => {
                     self.offers.forget(&member.name);
-                    self.give(lease::Input::Left(&member.name), cx);
+                    self.drive(lease::Input::Left(&member.name), cx);
                 }
                 MemberEventKind::Failed | MemberEventKind::Update => {}
             }
@@ -360,23 +361,23 @@ impl Duties {
 
     /// Tells a new agent what it cannot know: that of a new member, or the next one after a restart.
     pub(crate) fn on_joined(&mut self, name: &Text, cx: &mut Cx<'_>) {
-        self.give(lease::Input::Joined(name), cx);
+        self.drive(lease::Input::Joined(name), cx);
         self.offers.repeat(name, cx);
     }
 
     /// Takes a message about leases.
-    pub(crate) fn on_told(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
-        match Words::decode(words) {
-            Some(Words::Lease { from, message }) => {
+    pub(crate) fn on_datagram(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
+        match PeerMessage::decode(words) {
+            Some(PeerMessage::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
                     self.offers.repeat(from, cx);
                 }
                 if cx.node.member(from).is_none() {
-                    self.ways.learn(from, sender);
+                    self.routes.learn(from, sender);
                 }
-                self.give(lease::Input::Message { from, bytes: message }, cx);
+                self.drive(lease::Input::Message { from, bytes: message }, cx);
             }
-            Some(Words::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
+            Some(PeerMessage::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
             _ => {}
         }
     }
@@ -392,7 +393,7 @@ impl Duties {
     }
 
     /// Begins a list of all leases. Returns it with the questions to the voters.
-    pub(crate) fn listing(&self, cx: &Cx<'_>) -> (Listing, Vec<(Member, Words<'static>)>) {
+    pub(crate) fn listing(&self, cx: &Cx<'_>) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
         Listing::new(self.known(cx), self.offers.known(cx), cx)
     }
 
@@ -400,32 +401,32 @@ impl Duties {
     pub(crate) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         let answer = match self.known(cx) {
-            Some(known) if Words::decode(body) == Some(Words::ListDuties) => {
-                Words::Duties(known, self.offers.known(cx))
+            Some(known) if PeerMessage::decode(body) == Some(PeerMessage::ListDuties) => {
+                PeerMessage::Duties(known, self.offers.known(cx))
             }
-            known => Words::Leases(known),
+            known => PeerMessage::Leases(known),
         };
-        cx.command(Waiter::Nobody, Command::Say { call, body: answer.encode() });
+        cx.command(ReplyTo::Nobody, Command::Say { call, body: answer.encode() });
     }
 
     /// Does what is due. `takes_work` says whether an operator or a check has taken this host out.
     pub(crate) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
         let now = self.now(cx);
         if self.leases.as_ref().is_some_and(|leases| leases.deadline() <= now) {
-            self.give(lease::Input::Tick, cx);
+            self.drive(lease::Input::Tick, cx);
         }
-        self.offered.on_tick(takes_work, cx);
+        self.supervisor.on_tick(takes_work, cx);
         self.tell_offers(takes_work, cx);
-        if self.absence.deadline().is_some_and(|due| due <= cx.clock.now) {
-            self.absence.look(cx);
+        if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
+            self.missing_voters.poll(cx);
         }
-        self.look_whether_over(cx);
-        self.spreading.on_tick(cx);
+        self.poll_shutdown(cx);
+        self.broadcast.on_tick(cx);
     }
 
     /// Names of the duties that may still run here.
     pub(crate) fn running(&self) -> impl Iterator<Item = String> {
-        self.offered.left().map(|name| escape::line(name).into_owned())
+        self.supervisor.left().map(|name| escape::line(name).into_owned())
     }
 
     /// Time at which something is due.
@@ -435,10 +436,10 @@ impl Duties {
         let leases =
             leases.map(|due| Instant::from_nanos(due.as_nanos().saturating_sub(ahead.as_nanos() as u64)));
         let own = [
-            self.offered.deadline(),
-            self.absence.deadline(),
-            self.spreading.deadline(),
-            self.clearing_ends(),
+            self.supervisor.deadline(),
+            self.missing_voters.deadline(),
+            self.broadcast.deadline(),
+            self.shutdown_deadline(),
         ];
         own.into_iter().chain([leases]).flatten().min()
     }
@@ -450,13 +451,13 @@ impl Duties {
         result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
     ) {
-        match self.disk.on_file(id, result, cx) {
+        match self.storage.on_file(id, result, cx) {
             None => {}
             Some(News::Read(found)) => {
                 self.found = Some(found);
                 self.start(cx);
             }
-            Some(News::Saved(input)) => self.give(input, cx),
+            Some(News::Saved(input)) => self.drive(input, cx),
         }
     }
 }
@@ -476,7 +477,7 @@ fn has_voters(lease: &Resume, cx: &Cx<'_>) -> bool {
 
 /// Record about a lease that cannot be had now. `waits` says whether it is still wanted.
 fn refusal(why: &lease::Why, waits: bool, cx: &Cx<'_>) -> LeaseRecord {
-    let told = reasons::told(why, cx).into();
+    let told = reasons::describe(why, cx).into();
     match (why, waits) {
         (lease::Why::Held(_) | lease::Why::Turn, _) => LeaseRecord::Taken { waits, why: told },
         (_, true) => LeaseRecord::Waiting(told),
@@ -484,7 +485,7 @@ fn refusal(why: &lease::Why, waits: bool, cx: &Cx<'_>) -> LeaseRecord {
     }
 }
 
-fn tell(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
+fn notify(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
     let state = match &record {
         LeaseRecord::Held(held) => format!("{HELD}, lease {}", held.number),
         LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {
@@ -494,12 +495,12 @@ fn tell(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
         LeaseRecord::Ended => "ends".to_owned(),
     };
     cx.counters.duties.insert(client.name.to_string(), state);
-    cx.errand(Errand::Lease(LeaseErrand::Tell(client.ticket, record)));
+    cx.emit(Effect::Lease(LeaseErrand::Tell(client.request, record)));
 }
 
 /// A message about leases from this agent.
 fn packed(own: &[u8], message: &[u8]) -> Box<[u8]> {
-    [&LEASE_MARK[..], &Words::Lease { from: own, message }.encode()].concat().into()
+    [&LEASE_MARK[..], &PeerMessage::Lease { from: own, message }.encode()].concat().into()
 }
 
 fn address(member: &Member) -> SocketAddr {

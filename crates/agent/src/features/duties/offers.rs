@@ -6,9 +6,9 @@
 
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
-use crate::cx::effect::Waiter;
+use crate::cx::effect::ReplyTo;
 use crate::limits::{FINDING_NAMES, LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE};
-use crate::model::peer::{Offer, Words};
+use crate::model::peer::{Offer, PeerMessage};
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
@@ -43,13 +43,14 @@ impl Offers {
         let from = cx.node.name().to_vec();
         let member = cx.node.member(voter).filter(|member| member.versions.can_heed() && *voter != *from);
         let Some(to) = member.as_ref().map(address) else { return };
-        let words =
-            |sum, offers: &[Offer]| Words::Offers { from: &from, sum, offers: offers.to_vec() }.encode();
+        let words = |sum, offers: &[Offer]| {
+            PeerMessage::Offers { from: &from, sum, offers: offers.to_vec() }.encode()
+        };
         let sum = crc32fast::hash(&words(0, &self.own));
         let none = self.own.is_empty().then_some(&[][..]);
         for part in self.own.chunks(OFFERS_AT_ONCE).chain(none) {
             let body = [&LEASE_MARK[..], &words(sum, part)].concat().into();
-            cx.command(Waiter::Nobody, Command::Tell { to, body });
+            cx.command(ReplyTo::Nobody, Command::Tell { to, body });
         }
     }
 
@@ -105,7 +106,7 @@ impl Duties {
         names.sort();
         names.dedup();
         let offer = |name: &Text| {
-            let refused = || self.clients.values().find(|client| client.name == *name)?.obstacle.as_deref();
+            let refused = || self.clients.values().find(|client| client.name == *name)?.blocker.as_deref();
             let (why, is_stuck) = match self.guards.hindrance(name) {
                 Some(hindrance) => hindrance,
                 None if !takes_work => (&b"no work is taken (a drain, or a check of the host)"[..], false),

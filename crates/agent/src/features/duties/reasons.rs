@@ -9,7 +9,7 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 /// The reason, with a remedy if the reader may be able to do something.
-pub(super) fn told(why: &Why, cx: &Cx<'_>) -> String {
+pub(super) fn describe(why: &Why, cx: &Cx<'_>) -> String {
     match why {
         Why::Unreachable => format!("too few voters answer: {}", silent_voters(cx)),
         Why::Turn => "other hosts come first".to_owned(),

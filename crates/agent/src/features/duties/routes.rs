@@ -12,9 +12,9 @@ use villein_core::text::Text;
 
 /// Addresses of agents by name.
 #[derive(Debug, Default)]
-pub(super) struct Ways(BTreeMap<Text, SocketAddr>);
+pub(super) struct Routes(BTreeMap<Text, SocketAddr>);
 
-impl Ways {
+impl Routes {
     /// Takes note of the address of an agent.
     pub(super) fn learn(&mut self, name: &[u8], to: SocketAddr) {
         if self.0.len() >= LEASE_WAYS && !self.0.contains_key(name) {

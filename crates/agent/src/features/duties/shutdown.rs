@@ -19,7 +19,7 @@ use villein_rpc::response::LeaseRecord;
 
 /// End of the agent, as far as its duties are concerned.
 #[derive(Debug)]
-pub(super) struct Clearing {
+pub(super) struct Shutdown {
     /// Time at which the agent waits no longer.
     until: Instant,
     /// Leases whose work cannot be ended, and since when.
@@ -32,7 +32,7 @@ pub(super) struct Clearing {
 impl Duties {
     /// Asks for more time for all leases: the agent may end soon.
     pub(crate) fn extend(&mut self, cx: &mut Cx<'_>) {
-        self.give(lease::Input::Extend, cx);
+        self.drive(lease::Input::Extend, cx);
     }
 
     /// Ends all that is done under leases, or leaves it to the next agent: this one is about to end.
@@ -41,15 +41,15 @@ impl Duties {
         let goes_on =
             ending == Ending::Restart && spares_others && !cx.config.surroundings.run_files.is_empty();
         let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
-        self.clearing = Some(Clearing { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
+        self.shutdown = Some(Shutdown { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
         if goes_on {
-            return self.offered.leave();
+            return self.supervisor.leave();
         }
-        self.offered.stop(cx);
+        self.supervisor.stop(cx);
         for client in self.clients.values() {
-            super::tell(client, LeaseRecord::End(super::STOPS.into()), cx);
+            super::notify(client, LeaseRecord::End(super::STOPS.into()), cx);
         }
-        self.look_whether_over(cx);
+        self.poll_shutdown(cx);
     }
 
     /// Does the last things before the agent ends. From now on this voter answers nobody, so that what it writes down is
@@ -57,28 +57,28 @@ impl Duties {
     pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
         self.extend(cx);
         if let Some(memory) = self.leases.take().and_then(lease::Leases::memory) {
-            self.disk.leave(&memory, cx);
+            self.storage.leave(&memory, cx);
         }
     }
 
     /// Whether the agent has been told to end, and need not wait for anything here.
-    pub(crate) fn are_over(&self) -> bool {
-        self.clearing.as_ref().is_some_and(|clearing| clearing.is_over)
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.shutdown.as_ref().is_some_and(|clearing| clearing.is_over)
     }
 
     /// Time at which the agent stops waiting for something.
-    pub(super) fn clearing_ends(&self) -> Option<Instant> {
-        let clearing = self.clearing.as_ref().filter(|clearing| !clearing.is_over)?;
+    pub(super) fn shutdown_deadline(&self) -> Option<Instant> {
+        let clearing = self.shutdown.as_ref().filter(|clearing| !clearing.is_over)?;
         let given_up = clearing.stuck.values().map(|since| *since + CLEARING_STUCK);
         given_up.filter(|at| *at > clearing.looked).chain([clearing.until]).min()
     }
 
     /// Looks whether something may still run.
-    pub(super) fn look_whether_over(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn poll_shutdown(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        let Some(clearing) = self.clearing.as_mut().filter(|clearing| !clearing.is_over) else { return };
+        let Some(clearing) = self.shutdown.as_mut().filter(|clearing| !clearing.is_over) else { return };
         let held = self.clients.values().filter(|client| client.held.is_some()).map(|client| &client.name);
-        let left: BTreeSet<Text> = held.chain(self.offered.left()).cloned().collect();
+        let left: BTreeSet<Text> = held.chain(self.supervisor.left()).cloned().collect();
         let stuck: BTreeSet<&Text> = self.guards.stuck().collect();
         clearing.stuck.retain(|name, _| stuck.contains(name));
         for name in stuck {

@@ -26,7 +26,7 @@ pub(super) struct Found {
 
 /// The files, and the operations on them that are under way.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct Storage {
     under_way: BTreeMap<FileId, Task>,
     found: Found,
     /// What the last voter has granted; empty if that is not known.
@@ -51,7 +51,7 @@ pub(super) enum News {
     Saved(Input<'static>),
 }
 
-impl Disk {
+impl Storage {
     /// Begins to read the files; returns whether there can be any.
     pub(super) fn read(&mut self, cx: &mut Cx<'_>) -> bool {
         if path(cx.config, "").is_none() {
@@ -77,7 +77,7 @@ impl Disk {
     }
 
     fn begin(&mut self, task: Task, cx: &mut Cx<'_>) -> FileId {
-        let id = cx.owners.new_file(FileOwner::Voter);
+        let id = cx.ids.new_file(FileOwner::Voter);
         self.under_way.insert(id, task);
         id
     }

@@ -20,12 +20,12 @@ pub(crate) const ENDED: &str = "only a minority of the voters still knows";
 pub(crate) const STARTED: &str = "voters have just started";
 
 /// Offers by duty and host.
-pub(super) type Offered = BTreeMap<Text, BTreeMap<Text, Offer>>;
+pub(super) type OfferTable = BTreeMap<Text, BTreeMap<Text, Offer>>;
 
 /// Makes one list of what the voters know.
 pub(super) fn merged(
     voters: Vec<(Text, Result<KnownLeases, String>)>,
-    offers: &Offered,
+    offers: &OfferTable,
     cx: &Cx<'_>,
 ) -> Duties {
     let majority = voters.len() / 2 + 1;
@@ -46,7 +46,7 @@ pub(super) fn merged(
                 for lease in known.leases {
                     leases.entry(lease.name.clone()).or_default().push(lease);
                 }
-                if known.abstains { reasons::told(&villein_core::lease::Why::Abstaining, cx) } else { String::new() }
+                if known.abstains { reasons::describe(&villein_core::lease::Why::Abstaining, cx) } else { String::new() }
             }
         };
         told.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });

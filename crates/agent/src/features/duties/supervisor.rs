@@ -12,7 +12,7 @@ use crate::config::table::{Record, Slot};
 use crate::config::{Config, DutySpec};
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
-use crate::cx::effect::{Errand, LeaseErrand, Ticket};
+use crate::cx::effect::{Effect, LeaseErrand, RequestId};
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::features::duties::guard;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Kill, Printed, Program};
@@ -34,7 +34,7 @@ const GRACE: guard::Nanos = 10_000_000_000;
 
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
-pub(crate) struct Offered {
+pub(crate) struct Supervisor {
     /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
     has_begun: bool,
     is_running: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Offered {
 struct Duty {
     name: Text,
     /// Fingerprint of the duty as configured.
-    mark: u64,
+    fingerprint: u64,
     /// `None` for a duty that only an earlier configuration has had.
     spec: Option<DutySpec>,
     /// Whether the configuration still has it.
@@ -65,7 +65,7 @@ enum Guard {
     /// A look for one that an earlier agent has started is under way.
     Sought(FileId),
     /// An earlier agent has started it, and it asks this one for the lease.
-    Inherited { client: Ticket, is_ending: bool },
+    Inherited { client: RequestId, is_ending: bool },
     /// This agent has started it.
     Started { id: ChildId, began: Instant, is_ending: bool },
 }
@@ -73,7 +73,7 @@ enum Guard {
 impl Duty {
     fn new(name: Text, mark: u64, spec: Option<DutySpec>, cx: &Cx<'_>) -> Duty {
         let (is_offered, next, pause) = (spec.is_some(), cx.clock.now, GUARD_PAUSES.0);
-        Duty { name, mark, spec, is_offered, guard: None, is_clear: false, next, pause }
+        Duty { name, fingerprint: mark, spec, is_offered, guard: None, is_clear: false, next, pause }
     }
 
     /// Whether it needs a guard, to do it or to end what is left of it. `is_open` says whether this host takes work.
@@ -88,7 +88,7 @@ impl Duty {
 
     fn start(&mut self, is_open: bool, cx: &mut Cx<'_>) {
         if let Some(spec) = &self.spec {
-            let (id, began) = (cx.owners.new_child(ChildOwner::Guards), cx.clock.now);
+            let (id, began) = (cx.ids.new_child(ChildOwner::Guards), cx.clock.now);
             let is_ending = !(is_open && self.is_offered);
             cx.out.run(id, guard_of(spec, is_ending, cx));
             self.guard = Some(Guard::Started { id, began, is_ending });
@@ -109,17 +109,17 @@ impl Duty {
                     () if !self.is_offered => "the duty has changed",
                     () => "this host takes no work",
                 };
-                cx.errand(Errand::Lease(LeaseErrand::Tell(*client, LeaseRecord::Quit(why.into()))));
+                cx.emit(Effect::Lease(LeaseErrand::Tell(*client, LeaseRecord::Quit(why.into()))));
             }
             _ => {}
         }
     }
 }
 
-impl Offered {
+impl Supervisor {
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
         (self.has_begun, self.is_running) = (true, true);
-        self.replace(cx);
+        self.reload(cx);
     }
 
     /// Leaves all guards to the next agent.
@@ -134,13 +134,13 @@ impl Offered {
     }
 
     /// Takes up the duties of the configuration. One that stays the same goes on.
-    pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn reload(&mut self, cx: &mut Cx<'_>) {
         for duty in &mut self.duties {
             duty.is_offered = duty.spec.as_ref().is_some_and(|spec| cx.config.duties.contains(spec));
         }
         for spec in &cx.config.duties {
-            let (name, mark) = (spec.name.clone().unwrap_or_default(), mark(spec, cx.config));
-            match self.duties.iter_mut().find(|duty| duty.name == name && duty.mark == mark) {
+            let (name, mark) = (spec.name.clone().unwrap_or_default(), fingerprint(spec, cx.config));
+            match self.duties.iter_mut().find(|duty| duty.name == name && duty.fingerprint == mark) {
                 Some(duty) => (duty.is_offered, duty.spec) = (true, Some(spec.clone())),
                 None => self.duties.push(Duty::new(name, mark, Some(spec.clone()), cx)),
             }
@@ -172,7 +172,7 @@ impl Offered {
                     duty.start(self.is_open, cx);
                     continue;
                 }
-                let id = cx.owners.new_file(FileOwner::Guards);
+                let id = cx.ids.new_file(FileOwner::Guards);
                 cx.out.file(id, guard_file(folder, &duty.name), FileOp::ReadLocked);
                 duty.guard = Some(Guard::Sought(id));
             }
@@ -199,8 +199,8 @@ impl Offered {
     }
 
     /// Takes note of a guard that speaks to this agent. It may be one that an earlier agent has started.
-    pub(super) fn on_asked(&mut self, client: Ticket, (name, mark): (&Text, u64), cx: &mut Cx<'_>) {
-        let known = self.duties.iter().position(|duty| duty.name == *name && duty.mark == mark);
+    pub(super) fn on_asked(&mut self, client: RequestId, (name, mark): (&Text, u64), cx: &mut Cx<'_>) {
+        let known = self.duties.iter().position(|duty| duty.name == *name && duty.fingerprint == mark);
         let at = known.unwrap_or_else(|| {
             self.duties.push(Duty::new(name.clone(), mark, None, cx));
             self.duties.len() - 1
@@ -283,7 +283,7 @@ impl Offered {
 
 /// Fingerprint of a duty, and of all else in the configuration that its lease depends on. A later release makes the same
 /// one as long as no new key is set.
-fn mark(spec: &DutySpec, config: &Config) -> u64 {
+fn fingerprint(spec: &DutySpec, config: &Config) -> u64 {
     let mut hash = Hasher::new();
     let mut add = |key: &str, value: &[u8]| {
         for part in [key.as_bytes(), value] {
@@ -329,8 +329,8 @@ fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
             .concat()
             .into()
     };
-    let order = guard::Order {
-        duty: mark(spec, cx.config),
+    let order = guard::GuardSpec {
+        duty: fingerprint(spec, cx.config),
         only_clears,
         waits: true,
         takes_back: spec.take_back == Some(true),
@@ -345,7 +345,7 @@ fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
         ends_in: spec.ends_in_ns.map_or(0, nanos),
         mark: cx.config.sources.merged.snapshot_path.as_ref().map(mark_of),
         folder: given(&Some(cx.config.surroundings.run_files.clone())),
-        ..guard::Order::default()
+        ..guard::GuardSpec::default()
     };
     let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
     words.extend(

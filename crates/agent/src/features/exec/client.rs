@@ -4,10 +4,10 @@
 //! client gets for a request is its end, and it gets exactly one.
 
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket, Waiter};
+use crate::cx::effect::{Effect, ReplyTo, RequestId};
 use crate::io::ChildStatus;
 use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
-use crate::model::peer::{Piece, Request, Words};
+use crate::model::peer::{PeerMessage, Piece, Request};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,15 +23,15 @@ const TOO_MANY: &str = "this agent has too many commands under way: run fewer at
 
 /// Commands that clients of this agent have asked for.
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
-    calls: BTreeMap<StreamId, Ticket>,
+pub(crate) struct Requests {
+    calls: BTreeMap<StreamId, RequestId>,
     /// Commands that wait for the end of a restart.
-    postponed: BTreeMap<Ticket, request::Exec>,
+    postponed: BTreeMap<RequestId, request::Exec>,
 }
 
-impl Asking {
-    pub(crate) fn ask(&mut self, client: Ticket, asked: request::Exec, cx: &mut Cx<'_>) {
-        let refuse = |why: &str, cx: &mut Cx<'_>| tell_end(client, ExecEnd::Refused(why.into()), cx);
+impl Requests {
+    pub(crate) fn ask(&mut self, client: RequestId, asked: request::Exec, cx: &mut Cx<'_>) {
+        let refuse = |why: &str, cx: &mut Cx<'_>| send_end(client, ExecEnd::Refused(why.into()), cx);
         let length: usize = asked.command.iter().map(|word| word.len() + 1).sum();
         let input = asked.input.as_deref().unwrap_or_default();
         if length > EXEC_INPUT / 8 || input.len() > EXEC_INPUT {
@@ -41,7 +41,7 @@ impl Asking {
             return refuse("this agent knows no such member", cx);
         };
         if member.status != Status::Alive {
-            return tell_end(client, ExecEnd::Lost(member.status.name().into()), cx);
+            return send_end(client, ExecEnd::Lost(member.status.name().into()), cx);
         }
         if is_restarting(&asked, cx) {
             if self.postponed.len() >= EXEC_POSTPONED {
@@ -53,7 +53,7 @@ impl Asking {
         if !member.versions.take_calls() {
             return refuse("its agent does not know 'exec': it is one of Serf, or a Villein before 0.2", cx);
         }
-        let request = Words::Run(Request {
+        let request = PeerMessage::Run(Request {
             node: &asked.node,
             from: cx.node.name(),
             user: &asked.user,
@@ -62,7 +62,7 @@ impl Asking {
         });
         let call =
             Command::Call { to: SocketAddr::new(member.addr.ip(), member.port), body: request.encode() };
-        cx.command(Waiter::Exec(client), call);
+        cx.command(ReplyTo::Exec(client), call);
     }
 
     /// Asks the hosts whose restart is over.
@@ -73,27 +73,27 @@ impl Asking {
         }
     }
 
-    pub(crate) fn on_calling(&mut self, client: Ticket, reply: &Reply, cx: &mut Cx<'_>) {
+    pub(crate) fn on_calling(&mut self, client: RequestId, reply: &Reply, cx: &mut Cx<'_>) {
         if let Reply::Calling { call } = reply {
             self.calls.insert(*call, client);
         } else {
-            tell_end(client, ExecEnd::Refused(TOO_MANY.into()), cx);
+            send_end(client, ExecEnd::Refused(TOO_MANY.into()), cx);
         }
     }
 
-    pub(crate) fn stop(&mut self, client: Ticket, cx: &mut Cx<'_>) {
+    pub(crate) fn stop(&mut self, client: RequestId, cx: &mut Cx<'_>) {
         if self.postponed.remove(&client).is_some() {
             let why = "its agent is being restarted; the command will not begin";
-            return tell_end(client, ExecEnd::Lost(why.into()), cx);
+            return send_end(client, ExecEnd::Lost(why.into()), cx);
         }
         let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
         if !cx.node.is_ringing(call) {
-            return say(call, &Words::Stop, cx);
+            return say(call, &PeerMessage::Stop, cx);
         }
         // The request has not left yet. A stop behind it would reach the host when the command has begun.
         self.calls.remove(&call);
-        cx.command(Waiter::Nobody, Command::HangUp(call));
-        tell_end(
+        cx.command(ReplyTo::Nobody, Command::HangUp(call));
+        send_end(
             client,
             ExecEnd::Lost("its agent has not answered in time; the command will not begin".into()),
             cx,
@@ -105,7 +105,7 @@ impl Asking {
         self.calls.retain(|call, client| {
             let stays = client.conn != conn;
             if !stays {
-                cx.command(Waiter::Nobody, Command::HangUp(*call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(*call));
             }
             stays
         });
@@ -115,15 +115,15 @@ impl Asking {
         let Some(&client) = self.calls.get(&call) else { return };
         let end = match news {
             CallNews::Lost(why) => Some(ExecEnd::Lost(lost(why).into())),
-            CallNews::Heard { body, .. } => match Words::decode(body) {
-                Some(Words::Output { pieces, end }) => {
+            CallNews::Heard { body, .. } => match PeerMessage::decode(body) {
+                Some(PeerMessage::Output { pieces, end }) => {
                     let record = |piece: Piece<'_>| ExecRecord::Output {
                         is_error: piece.is_error,
                         skipped: piece.skipped,
                         bytes: piece.bytes.to_vec(),
                     };
                     let records = pieces.into_iter().map(record).collect();
-                    cx.errand(Errand::TellExec(client, records, end.is_none().then_some(call)));
+                    cx.emit(Effect::TellExec(client, records, end.is_none().then_some(call)));
                     end.map(|end| match end {
                         ChildStatus::Exited(status) => ExecEnd::Exited(status),
                         ChildStatus::Signaled(signal) => ExecEnd::Signaled(signal),
@@ -133,7 +133,7 @@ impl Asking {
                         }
                     })
                 }
-                Some(Words::Refused(why)) => Some(ExecEnd::Refused(why.into())),
+                Some(PeerMessage::Refused(why)) => Some(ExecEnd::Refused(why.into())),
                 _ => {
                     Some(ExecEnd::Lost("its agent gives an answer that this one does not understand".into()))
                 }
@@ -141,15 +141,15 @@ impl Asking {
         };
         if let Some(end) = end {
             self.calls.remove(&call);
-            cx.command(Waiter::Nobody, Command::HangUp(call));
-            tell_end(client, end, cx);
+            cx.command(ReplyTo::Nobody, Command::HangUp(call));
+            send_end(client, end, cx);
         }
     }
 }
 
 /// Asks for the next part of an output, because the client has room for it.
 pub(crate) fn go_on(call: StreamId, cx: &mut Cx<'_>) {
-    say(call, &Words::GoOn, cx);
+    say(call, &PeerMessage::Continue, cx);
 }
 
 fn is_restarting(asked: &request::Exec, cx: &Cx<'_>) -> bool {
@@ -167,10 +167,10 @@ fn lost(why: &ExchangeError) -> String {
     }
 }
 
-fn tell_end(client: Ticket, end: ExecEnd, cx: &mut Cx<'_>) {
-    cx.errand(Errand::TellExec(client, vec![ExecRecord::Ended(end)], None));
+fn send_end(client: RequestId, end: ExecEnd, cx: &mut Cx<'_>) {
+    cx.emit(Effect::TellExec(client, vec![ExecRecord::Ended(end)], None));
 }
 
-fn say(call: StreamId, words: &Words<'_>, cx: &mut Cx<'_>) {
-    cx.command(Waiter::Nobody, Command::Say { call, body: words.encode() });
+fn say(call: StreamId, words: &PeerMessage<'_>, cx: &mut Cx<'_>) {
+    cx.command(ReplyTo::Nobody, Command::Say { call, body: words.encode() });
 }

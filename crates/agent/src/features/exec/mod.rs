@@ -14,6 +14,6 @@ pub(crate) use self::client::go_on;
 /// Both sides of the commands of this agent.
 #[derive(Debug, Default)]
 pub(crate) struct Exec {
-    pub(crate) asking: client::Asking,
-    pub(crate) running: runner::Runner,
+    pub(crate) requests: client::Requests,
+    pub(crate) runner: runner::Runner,
 }

@@ -5,7 +5,7 @@
 
 use crate::io::{ChildStatus, Printed};
 use crate::limits::EXEC_PART;
-use crate::model::peer::{Piece, Words};
+use crate::model::peer::{PeerMessage, Piece};
 use std::collections::VecDeque;
 use villein_core::excerpt;
 
@@ -52,7 +52,7 @@ impl Output {
             whole += 1;
         }
         let is_last = whole == self.pieces.len();
-        let words = Words::Output { pieces: part, end: is_last.then(|| self.end.clone()) }.encode();
+        let words = PeerMessage::Output { pieces: part, end: is_last.then(|| self.end.clone()) }.encode();
         self.pieces.drain(..whole);
         if let Some(waiting) = self.pieces.front_mut() {
             waiting.sent += begun;
@@ -83,7 +83,9 @@ mod tests {
         loop {
             let (part, is_last) = output.next();
             parts += 1;
-            let Some(Words::Output { pieces, end }) = Words::decode(&part) else { panic!("it is an output") };
+            let Some(PeerMessage::Output { pieces, end }) = PeerMessage::decode(&part) else {
+                panic!("it is an output")
+            };
             assert_eq!(end, is_last.then_some(ChildStatus::Exited(3)));
             assert!(pieces.iter().map(|piece| piece.bytes.len()).sum::<usize>() <= EXEC_PART);
             for piece in pieces {

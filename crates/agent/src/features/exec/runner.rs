@@ -6,11 +6,11 @@
 use super::output::Output;
 use crate::cx::Cx;
 use crate::cx::child::timeout::{Enforced, Limit, failure};
-use crate::cx::effect::Waiter;
+use crate::cx::effect::ReplyTo;
 use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus, Printed, Program};
 use crate::limits::EXEC_RUNNING;
-use crate::model::peer::{Request, Words};
+use crate::model::peer::{PeerMessage, Request};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -48,15 +48,15 @@ impl Runner {
         match (news, run) {
             (CallNews::Lost(_), Some(run)) => run.call = None,
             (CallNews::Lost(_), None) => {}
-            (CallNews::Heard { body, .. }, Some(run)) => match Words::decode(body) {
-                Some(Words::Stop) if run.program.is_some() => run.withdraw(cx),
-                Some(Words::Stop) => run.limit = Limit::new(Some(cx.clock.now)),
-                Some(Words::GoOn) => run.send(cx),
+            (CallNews::Heard { body, .. }, Some(run)) => match PeerMessage::decode(body) {
+                Some(PeerMessage::Stop) if run.program.is_some() => run.withdraw(cx),
+                Some(PeerMessage::Stop) => run.limit = Limit::new(Some(cx.clock.now)),
+                Some(PeerMessage::Continue) => run.send(cx),
                 _ => run.hang_up(cx),
             },
-            (CallNews::Heard { from, body, is_sealed }, None) => match Words::decode(body) {
-                Some(Words::Run(request)) => self.begin(call, *from, &request, *is_sealed, cx),
-                _ => cx.command(Waiter::Nobody, Command::HangUp(call)),
+            (CallNews::Heard { from, body, is_sealed }, None) => match PeerMessage::decode(body) {
+                Some(PeerMessage::Run(request)) => self.begin(call, *from, &request, *is_sealed, cx),
+                _ => cx.command(ReplyTo::Nobody, Command::HangUp(call)),
             },
         }
         self.runs.retain(Run::is_needed);
@@ -73,13 +73,13 @@ impl Runner {
         let line: Vec<String> = request.command.iter().map(|word| shown(word)).collect();
         let (line, user, node) = (line.join(" "), escape::line(request.user), escape::line(request.from));
         let shown = format!("{line} (asked by {user} on {node}, {})", from.ip());
-        if let Err(why) = self.judge((request, &line), is_sealed, cx) {
+        if let Err(why) = self.authorize((request, &line), is_sealed, cx) {
             let text = format!("Refused to run {shown}: {why}");
             cx.log_sparingly("refused commands", (Level::Warn, "agent"), &text);
-            let body = Words::Refused(&why).encode();
-            return cx.command(Waiter::Nobody, Command::Say { call, body });
+            let body = PeerMessage::Refused(&why).encode();
+            return cx.command(ReplyTo::Nobody, Command::Say { call, body });
         }
-        let child = cx.owners.new_child(ChildOwner::Exec);
+        let child = cx.ids.new_child(ChildOwner::Exec);
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
             user: cx.config.exec.user.as_ref().map(|user| user.to_vec()),
@@ -100,7 +100,7 @@ impl Runner {
     }
 
     /// Decides whether a command may run. `Err` tells the other side why not.
-    fn judge(
+    fn authorize(
         &self,
         (request, line): (&Request<'_>, &str),
         is_sealed: bool,
@@ -184,7 +184,7 @@ impl Run {
     fn send(&mut self, cx: &mut Cx<'_>) {
         if let (Some(call), Some(output)) = (self.call, &mut self.output) {
             let (body, is_last) = output.next();
-            cx.command(Waiter::Nobody, Command::Say { call, body });
+            cx.command(ReplyTo::Nobody, Command::Say { call, body });
             if is_last {
                 // The other side hangs up when it has everything.
                 self.output = None;
@@ -194,7 +194,7 @@ impl Run {
 
     fn hang_up(&mut self, cx: &mut Cx<'_>) {
         if let Some(call) = self.call.take() {
-            cx.command(Waiter::Nobody, Command::HangUp(call));
+            cx.command(ReplyTo::Nobody, Command::HangUp(call));
         }
     }
 }

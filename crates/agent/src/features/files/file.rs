@@ -6,7 +6,7 @@ use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
-use crate::model::problem::{Finding, Weight, kind};
+use crate::model::problem::{Problem, Severity, kind};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, prometheus};
 use crate::text::escape;
@@ -21,7 +21,7 @@ use villein_core::time::Duration;
 
 /// A file of the configuration.
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct GeneratedFile {
     pub(super) rule: FileRule,
     lost: Arc<Lost>,
     /// The template, once it is read.
@@ -48,9 +48,9 @@ pub(super) struct Followed {
     written: Option<String>,
 }
 
-impl Followed {
-    pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> Followed {
-        Followed {
+impl GeneratedFile {
+    pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> GeneratedFile {
+        GeneratedFile {
             rule,
             lost,
             template: None,
@@ -93,8 +93,10 @@ impl Followed {
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
-        let mut chosen =
-            self.rule.choice.of(&form, cx.roster.records(node).iter(), |name| Host::distance(name, node));
+        let mut chosen = self
+            .rule
+            .choice
+            .of(&form, cx.member_cache.records(node).iter(), |name| Host::distance(name, node));
         if self.rule.omits_departed() {
             chosen.members.retain(|Host { member, .. }| {
                 member.status != Status::Left.name() || departed::may_return(&member.name, node)
@@ -110,7 +112,7 @@ impl Followed {
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
         (self.members, self.made_of) = (contents.members, cx.node.changes());
-        self.tell_remarks(&contents, cx);
+        self.log_warnings(&contents, cx);
         if contents.members < self.rule.at_least {
             // A template that fails at too many members is at fault, and somebody may mend it.
             let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
@@ -123,7 +125,7 @@ impl Followed {
     }
 
     /// Whether the last round has left the file as it should be.
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         self.right_for.is_some() && self.fault.is_none() && self.held_for.is_none()
     }
 
@@ -148,7 +150,7 @@ impl Followed {
     }
 
     /// Logs the remarks about the contents that are new, and keeps all for `doctor`.
-    fn tell_remarks(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
+    fn log_warnings(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
         let name = self.shown();
         let lacking = contents.left_out.iter().map(|why| format!("{name} lacks a member: {why}"));
         let all: Vec<String> =
@@ -215,8 +217,8 @@ impl Followed {
                 let again = gotext::duration(pause);
                 let text = format!("file {name} not written: {why}; trying again in {again}");
                 cx.log(Level::Warn, "agent", &text);
-                let finding = Finding::new(
-                    Weight::Bad,
+                let finding = Problem::new(
+                    Severity::Critical,
                     kind::FILE,
                     "not written",
                     "correct that; the agent tries again by itself",
@@ -229,7 +231,7 @@ impl Followed {
     }
 
     /// Whether the file says which hosts get work, and this member may be one of them.
-    pub(super) fn gives_work_to(&self, member: &Member) -> bool {
+    pub(super) fn routes_to(&self, member: &Member) -> bool {
         let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes());
         let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
         matches!(self.rule.source, Source::Template(_))
@@ -243,7 +245,7 @@ impl Followed {
     }
 
     /// Why the file does not follow.
-    pub(super) fn obstacle(&self) -> String {
+    pub(super) fn blocker(&self) -> String {
         let name = self.shown();
         match (&self.held_for, &self.fault) {
             (Some(why), _) => format!("{name} stays as it is: {why}"),

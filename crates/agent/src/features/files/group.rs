@@ -3,9 +3,9 @@
 //!
 //! Invariant: of a service one round at a time is under way, also while the configuration is read again.
 
-use super::file::Followed;
-use super::manifest::Record;
-use super::round::{Answer, Change, End, Round, Wish};
+use super::file::GeneratedFile;
+use super::manifest::Manifest;
+use super::round::{Answer, Change, End, Round, Step};
 use super::schedule::{Schedule, Urgency};
 use crate::config::entry::file::{FileRule, Plan};
 use crate::cx::Cx;
@@ -15,7 +15,7 @@ use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
-use crate::model::contact::Doubt;
+use crate::model::contact::StaleReason;
 use std::path::PathBuf;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use villein_core::time::{Duration, Instant};
 #[derive(Debug)]
 pub(super) struct Group {
     reader: Reader,
-    pub(super) files: Vec<Followed>,
+    pub(super) files: Vec<GeneratedFile>,
     schedule: Schedule,
     running: Option<OpenRound>,
     /// Whether the next round waits for more than its time.
@@ -72,8 +72,8 @@ enum Purpose {
 
 impl Purpose {
     /// Whether this file stays as it is, also if somebody has edited it.
-    fn spares(self, file: &Followed, now: Option<&[u8]>) -> bool {
-        (self == Purpose::Look || self == Purpose::Retry && file.is_well()) && !file.needs_care(now)
+    fn spares(self, file: &GeneratedFile, now: Option<&[u8]>) -> bool {
+        (self == Purpose::Look || self == Purpose::Retry && file.is_current()) && !file.needs_care(now)
     }
 }
 
@@ -96,7 +96,7 @@ impl Group {
     }
 
     /// Takes up the files of the configuration, for which a round is due now.
-    pub(super) fn restart(&mut self, files: Vec<Followed>, now: Instant) {
+    pub(super) fn restart(&mut self, files: Vec<GeneratedFile>, now: Instant) {
         let settle = files.iter().map(|file| file.rule.settle).max();
         self.schedule.restart(settle.unwrap_or_default(), now);
         (self.files, self.is_held) = (files, false);
@@ -118,7 +118,7 @@ impl Group {
     }
 
     /// Ends a command that takes too long.
-    pub(super) fn on_tick(&mut self, record: &mut Record, cx: &mut Cx<'_>) {
+    pub(super) fn on_tick(&mut self, record: &mut Manifest, cx: &mut Cx<'_>) {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
             && let Some(result) = command.on_tick(cx)
         {
@@ -127,7 +127,7 @@ impl Group {
     }
 
     /// Begins the round that is due. `doubt` is a reason why the member table cannot be trusted.
-    pub(super) fn begin_due(&mut self, doubt: Option<Doubt>, record: &mut Record, cx: &mut Cx<'_>) {
+    pub(super) fn begin_due(&mut self, doubt: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
@@ -159,13 +159,13 @@ impl Group {
         (!self.schedule.has_news()).then_some(self.look)
     }
 
-    fn begin(&mut self, purpose: Purpose, record: &mut Record, cx: &mut Cx<'_>) {
+    fn begin(&mut self, purpose: Purpose, record: &mut Manifest, cx: &mut Cx<'_>) {
         self.is_held = false;
         self.look = cx.clock.now + FILE_LOOK;
         if purpose != Purpose::Look {
             self.schedule.begin(cx.clock.now);
         }
-        let plan = |file: &Followed| {
+        let plan = |file: &GeneratedFile| {
             let is_strange = !file.keeps_the_rest() && !record.has(&file.rule.plan.path);
             Plan { is_strange, ..file.rule.plan.clone() }
         };
@@ -183,7 +183,7 @@ impl Group {
         &mut self,
         id: FileId,
         result: &Result<Option<Vec<u8>>, String>,
-        record: &mut Record,
+        record: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
         match &self.running {
@@ -191,7 +191,7 @@ impl Group {
                 self.go_on(Answer::Done(result.clone()), record, cx);
             }
             Some(OpenRound { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
-                let Wish::Make(path, now) = round.wish() else { return };
+                let Step::Make(path, now) = round.wish() else { return };
                 let made = match self.files.iter_mut().find(|file| file.rule.plan.path == path) {
                     Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
                     None => Err(FORGOTTEN.to_owned()),
@@ -207,7 +207,7 @@ impl Group {
         &mut self,
         (id, status): (ChildId, &ChildStatus),
         output: &[u8],
-        record: &mut Record,
+        record: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
@@ -222,7 +222,7 @@ impl Group {
     }
 
     /// Gives the round an answer, and does what it wants next.
-    fn go_on(&mut self, answer: Answer, record: &mut Record, cx: &mut Cx<'_>) {
+    fn go_on(&mut self, answer: Answer, record: &mut Manifest, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
         match running.round.answer(answer) {
             Some(ends) => self.end(ends, running.purpose == Purpose::Look, record, cx),
@@ -231,16 +231,16 @@ impl Group {
     }
 
     /// Does what a round wants.
-    fn pursue(&mut self, mut running: OpenRound, record: &mut Record, cx: &mut Cx<'_>) {
+    fn pursue(&mut self, mut running: OpenRound, record: &mut Manifest, cx: &mut Cx<'_>) {
         running.awaited = match running.round.wish() {
-            Wish::Make(path, now) => {
+            Step::Make(path, now) => {
                 let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
                 let made = match file {
                     None => Err(FORGOTTEN.to_owned()),
                     Some(file) if running.purpose.spares(file, now) => Ok(now.unwrap_or_default().to_vec()),
                     Some(file) => match file.unread_template() {
                         Some(template) => {
-                            let id = cx.owners.new_file(FileOwner::Follower);
+                            let id = cx.ids.new_file(FileOwner::Files);
                             cx.out.file(id, template.to_owned(), FileOp::ReadTemplate { target: path });
                             running.awaited = Awaited::Template(id);
                             self.running = Some(running);
@@ -252,11 +252,9 @@ impl Group {
                 self.running = Some(running);
                 return self.go_on(Answer::Made(made), record, cx);
             }
-            Wish::Run(line) => {
-                Awaited::Command(Command::start(ChildOwner::Follower, &line, FILE_COMMAND, cx))
-            }
-            Wish::File(path, op) => {
-                let id = cx.owners.new_file(FileOwner::Follower);
+            Step::Run(line) => Awaited::Command(Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx)),
+            Step::File(path, op) => {
+                let id = cx.ids.new_file(FileOwner::Files);
                 cx.out.file(id, path, op);
                 Awaited::File(id)
             }
@@ -265,9 +263,10 @@ impl Group {
     }
 
     /// Handles the end of a round. What has failed is tried again after a pause.
-    fn end(&mut self, ends: Vec<End>, is_look: bool, record: &mut Record, cx: &mut Cx<'_>) {
-        let file_of =
-            |files: &[Followed], end: &End| files.iter().position(|file| file.rule.plan.path == end.path);
+    fn end(&mut self, ends: Vec<End>, is_look: bool, record: &mut Manifest, cx: &mut Cx<'_>) {
+        let file_of = |files: &[GeneratedFile], end: &End| {
+            files.iter().position(|file| file.rule.plan.path == end.path)
+        };
         let has_failed =
             |end: &End| file_of(&self.files, end).is_some_and(|at| self.files[at].has_failed(end));
         let pause = if ends.iter().any(has_failed) {

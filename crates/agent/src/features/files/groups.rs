@@ -2,12 +2,12 @@
 //!
 //! Invariant: a group is at work, waits in the queue, is held by a doubt, or has no files.
 
-use super::file::Followed;
+use super::file::GeneratedFile;
 use super::group::{Group, Reader};
-use super::manifest::Record;
+use super::manifest::Manifest;
 use crate::cx::Cx;
 use crate::limits::FILE_ROUNDS;
-use crate::model::contact::Doubt;
+use crate::model::contact::StaleReason;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::time::Instant;
 
@@ -19,24 +19,24 @@ pub(super) struct Groups {
     /// Places of the others, by the time of their next round.
     queue: BTreeSet<(Instant, usize)>,
     /// The doubt under which the queue was made.
-    doubt: Option<Doubt>,
+    doubt: Option<StaleReason>,
 }
 
 impl Groups {
-    pub(super) fn files(&self) -> impl Iterator<Item = &Followed> {
+    pub(super) fn files(&self) -> impl Iterator<Item = &GeneratedFile> {
         self.all.iter().flat_map(|group| &group.files)
     }
 
     /// Takes all files out, until [`restart`](Groups::restart) brings them back.
-    pub(super) fn take_files(&mut self) -> impl Iterator<Item = Followed> {
+    pub(super) fn take_files(&mut self) -> impl Iterator<Item = GeneratedFile> {
         self.all.iter_mut().flat_map(|group| std::mem::take(&mut group.files))
     }
 
     /// Takes up these files, for which a round is due now. The round of a group that has none any more comes to its end.
-    pub(super) fn restart(&mut self, files: Vec<Followed>, now: Instant) {
+    pub(super) fn restart(&mut self, files: Vec<GeneratedFile>, now: Instant) {
         let mut places: BTreeMap<Reader, usize> =
             self.all.iter().map(|group| group.reader().clone()).zip(0..).collect();
-        let mut sorted: BTreeMap<usize, Vec<Followed>> = BTreeMap::new();
+        let mut sorted: BTreeMap<usize, Vec<GeneratedFile>> = BTreeMap::new();
         for file in files {
             let at = *places.entry(Reader::of(&file.rule)).or_insert_with_key(|reader| {
                 self.all.push(Group::new(reader.clone(), now));
@@ -60,7 +60,7 @@ impl Groups {
     }
 
     /// Lets each group act whose round is under way.
-    pub(super) fn go_on(&mut self, mut act: impl FnMut(&mut Group)) {
+    pub(super) fn advance(&mut self, mut act: impl FnMut(&mut Group)) {
         for at in std::mem::take(&mut self.busy) {
             act(&mut self.all[at]);
             self.place(at);
@@ -68,7 +68,7 @@ impl Groups {
     }
 
     /// Begins the rounds that are due, as far as there is room.
-    pub(super) fn begin_due(&mut self, doubt: Option<Doubt>, record: &mut Record, cx: &mut Cx<'_>) {
+    pub(super) fn begin_due(&mut self, doubt: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
         if std::mem::replace(&mut self.doubt, doubt) != doubt {
             self.change(Group::release);
         }

@@ -18,7 +18,7 @@ const HEAD: &[u8] = b"# Files that villein has written\n";
 
 /// Files of this agent.
 #[derive(Debug, Default)]
-pub(super) struct Record {
+pub(super) struct Manifest {
     /// The list; `None` without a snapshot.
     path: Option<PathBuf>,
     /// Operation for which this part waits.
@@ -29,7 +29,7 @@ pub(super) struct Record {
     ours: BTreeSet<PathBuf>,
 }
 
-impl Record {
+impl Manifest {
     /// Begins to read the list, once.
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
         if self.is_read || self.awaited.is_some() {
@@ -43,7 +43,7 @@ impl Record {
         });
         match &self.path {
             Some(path) => {
-                let id = cx.owners.new_file(FileOwner::Follower);
+                let id = cx.ids.new_file(FileOwner::Files);
                 cx.out.file(id, path.clone(), FileOp::Read);
                 self.awaited = Some(id);
             }
@@ -98,7 +98,7 @@ impl Record {
             bytes.extend_from_slice(path.as_os_str().as_bytes());
             bytes.push(b'\n');
         }
-        let id = cx.owners.new_file(FileOwner::Follower);
+        let id = cx.ids.new_file(FileOwner::Files);
         cx.out.file(id, list.clone(), FileOp::Keep(Contents(&bytes)));
         self.awaited = Some(id);
     }

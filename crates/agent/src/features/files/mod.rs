@@ -15,17 +15,17 @@ mod manifest;
 pub(crate) mod round;
 mod schedule;
 
-use self::file::Followed;
+use self::file::GeneratedFile;
 use self::groups::Groups;
-use self::manifest::Record;
+use self::manifest::Manifest;
 use self::schedule::Urgency;
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
-use crate::model::contact::Doubt;
+use crate::model::contact::StaleReason;
 use crate::model::service::{self, SERVICES, State};
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,9 +37,9 @@ use villein_core::time::Instant;
 
 /// All files that follow the cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Follower {
+pub(crate) struct Files {
     groups: Groups,
-    record: Record,
+    record: Manifest,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
     seen: Seen,
@@ -70,11 +70,11 @@ struct Lost {
     until: Instant,
 }
 
-impl Follower {
-    pub(crate) fn new(restored: &Restored) -> Follower {
+impl Files {
+    pub(crate) fn new(restored: &Restored) -> Files {
         let is_bare = |(name, _): &&(Text, SocketAddr)| !restored.details.contains_key(name);
         let names = restored.failed.iter().filter(is_bare).map(|(name, _)| name.to_string()).collect();
-        Follower { lost: Lost { names, until: Instant::NEVER }.into(), ..Follower::default() }
+        Files { lost: Lost { names, until: Instant::NEVER }.into(), ..Files::default() }
     }
 
     /// Begins to write the files: the agent runs.
@@ -82,7 +82,7 @@ impl Follower {
         self.is_running = true;
         let names = self.lost.names.clone();
         self.lost = Lost { names, until: cx.clock.now + cx.config.node.reconnect_timeout }.into();
-        self.replace(cx);
+        self.reload(cx);
     }
 
     /// Begins no more rounds: the agent leaves.
@@ -91,17 +91,17 @@ impl Follower {
     }
 
     /// Takes up the files of the configuration after it was read. Templates are read again.
-    pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
-        let mut before: BTreeMap<PathBuf, Followed> =
+    pub(crate) fn reload(&mut self, cx: &mut Cx<'_>) {
+        let mut before: BTreeMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
         for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
             let same = before.remove(&rule.plan.path).filter(|file| file.rule.spec == rule.spec);
-            let mut file = same.unwrap_or_else(|| Followed::new(rule, self.lost.clone()));
+            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule, self.lost.clone()));
             file.is_stale = true;
             files.push(file);
         }
-        let listed: BTreeSet<String> = files.iter().map(Followed::shown).collect();
+        let listed: BTreeSet<String> = files.iter().map(GeneratedFile::shown).collect();
         cx.counters.troubles.retain(crate::model::problem::kind::FILE, |path| listed.contains(path));
         self.groups.restart(files, cx.clock.now);
         cx.counters.files.clear();
@@ -112,11 +112,11 @@ impl Follower {
     }
 
     /// Begins the rounds that are due. `doubt` is a reason why the member table cannot be trusted.
-    pub(crate) fn on_tick(&mut self, doubt: Option<Doubt>, cx: &mut Cx<'_>) {
-        self.groups.go_on(|group| group.on_tick(&mut self.record, cx));
+    pub(crate) fn on_tick(&mut self, doubt: Option<StaleReason>, cx: &mut Cx<'_>) {
+        self.groups.advance(|group| group.on_tick(&mut self.record, cx));
         if self.may_begin() {
             self.expire(cx);
-            self.look(cx);
+            self.poll(cx);
             self.groups.begin_due(doubt, &mut self.record, cx);
         }
     }
@@ -139,7 +139,7 @@ impl Follower {
     }
 
     /// Looks for changes of the members.
-    fn look(&mut self, cx: &mut Cx<'_>) {
+    fn poll(&mut self, cx: &mut Cx<'_>) {
         let (now, changes) = (cx.clock.now, cx.node.changes());
         if self.seen.changes == changes || !self.has_files() {
             return;
@@ -150,12 +150,13 @@ impl Follower {
             return;
         }
         let failed = cx.node.stats().failed;
-        let out: BTreeSet<Text> = cx.node.tagged(OUT.as_bytes()).map(|member| member.name).collect();
+        let out: BTreeSet<Text> =
+            cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).map(|member| member.name).collect();
         let tag = |mut member: Member| Some((member.name, member.tags.remove(SERVICES.as_bytes())?));
         let services: BTreeMap<Text, Text> = cx.node.tagged(SERVICES.as_bytes()).filter_map(tag).collect();
         let has_lost = |(host, before): (&Text, &Text)| {
             let now = services.get(host).map_or(&[][..], |tag| tag);
-            **before != *now && !well(before).is_subset(&well(now))
+            **before != *now && !healthy_services(before).is_subset(&healthy_services(now))
         };
         // A host that failed or was drained serves nobody, so it is not worth waiting for other changes.
         let is_bad = failed > self.seen.failed
@@ -169,7 +170,8 @@ impl Follower {
 
     /// Writes the files soon that give work to this member, because another host waits for that.
     pub(crate) fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
-        let is_behind = |file: &Followed| file.gives_work_to(member) && !file.is_right_for(cx.node.changes());
+        let is_behind =
+            |file: &GeneratedFile| file.routes_to(member) && !file.is_right_for(cx.node.changes());
         self.groups.change(|group| {
             if group.files.iter().any(is_behind) {
                 group.change(Urgency::Awaited, cx.clock.now);
@@ -178,7 +180,7 @@ impl Follower {
     }
 
     /// Why a file that gives work to this member has not followed this state of the member table; `None` if all have.
-    pub(crate) fn obstacle(&self, member: &Member, changes: u64, cx: &Cx<'_>) -> Option<String> {
+    pub(crate) fn blocker(&self, member: &Member, changes: u64, cx: &Cx<'_>) -> Option<String> {
         if cx.config.files.is_empty() {
             return None;
         }
@@ -186,7 +188,7 @@ impl Follower {
             return Some("its agent starts or ends".to_owned());
         }
         let mut files = self.groups.files();
-        files.find(|file| file.gives_work_to(member) && !file.is_right_for(changes)).map(Followed::obstacle)
+        files.find(|file| file.routes_to(member) && !file.is_right_for(changes)).map(GeneratedFile::blocker)
     }
 
     pub(crate) fn has_files(&self) -> bool {
@@ -209,17 +211,17 @@ impl Follower {
     ) {
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.record.on_file(id, &result, cx);
-        self.groups.go_on(|group| group.on_file(id, &result, &mut self.record, cx));
+        self.groups.advance(|group| group.on_file(id, &result, &mut self.record, cx));
     }
 
     /// Handles the end of a child, which may be a command of a file.
     pub(crate) fn on_child(&mut self, child: (ChildId, &ChildStatus), output: &[u8], cx: &mut Cx<'_>) {
-        self.groups.go_on(|group| group.on_child(child, output, &mut self.record, cx));
+        self.groups.advance(|group| group.on_child(child, output, &mut self.record, cx));
     }
 }
 
 /// The services in this tag that get work.
-fn well(tag: &[u8]) -> BTreeSet<(String, u16)> {
+fn healthy_services(tag: &[u8]) -> BTreeSet<(String, u16)> {
     let well = service::read(tag).into_iter().filter(|service| service.state == State::Well);
     well.map(|service| (service.name, service.port)).collect()
 }

@@ -1,7 +1,7 @@
 //! One round of the files that a service reads: look at each, fill it in, have it checked, replace it; then have the
 //! service read all of them, once.
 //!
-//! A round is a conversation. It says what it wants next ([`Wish`]), the caller does that and gives the [`Answer`]. So
+//! A round is a conversation. It says what it wants next ([`Step`]), the caller does that and gives the [`Answer`]. So
 //! an agent and the command line do the same, one with actions and one at once.
 //!
 //! A file that cannot be made, is refused by its check or cannot be written stays as it is, and the others go on. If the
@@ -24,7 +24,7 @@ use villein_core::text::Text;
 
 /// The next step of a round, which the caller does.
 #[derive(Debug, PartialEq)]
-pub enum Wish<'a> {
+pub enum Step<'a> {
     /// Do this with this file. [`Answer::Done`] follows.
     File(PathBuf, FileOp<'a>),
     /// Make the new contents of the file at this path; it holds these now. [`Answer::Made`] follows.
@@ -148,33 +148,33 @@ impl Round {
     /// # Panics
     ///
     /// If the round is over.
-    pub fn wish(&self) -> Wish<'_> {
+    pub fn wish(&self) -> Step<'_> {
         let part = &self.files[self.at];
         let Plan { path, mode, check, .. } = &part.plan;
         let (new, now) = (Bytes(&part.new), part.now.as_deref().map(Bytes));
         match &self.stage {
-            Stage::Look => Wish::File(path.clone(), FileOp::Read),
-            Stage::LookBeside => Wish::File(beside(path, "old"), FileOp::Read),
-            Stage::Make => Wish::Make(path, part.now.as_deref()),
-            Stage::Draft => Wish::File(beside(path, "new"), FileOp::Keep(new)),
-            Stage::Check => Wish::Run(command(check.as_deref().unwrap_or_default(), &beside(path, "new"))),
-            Stage::Tidy(_) => Wish::File(beside(path, "new"), FileOp::Remove),
-            Stage::LookFirst => Wish::File(first(path), FileOp::Read),
+            Stage::Look => Step::File(path.clone(), FileOp::Read),
+            Stage::LookBeside => Step::File(beside(path, "old"), FileOp::Read),
+            Stage::Make => Step::Make(path, part.now.as_deref()),
+            Stage::Draft => Step::File(beside(path, "new"), FileOp::Keep(new)),
+            Stage::Check => Step::Run(command(check.as_deref().unwrap_or_default(), &beside(path, "new"))),
+            Stage::Tidy(_) => Step::File(beside(path, "new"), FileOp::Remove),
+            Stage::LookFirst => Step::File(first(path), FileOp::Read),
             Stage::KeepFirst => {
-                Wish::File(first(path), FileOp::Keep(Bytes(part.now.as_deref().unwrap_or_default())))
+                Step::File(first(path), FileOp::Keep(Bytes(part.now.as_deref().unwrap_or_default())))
             }
-            Stage::KeepOld => Wish::File(beside(path, "old"), FileOp::Keep(Bytes(&part.beside))),
-            Stage::Replace => Wish::File(path.clone(), FileOp::Replace { old: now, new, mode: *mode }),
+            Stage::KeepOld => Step::File(beside(path, "old"), FileOp::Keep(Bytes(&part.beside))),
+            Stage::Replace => Step::File(path.clone(), FileOp::Replace { old: now, new, mode: *mode }),
             Stage::Reload | Stage::ReloadOld => {
-                Wish::Run(self.reload.as_deref().unwrap_or_default().to_vec())
+                Step::Run(self.reload.as_deref().unwrap_or_default().to_vec())
             }
             Stage::PutBack => match part.before() {
-                None => Wish::File(path.clone(), FileOp::Remove),
+                None => Step::File(path.clone(), FileOp::Remove),
                 Some(before) => {
-                    Wish::File(path.clone(), FileOp::Replace { old: now, new: Bytes(before), mode: *mode })
+                    Step::File(path.clone(), FileOp::Replace { old: now, new: Bytes(before), mode: *mode })
                 }
             },
-            Stage::Drop(_) | Stage::Forget => Wish::File(beside(path, "old"), FileOp::Remove),
+            Stage::Drop(_) | Stage::Forget => Step::File(beside(path, "old"), FileOp::Remove),
             Stage::Over => panic!("the round is over"),
         }
     }
@@ -479,15 +479,15 @@ mod tests {
             })
         }
 
-        fn fulfil(&mut self, wish: Wish<'_>, plans: &[Plan], new: &str) -> Answer {
+        fn fulfil(&mut self, wish: Step<'_>, plans: &[Plan], new: &str) -> Answer {
             let refuses =
                 |line: &str| self.refused.split(' ').any(|word| !word.is_empty() && line.contains(word));
             match wish {
-                Wish::Make(path, _) if refuses(&format!("make{}", path.display())) => {
+                Step::Make(path, _) if refuses(&format!("make{}", path.display())) => {
                     Answer::Made(Err("no".to_owned()))
                 }
-                Wish::Make(..) => Answer::Made(Ok(new.into())),
-                Wish::Run(line) => {
+                Step::Make(..) => Answer::Made(Ok(new.into())),
+                Step::Run(line) => {
                     let line = String::from_utf8(line).expect("it is text");
                     let is_new = plans
                         .iter()
@@ -500,7 +500,7 @@ mod tests {
                     self.commands.push(line);
                     Answer::Ran(if is_refused { Err("no".to_owned()) } else { Ok(()) })
                 }
-                Wish::File(path, op) => Answer::Done(Ok(self.work_on(path, op))),
+                Step::File(path, op) => Answer::Done(Ok(self.work_on(path, op))),
             }
         }
 
@@ -594,7 +594,7 @@ mod tests {
         let mut seen = Vec::new();
         let ends = loop {
             let wish = round.wish();
-            if let Wish::Make(_, now) = &wish {
+            if let Step::Make(_, now) = &wish {
                 seen.push(String::from_utf8_lossy(now.unwrap_or_default()).into_owned());
             }
             let answer = world.fulfil(wish, &[plan("f")], "b");

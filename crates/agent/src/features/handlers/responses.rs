@@ -8,7 +8,7 @@
 //! Invariant: the first handler of an open query has not ended.
 
 use crate::cx::Cx;
-use crate::cx::effect::Waiter;
+use crate::cx::effect::ReplyTo;
 use crate::features::handlers::script::Asked;
 use crate::limits::HELD_ANSWERS;
 use crate::text::escape;
@@ -83,7 +83,7 @@ impl HandlerAnswers {
             if let Some(why) = why {
                 let command = Command::RespondFailed { key: asked.key, why: why.into() };
                 // It may be too late, and then nobody waits for it.
-                cx.command(Waiter::Nobody, command);
+                cx.command(ReplyTo::Nobody, command);
             }
         }
     }
@@ -98,7 +98,7 @@ fn respond(asked: &Asked, printed: HandlerOutput, cx: &mut Cx<'_>) {
         log_unanswered(&asked.name, &CommandError::PastDeadline, cx);
     } else {
         let command = Command::RespondWithOutput { key: asked.key, output: text.into(), length };
-        cx.command(Waiter::Script(asked.name.clone(), length), command);
+        cx.command(ReplyTo::Script(asked.name.clone(), length), command);
     }
 }
 

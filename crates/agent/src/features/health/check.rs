@@ -4,12 +4,12 @@
 //! Before its first success one failure is enough: the service has not started yet. Invariant: one run at a time.
 
 use super::probe::Run;
-use crate::config::entry::check::Rule;
+use crate::config::entry::check::CheckRule;
 use crate::cx::Cx;
 use crate::cx::child::log_unredacted;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::CHECK_AWAITED;
-use crate::model::problem::{Finding, Weight, kind};
+use crate::model::problem::{Problem, Severity, kind};
 use crate::text::escape;
 use crate::text::time::time_text;
 use villein_core::note::Level;
@@ -17,7 +17,7 @@ use villein_core::time::Instant;
 
 #[derive(Debug)]
 pub(crate) struct Check {
-    pub(crate) rule: Rule,
+    pub(crate) rule: CheckRule,
     next: Instant,
     running: Option<Run>,
     /// Failures since the last success.
@@ -32,7 +32,7 @@ pub(crate) struct Check {
 
 impl Check {
     /// A check that counts from its first result on.
-    pub(crate) fn new(rule: Rule, now: Instant) -> Check {
+    pub(crate) fn new(rule: CheckRule, now: Instant) -> Check {
         let (has_succeeded, is_failing, is_awaited, is_outdated) = (false, false, false, false);
         Check {
             rule,
@@ -47,13 +47,13 @@ impl Check {
     }
 
     /// A check of an agent that starts. `was_failing` is what the agent before it knew, if that still counts.
-    pub(crate) fn restored(rule: Rule, was_failing: Option<bool>, now: Instant) -> Check {
+    pub(crate) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
         Check { has_succeeded, is_failing, is_awaited: was_failing.is_none(), ..Check::new(rule, now) }
     }
 
     /// Waits for a success from now on.
-    pub(crate) fn begin_anew(&mut self, now: Instant) {
+    pub(crate) fn reset(&mut self, now: Instant) {
         (self.is_awaited, self.has_succeeded, self.failures, self.next) = (true, false, 0, now);
         self.is_outdated = self.running.is_some();
     }
@@ -69,7 +69,7 @@ impl Check {
         }
         if may_run && self.next <= cx.clock.now {
             self.next = cx.clock.now + self.rule.every;
-            self.running = Some(self.rule.test.start(self.rule.timeout, cx));
+            self.running = Some(self.rule.method.start(self.rule.timeout, cx));
         }
         false
     }
@@ -88,7 +88,7 @@ impl Check {
         let Some(running) = self.running.take_if(|running| running.id() == id) else { return false };
         let was_failing = self.is_failing;
         let has_changed =
-            self.end(self.rule.test.judge(&running, status, output, cx.config.node.addr.ip()), cx);
+            self.end(self.rule.method.judge(&running, status, output, cx.config.node.addr.ip()), cx);
         if self.is_failing && !was_failing {
             log_unredacted(&escape::line(self.subject().as_bytes()), status, output, cx);
         }
@@ -125,7 +125,7 @@ impl Check {
 
     /// Tells the log, `status` and `info`.
     fn report(&self, result: Result<(), String>, was_failing: bool, cx: &mut Cx<'_>) {
-        let Rule { kind, name, .. } = &self.rule;
+        let CheckRule { kind, name, .. } = &self.rule;
         let (who, remedy, lines) = if *kind == kind::CHECK {
             (
                 "this host",
@@ -152,7 +152,7 @@ impl Check {
         }
         match result {
             Err(why) if self.is_failing => {
-                let finding = Finding::new(Weight::Odd, kind, "fails", remedy).of(self.subject());
+                let finding = Problem::new(Severity::Warning, kind, "fails", remedy).of(self.subject());
                 cx.counters.troubles.raise(finding.because(&why), cx.clock.now);
             }
             _ => cx.counters.troubles.clear(kind, &self.subject()),

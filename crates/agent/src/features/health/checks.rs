@@ -3,7 +3,7 @@
 //! After a boot, and after the end of a drain, a host takes no work until each check has succeeded.
 
 use super::check::Check;
-use crate::config::entry::check::{Rule, rule};
+use crate::config::entry::check::{CheckRule, rule};
 use crate::config::table::CheckSpec;
 use crate::cx::Cx;
 use crate::model::problem::kind;
@@ -17,7 +17,7 @@ impl Checks {
     /// Makes the checks of an agent that starts. What `known` says of those that failed in an earlier life still holds;
     /// without it nothing is known of the services of this host.
     pub(crate) fn restored(specs: &[CheckSpec], known: Option<&[String]>, now: Instant) -> Checks {
-        let restored = |rule: Rule| {
+        let restored = |rule: CheckRule| {
             let failure = Check::new(rule.clone(), now).failure();
             Check::restored(rule, known.map(|known| known.contains(&failure)), now)
         };
@@ -30,7 +30,7 @@ impl Checks {
     }
 
     /// Takes up the checks of the configuration. A check that stays the same keeps its state.
-    pub(crate) fn replace(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn reload(&mut self, cx: &mut Cx<'_>) {
         let mut before = std::mem::take(&mut self.0);
         for rule in cx.config.checks.iter().filter_map(|spec| rule(spec).ok()) {
             let same = before.iter().position(|check| check.rule == rule).map(|at| before.remove(at));

@@ -3,11 +3,11 @@
 //! A service gets no work before the first success of its check after a boot, when it is new, and after a drain.
 
 use super::check::Check;
-use crate::config::entry::check::Rule;
+use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::read;
 use crate::config::table::ServiceSpec;
 use crate::cx::Cx;
-use crate::model::drain::Drained;
+use crate::model::drain::Drain;
 use crate::model::problem::kind;
 use crate::model::service::{Service, State};
 use villein_core::text::Text;
@@ -15,29 +15,29 @@ use villein_core::time::Instant;
 
 /// All services of this host.
 #[derive(Debug, Default)]
-pub(super) struct Offered(Vec<Offer>);
+pub(super) struct Services(Vec<LocalService>);
 
 #[derive(Debug)]
-struct Offer {
+struct LocalService {
     /// Its state is that of the other fields.
     service: Service,
     check: Check,
     /// Its drain, and when that began, in seconds since 1970.
-    drained: Option<(Drained, Option<i64>)>,
+    drained: Option<(Drain, Option<i64>)>,
     /// Whether the end of the host's drain waits for it: it was well when the drain began.
     is_expected: bool,
 }
 
-impl Offered {
-    /// Makes the services of an agent that starts, with the parts that an earlier one has [`kept`](Offered::kept). Results of
+impl Services {
+    /// Makes the services of an agent that starts, with the parts that an earlier one has [`kept`](Services::kept). Results of
     /// checks count only in the same `boot`.
     pub(super) fn restored(
         specs: &[ServiceSpec],
         kept: &[String],
         boot: Option<&str>,
         now: Instant,
-    ) -> Offered {
-        let offer = |(service, rule): (Service, Rule)| {
+    ) -> Services {
+        let offer = |(service, rule): (Service, CheckRule)| {
             let prefix = format!("service {} ", service.name);
             let parts = || kept.iter().filter_map(|part| part.strip_prefix(&prefix));
             let had = |word: &str| {
@@ -45,16 +45,16 @@ impl Offered {
             };
             let was_failing = [(WELL, false), (ILL, true)].into_iter().find(|(word, _)| had(word));
             let since = parts().find_map(|part| part.strip_prefix(super::SINCE)?.parse().ok());
-            let drained = parts().find_map(Drained::read).map(|drained| (drained, since));
+            let drained = parts().find_map(Drain::read).map(|drained| (drained, since));
             let check = Check::restored(rule, was_failing.map(|(_, was)| was), now);
-            Offer { is_expected: !check.is_failing, service, check, drained }
+            LocalService { is_expected: !check.is_failing, service, check, drained }
         };
-        Offered(specs.iter().filter_map(|spec| read(spec).ok()).map(offer).collect())
+        Services(specs.iter().filter_map(|spec| read(spec).ok()).map(offer).collect())
     }
 
     /// Drains and results of checks, for the next agent.
     pub(super) fn kept(&self, boot: &str) -> Vec<String> {
-        let of = |Offer { service, check, drained, .. }: &Offer| {
+        let of = |LocalService { service, check, drained, .. }: &LocalService| {
             let result =
                 (!check.is_awaited).then(|| result(if check.is_failing { ILL } else { WELL }, service, boot));
             let since = drained.and_then(|(_, since)| since).map(|at| format!("{}{at}", super::SINCE));
@@ -65,7 +65,7 @@ impl Offered {
     }
 
     /// Takes up the services of the configuration. One at another port is new, but stays drained.
-    pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn reload(&mut self, cx: &mut Cx<'_>) {
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
         for (service, rule) in cx.config.services.iter().filter_map(|spec| read(spec).ok()) {
             let old =
@@ -81,7 +81,7 @@ impl Offered {
                 }
                 None => Check::restored(rule, None, now),
             };
-            self.0.push(Offer { service, check, drained, is_expected });
+            self.0.push(LocalService { service, check, drained, is_expected });
         }
         let is_there = |subject: &str| self.0.iter().any(|offer| offer.check.subject() == subject);
         cx.counters.troubles.retain(kind::SERVICE, is_there);
@@ -97,7 +97,7 @@ impl Offered {
     }
 
     /// The services as others are to see them.
-    pub(super) fn services(&self) -> Vec<Service> {
+    pub(super) fn announced(&self) -> Vec<Service> {
         self.0.iter().map(|offer| Service { state: offer.state(), ..offer.service.clone() }).collect()
     }
 
@@ -107,7 +107,7 @@ impl Offered {
     }
 
     /// Drains a service, or ends that. `Err` says that there is no such service.
-    pub(super) fn drain(&mut self, name: &Text, drained: Option<Drained>, cx: &Cx<'_>) -> Result<(), String> {
+    pub(super) fn drain(&mut self, name: &Text, drained: Option<Drain>, cx: &Cx<'_>) -> Result<(), String> {
         let names: Vec<&str> = self.0.iter().map(|offer| &*offer.service.name).collect();
         let at = names.iter().position(|known| *name == **known).ok_or_else(|| {
             let others = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
@@ -118,7 +118,7 @@ impl Offered {
         if std::mem::replace(&mut offer.drained, drained.map(|drained| (drained, since))).is_some()
             && drained.is_none()
         {
-            offer.check.begin_anew(cx.clock.now);
+            offer.check.reset(cx.clock.now);
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Offered {
     /// Ends the drains whose time is over, and returns the names of their services.
     pub(super) fn end_drains(&mut self, unix_seconds: i64) -> Vec<String> {
         let is_over =
-            |(drained, _): &mut (Drained, _)| drained.until.is_some_and(|until| until <= unix_seconds);
+            |(drained, _): &mut (Drain, _)| drained.until.is_some_and(|until| until <= unix_seconds);
         self.0
             .iter_mut()
             .filter_map(|offer| offer.drained.take_if(is_over).map(|_| offer.service.name.clone()))
@@ -146,17 +146,18 @@ impl Offered {
 
     /// Why this service takes no work. Without a name: why those take none that the end of the host's drain waits for.
     pub(super) fn reasons(&self, name: &[u8]) -> Vec<String> {
-        let is_meant = |offer: &&Offer| {
+        let is_meant = |offer: &&LocalService| {
             offer.service.name.as_bytes() == name
                 || name.is_empty() && offer.is_expected && offer.drained.is_none()
         };
-        let reason =
-            |offer: &Offer| Some(format!("service {} {}", offer.service.name, offer.state().reason()?));
+        let reason = |offer: &LocalService| {
+            Some(format!("service {} {}", offer.service.name, offer.state().reason()?))
+        };
         self.0.iter().filter(is_meant).filter_map(reason).collect()
     }
 }
 
-impl Offer {
+impl LocalService {
     fn state(&self) -> State {
         match &self.check {
             _ if self.drained.is_some() => State::Drained,

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::model::drain::is_drain;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::text::gojson::text;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
@@ -49,7 +49,8 @@ pub struct Instance {
 pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Instance> {
     let mut all = Vec::new();
     for member in members.into_iter().filter(|member| member.status != "left") {
-        let (Some(ip), out) = (member.ip(), member.tags.get(OUT.as_bytes()).map(Text::to_string)) else {
+        let (Some(ip), out) = (member.ip(), member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string))
+        else {
             continue;
         };
         for service in super::of(&member.tags) {
@@ -67,7 +68,7 @@ pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Instance> {
                 (_, State::Well) => (state::WELL, String::new()),
             };
             let mut tags = service.on(member).tags;
-            tags.remove(OUT.as_bytes());
+            tags.remove(UNAVAILABLE_TAG.as_bytes());
             let (host, addr) = (member.name.clone(), SocketAddr::new(ip, service.port));
             all.push(Instance { service: service.name, host, addr, tags, state, why });
         }

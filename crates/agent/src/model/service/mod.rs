@@ -10,7 +10,7 @@ mod tag;
 pub use self::tag::{SERVICES, Service, State, is_name, read, write};
 
 use crate::model::drain::is_drain;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Tags;
 use villein_rpc::response::Member;
 
@@ -31,13 +31,16 @@ impl Service {
         host.tags.remove(SERVICES.as_bytes());
         host.tags.extend(self.tags.clone());
         host.tags.insert("port".into(), self.port.to_string().into());
-        let is_drained = host.tags.get(OUT.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
+        let is_drained =
+            host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()));
         match self.state.reason() {
             Some(_) if self.state == State::Drained && !is_drained => {
-                drop(host.tags.insert(OUT.into(), "drained".into()));
+                drop(host.tags.insert(UNAVAILABLE_TAG.into(), "drained".into()));
             }
             Some(why) => drop(
-                host.tags.entry(OUT.into()).or_insert_with(|| format!("service {} {why}", self.name).into()),
+                host.tags
+                    .entry(UNAVAILABLE_TAG.into())
+                    .or_insert_with(|| format!("service {} {why}", self.name).into()),
             ),
             None => {}
         }

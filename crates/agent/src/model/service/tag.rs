@@ -97,7 +97,7 @@ fn entry(entry: &[u8]) -> Option<Service> {
     while let Some(name) = parts.next() {
         tags.insert(unescaped(name)?, unescaped(parts.next()?)?);
     }
-    tags.retain(|name, _| !crate::model::tags::is_of_agent(name));
+    tags.retain(|name, _| !crate::model::tags::is_reserved(name));
     Some(Service { name, port, tags, state })
 }
 

@@ -18,10 +18,10 @@ use self::probe::{Test, Visit};
 use self::problems::{Finding, Hosts};
 use self::watch::Watch;
 use crate::cx::Cx;
-use crate::cx::effect::{DoctorCall, Errand, Ticket, Waiter};
+use crate::cx::effect::{DoctorCall, Effect, ReplyTo, RequestId};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
-use crate::model::peer::{Examine, Got, Words};
-use crate::model::problem::{Placed, Weight, folded, kind};
+use crate::model::peer::{Examine, Got, PeerMessage};
+use crate::model::problem::{Placed, Severity, folded, kind};
 use crate::ops::why::absence;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -55,7 +55,7 @@ pub(crate) struct Doctor {
 /// A client's `doctor` request.
 #[derive(Debug)]
 pub(crate) struct Examination {
-    pub(crate) client: Ticket,
+    pub(crate) client: RequestId,
     /// Members to test; empty for all.
     pub(crate) names: Vec<Text>,
     /// Whether the client has the right to change, and so may see commands of the configuration.
@@ -65,7 +65,7 @@ pub(crate) struct Examination {
 /// Receiver of findings.
 #[derive(Debug)]
 enum Asker {
-    Client(Ticket),
+    Client(RequestId),
     /// The log, about the member with this name.
     Log(Text),
 }
@@ -117,12 +117,12 @@ impl Doctor {
         for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
                 let what = "this agent knows no live or failed member of that name";
-                findings.push(Finding::new(Weight::Odd, name, what, "'villein members' lists them"));
+                findings.push(Finding::new(Severity::Warning, name, what, "'villein members' lists them"));
             }
         }
         if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
             let what = "too many tests are under way";
-            findings.push(Finding::new(Weight::Note, &own[..].into(), what, "ask again later"));
+            findings.push(Finding::new(Severity::Info, &own[..].into(), what, "ask again later"));
             members.clear();
         }
         self.rng.shuffle(&mut members);
@@ -130,7 +130,7 @@ impl Doctor {
         if members.len() > EXAM_MEMBERS {
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Finding::new(Weight::Note, &own[..].into(), &what, "name others to test them"));
+            findings.push(Finding::new(Severity::Info, &own[..].into(), &what, "name others to test them"));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
@@ -182,7 +182,7 @@ impl Doctor {
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Finding::told).collect();
-                cx.errand(Errand::TellFound(client, Body::Findings(found)));
+                cx.emit(Effect::TellFound(client, Body::Findings(found)));
             }
             Asker::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
@@ -214,9 +214,9 @@ impl Doctor {
     /// Takes a packet of a test. If no connection can be made, it holds the question or the answer.
     pub(crate) fn on_told(&mut self, from: SocketAddr, body: &[u8], cx: &mut Cx<'_>) {
         let Some((number, padding)) = body.split_first_chunk() else { return };
-        match Words::decode(padding) {
-            Some(Words::Examine(question)) => return self.visit(None, &question, cx),
-            Some(Words::Examined(answer)) => {
+        match PeerMessage::decode(padding) {
+            Some(PeerMessage::Examine(question)) => return self.visit(None, &question, cx),
+            Some(PeerMessage::Examined(answer)) => {
                 if let Some(test) = self.tests.get_mut(&u64::from_be_bytes(*number)) {
                     test.answer.get_or_insert(answer);
                 }
@@ -261,10 +261,10 @@ impl Doctor {
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if let Some(&asking) = self.passed.get(&call) {
             if let CallNews::Heard { body, .. } = news {
-                cx.command(Waiter::Nobody, Command::Say { call: asking, body: body.clone() });
-                cx.command(Waiter::Nobody, Command::HangUp(call));
+                cx.command(ReplyTo::Nobody, Command::Say { call: asking, body: body.clone() });
+                cx.command(ReplyTo::Nobody, Command::HangUp(call));
             } else {
-                cx.command(Waiter::Nobody, Command::HangUp(asking));
+                cx.command(ReplyTo::Nobody, Command::HangUp(asking));
             }
             self.passed.remove(&call);
             return;
@@ -276,14 +276,14 @@ impl Doctor {
             return visit.on_greeting(news);
         }
         let CallNews::Heard { body, .. } = news else { return };
-        match Words::decode(body) {
-            Some(Words::Examine(question)) => self.visit(Some(call), &question, cx),
-            Some(Words::PassOn { node, question }) => pass_on(call, node, question, cx),
-            Some(Words::Greet(number)) => {
+        match PeerMessage::decode(body) {
+            Some(PeerMessage::Examine(question)) => self.visit(Some(call), &question, cx),
+            Some(PeerMessage::PassOn { node, question }) => pass_on(call, node, question, cx),
+            Some(PeerMessage::Greet(number)) => {
                 if let Some(test) = self.tests.get_mut(&number) {
                     test.is_greeted = true;
                 }
-                cx.command(Waiter::Nobody, Command::HangUp(call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(call));
             }
             _ => {}
         }
@@ -301,7 +301,7 @@ impl Doctor {
             }
             None => {
                 if let Some(call) = call {
-                    cx.command(Waiter::Nobody, Command::HangUp(call));
+                    cx.command(ReplyTo::Nobody, Command::HangUp(call));
                 }
             }
         }
@@ -344,10 +344,10 @@ fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>
     match member {
         Some(member) => {
             let to = SocketAddr::new(member.addr.ip(), member.port);
-            let call = Command::Call { to, body: Words::Examine(question).encode() };
-            cx.command(Waiter::Doctor(DoctorCall::PassOn(asking)), call);
+            let call = Command::Call { to, body: PeerMessage::Examine(question).encode() };
+            cx.command(ReplyTo::Doctor(DoctorCall::PassOn(asking)), call);
         }
-        None => cx.command(Waiter::Nobody, Command::HangUp(asking)),
+        None => cx.command(ReplyTo::Nobody, Command::HangUp(asking)),
     }
 }
 

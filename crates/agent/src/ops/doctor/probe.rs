@@ -4,10 +4,10 @@
 //! waits longer than [`EXAM_TIME`].
 
 use crate::cx::Cx;
-use crate::cx::effect::{DoctorCall, Waiter};
+use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
-use crate::model::peer::{Examine, Examined, Got, Words};
-use crate::model::problem::Finding;
+use crate::model::peer::{Examine, Examined, Got, PeerMessage};
+use crate::model::problem::Problem;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::exchange_error::ExchangeError;
@@ -43,18 +43,18 @@ impl Packets {
         let place = EXAM_PACKETS - self.left;
         let mut small = self.number.to_be_bytes().to_vec();
         small.push(place as u8);
-        cx.command(Waiter::Nobody, Command::Tell { to: self.to, body: small.into() });
+        cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: small.into() });
         if place % EXAM_LARGE == 1 {
             let mut large = self.number.to_be_bytes().to_vec();
             large.resize(cx.config.node.udp_buffer_size.saturating_sub(AROUND).max(16), 0);
-            cx.command(Waiter::Nobody, Command::Tell { to: self.to, body: large.into() });
+            cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: large.into() });
         }
     }
 
     /// Says something in a datagram.
-    fn tell(&self, words: &Words<'_>, cx: &mut Cx<'_>) {
+    fn tell(&self, words: &PeerMessage<'_>, cx: &mut Cx<'_>) {
         let body = [&self.number.to_be_bytes()[..], &words.encode()].concat();
-        cx.command(Waiter::Nobody, Command::Tell { to: self.to, body: body.into() });
+        cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: body.into() });
     }
 
     fn deadline(&self) -> Instant {
@@ -87,8 +87,8 @@ impl Test {
     pub(super) fn begin(round: u64, number: u64, member: &Member, cx: &mut Cx<'_>) -> Test {
         let addr = SocketAddr::new(member.addr.ip(), member.port);
         let question = Examine { node: &member.name, from: cx.node.name(), test: number };
-        let call = Command::Call { to: addr, body: Words::Examine(question).encode() };
-        cx.command(Waiter::Doctor(DoctorCall::Test(number)), call);
+        let call = Command::Call { to: addr, body: PeerMessage::Examine(question).encode() };
+        cx.command(ReplyTo::Doctor(DoctorCall::Test(number)), call);
         Test {
             round,
             number,
@@ -107,10 +107,10 @@ impl Test {
     pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         match news {
             CallNews::Heard { body, .. } => {
-                if let Some(Words::Examined(answer)) = Words::decode(body) {
+                if let Some(PeerMessage::Examined(answer)) = PeerMessage::decode(body) {
                     self.answer.get_or_insert(answer);
                 }
-                cx.command(Waiter::Nobody, Command::HangUp(call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(call));
             }
             CallNews::Lost(why) if self.calls.first() == Some(&call) => {
                 self.unconnected = Some(why.to_string());
@@ -126,7 +126,7 @@ impl Test {
         let is_over = self.answer.is_some() || age >= EXAM_TIME;
         if is_over {
             for call in &self.calls {
-                cx.command(Waiter::Nobody, Command::HangUp(*call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(*call));
             }
         } else if age >= EXAM_DETOUR && !self.has_detour {
             self.has_detour = true;
@@ -147,12 +147,12 @@ impl Test {
             .collect();
         rng.shuffle(&mut others);
         let question = Examine { node: &self.name, from: cx.node.name(), test: self.number };
-        self.packets.tell(&Words::Examine(question), cx);
-        let body = Words::PassOn { node: &self.name, question }.encode();
+        self.packets.tell(&PeerMessage::Examine(question), cx);
+        let body = PeerMessage::PassOn { node: &self.name, question }.encode();
         for other in others.iter().take(2) {
             let to = SocketAddr::new(other.addr.ip(), other.port);
             let call = Command::Call { to, body: body.clone() };
-            cx.command(Waiter::Doctor(DoctorCall::Test(self.number)), call);
+            cx.command(ReplyTo::Doctor(DoctorCall::Test(self.number)), call);
         }
     }
 
@@ -181,8 +181,8 @@ pub(super) struct Visit {
 impl Visit {
     pub(super) fn begin(call: Option<StreamId>, number: u64, asker: &Member, cx: &mut Cx<'_>) -> Visit {
         let addr = SocketAddr::new(asker.addr.ip(), asker.port);
-        let greeting = Command::Call { to: addr, body: Words::Greet(number).encode() };
-        cx.command(Waiter::Doctor(DoctorCall::Greeting(number)), greeting);
+        let greeting = Command::Call { to: addr, body: PeerMessage::Greet(number).encode() };
+        cx.command(ReplyTo::Doctor(DoctorCall::Greeting(number)), greeting);
         let packets = Packets::new(number, addr, cx.clock.now);
         Visit { call, began: cx.clock.now, packets, greeting: None, unconnected: None, is_connected: false }
     }
@@ -201,9 +201,9 @@ impl Visit {
         let is_over = cx.clock.now.since(self.began) >= EXAM_ANSWER;
         if is_over {
             let unconnected = self.unconnected.take().or_else(|| Some("no answer".to_owned()));
-            let own = crate::ops::status::local::findings(cx)
+            let own = crate::ops::status::local::problems(cx)
                 .into_iter()
-                .filter(Finding::is_fault)
+                .filter(Problem::is_fault)
                 .map(|finding| (finding.sentence(), finding.remedy));
             let answer = Examined {
                 got: got(),
@@ -213,14 +213,14 @@ impl Visit {
             };
             match self.call {
                 Some(call) => {
-                    let body = Words::Examined(answer).encode();
-                    cx.command(Waiter::Nobody, Command::Say { call, body });
+                    let body = PeerMessage::Examined(answer).encode();
+                    cx.command(ReplyTo::Nobody, Command::Say { call, body });
                 }
                 // Other findings would not fit into a datagram.
-                None => self.packets.tell(&Words::Examined(Examined { own: Vec::new(), ..answer }), cx),
+                None => self.packets.tell(&PeerMessage::Examined(Examined { own: Vec::new(), ..answer }), cx),
             }
             if let Some(greeting) = self.greeting {
-                cx.command(Waiter::Nobody, Command::HangUp(greeting));
+                cx.command(ReplyTo::Nobody, Command::HangUp(greeting));
             }
         }
         is_over

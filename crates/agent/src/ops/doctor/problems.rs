@@ -8,7 +8,7 @@ use super::probe::Test;
 use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
 use crate::model::peer::{Examined, Got};
-use crate::model::problem::{self, Weight, listed};
+use crate::model::problem::{self, Severity, listed};
 use crate::ops::status::GONE_FOR_GOOD;
 use crate::ops::status::local::NO_KEY;
 use crate::ops::why::absence;
@@ -20,7 +20,7 @@ use villein_rpc::response;
 /// Something that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
-    pub(super) weight: Weight,
+    pub(super) weight: Severity,
     /// Node that it is about.
     pub(super) about: Text,
     pub(super) what: String,
@@ -30,20 +30,20 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(weight: Weight, about: &Text, what: &str, remedy: &str) -> Finding {
+    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: &str) -> Finding {
         let (what, remedy) = (what.to_owned(), remedy.to_owned());
         Finding { weight, about: about.clone(), what, remedy, fault: None }
     }
 
     /// A finding of the status that these hosts have.
-    pub(super) fn of_status(hosts: &[Text], finding: &problem::Finding) -> Finding {
+    pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Finding {
         let others =
             if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
-        Finding::new(finding.weight, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+        Finding::new(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
     }
 
     /// Position among others: the worst first, then by name.
-    pub(super) fn order(&self) -> (Weight, &Text) {
+    pub(super) fn order(&self) -> (Severity, &Text) {
         (self.weight, &self.about)
     }
 
@@ -66,14 +66,14 @@ pub(super) struct Hosts {
 /// About a member that has said why it went, and still has time to come back.
 pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
     let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
-    Some(Finding::new(Weight::Note, &member.name, absence::told(absence).1, ""))
+    Some(Finding::new(Severity::Info, &member.name, absence::describe(absence).1, ""))
 }
 
 /// About a member whose agent cannot be asked.
 pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
     if let Some(failure) = absence::failure(&member.name, cx) {
         return Finding::new(
-            Weight::Bad,
+            Severity::Critical,
             &member.name,
             &failure,
             &format!("look at the host; {GONE_FOR_GOOD}"),
@@ -81,7 +81,7 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
     }
     let what = "large packets, connections and each direction apart could not be tested: its agent is one of Serf, or a \
                 Villein before 0.2";
-    Finding::new(Weight::Note, &member.name, what, "")
+    Finding::new(Severity::Info, &member.name, what, "")
 }
 
 /// Findings of a test. `got` are the packets that arrived at this agent.
@@ -92,7 +92,7 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, cx: &Cx<'_>) -> Vec
     }
     let Some(answer) = &test.answer else {
         // An agent that is cut off reaches nobody, and has said so.
-        return if cx.doubt.is_some() { Vec::new() } else { vec![unanswered(test, cx)] };
+        return if cx.stale.is_some() { Vec::new() } else { vec![unanswered(test, cx)] };
     };
     let own = String::from_utf8_lossy(cx.node.name());
     let here = cx.config.advertised();
@@ -105,17 +105,18 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, cx: &Cx<'_>) -> Vec
             let remedy = busy.map_or(remedy, |host| {
                 format!("{host} is overloaded, which looks the same: test again when that is over")
             });
-            Finding { fault: Some(fault), ..Finding::new(Weight::Bad, &test.name, &what, &remedy) }
+            Finding { fault: Some(fault), ..Finding::new(Severity::Critical, &test.name, &what, &remedy) }
         })
         .collect();
     let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
     if apart >= CLOCK_DIFFERENCE {
         let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
         let (what, remedy) = fault.told(ends);
-        let odd = Finding::new(Weight::Odd, &test.name, &what, &remedy);
+        let odd = Finding::new(Severity::Warning, &test.name, &what, &remedy);
         found.push(Finding { fault: Some(fault), ..odd });
     }
-    let own = answer.own.iter().map(|(what, remedy)| Finding::new(Weight::Odd, &test.name, what, remedy));
+    let own =
+        answer.own.iter().map(|(what, remedy)| Finding::new(Severity::Warning, &test.name, what, remedy));
     found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
     found
 }
@@ -153,7 +154,7 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
 }
 
 fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
-    let bad = |what: String, remedy: String| Finding::new(Weight::Bad, &test.name, &what, &remedy);
+    let bad = |what: String, remedy: String| Finding::new(Severity::Critical, &test.name, &what, &remedy);
     let why = test.unconnected.as_deref().unwrap_or("no answer");
     let (addr, ip) = (test.addr, test.addr.ip());
     if let Some(seen) = cx.journal.other_port(addr, cx.clock.now) {
@@ -237,9 +238,9 @@ mod tests {
         let here = SocketAddr::from(([10, 0, 0, 1], 7946));
         let find = |about: &str, way| Finding {
             fault: Some(Fault { way, kind: Kind::Udp }),
-            ..Finding::new(Weight::Bad, &about.into(), "alone", "")
+            ..Finding::new(Severity::Critical, &about.into(), "alone", "")
         };
-        let other = Finding::new(Weight::Odd, &"b".into(), "other", "");
+        let other = Finding::new(Severity::Warning, &"b".into(), "other", "");
         let (back, out) = (Way::Back, Way::Out);
         let findings = vec![find("b", back), find("b", out), other.clone(), find("c", back), find("d", back)];
         let told = |tested| -> Vec<(String, String)> {

@@ -6,7 +6,7 @@ use super::problems::Finding;
 use crate::config::decode::place_of;
 use crate::cx::Cx;
 use crate::limits::VOTER_UNKNOWN;
-use crate::model::problem::Weight;
+use crate::model::problem::Severity;
 use crate::text::escape;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
@@ -46,7 +46,7 @@ impl Settings {
             let place = place_of(remark).unwrap_or("the configuration");
             let brief = format!("{place} has a warning, which 'sudo villein doctor' shows");
             Finding::new(
-                Weight::Note,
+                Severity::Info,
                 &own,
                 if may_change { remark } else { &brief },
                 crate::config::lint::REMEDY,

@@ -71,7 +71,7 @@ impl Watch {
     fn choose(&mut self, is_it: impl Fn(&Member) -> bool, cx: &Cx<'_>) -> Option<Member> {
         let now = cx.clock.now;
         self.tested.retain(|_, (at, _)| now.since(*at) < WATCH_PAUSE);
-        if cx.doubt.is_some() || self.tested.len() >= WATCH_TESTS {
+        if cx.stale.is_some() || self.tested.len() >= WATCH_TESTS {
             return None;
         }
         let member = cx.node.members().find(is_it)?;

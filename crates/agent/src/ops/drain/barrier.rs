@@ -3,14 +3,14 @@
 //! Agents of Serf and of older releases cannot say, so they get a time ([`HEED_MUTE`]). Invariant: each client is answered
 //! once, when its time is over at the latest.
 
-use super::{Said, Saying};
+use super::{Announcement, HealthTags};
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket, Waiter};
-use crate::features::dns::Names;
-use crate::features::files::Follower;
-use crate::features::health::Work;
+use crate::cx::effect::{Effect, ReplyTo, RequestId};
+use crate::features::dns::Dns;
+use crate::features::files::Files;
+use crate::features::health::Health;
 use crate::limits::{HEED_CALLS, HEED_LAG, HEED_MUTE, HEED_NAMED, HEED_RETRY};
-use crate::model::peer::Words;
+use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -22,8 +22,8 @@ use villein_rpc::response::Finding;
 use villein_rpc::{Reply as Body, request};
 
 #[derive(Debug, Default)]
-pub(crate) struct Asking {
-    clients: BTreeMap<Ticket, Client>,
+pub(crate) struct Barrier {
+    clients: BTreeMap<RequestId, Client>,
     inquiry: Option<Inquiry>,
 }
 
@@ -42,13 +42,13 @@ struct Client {
 /// Questions to all members about one thing that this host says.
 #[derive(Debug)]
 struct Inquiry {
-    saying: Saying,
+    announcement: Announcement,
     began: Instant,
     /// State of the member table when it was last looked at.
     changes: u64,
     others: BTreeMap<Text, Other>,
     /// Time at which all had followed.
-    heeded: Option<Instant>,
+    applied_at: Option<Instant>,
     /// Time of the next look.
     next: Option<Instant>,
 }
@@ -64,16 +64,16 @@ struct Other {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// It cannot say.
-    Mute,
+    Unsupported,
     /// It is to be called from this time on.
     Waiting(Instant),
     Calling,
     Asked(StreamId),
-    Heeded,
+    Applied,
 }
 
-impl Asking {
-    pub(crate) fn begin(&mut self, client: Ticket, wanted: &request::Heed, cx: &Cx<'_>) {
+impl Barrier {
+    pub(crate) fn begin(&mut self, client: RequestId, wanted: &request::Heed, cx: &Cx<'_>) {
         let until = cx.clock.now + Duration::from_nanos(wanted.timeout);
         let client_of = Client {
             until,
@@ -84,7 +84,7 @@ impl Asking {
         self.clients.insert(client, client_of);
     }
 
-    pub(crate) fn awaits_work(&self) -> bool {
+    pub(crate) fn awaits_service(&self) -> bool {
         self.clients.values().any(|client| client.wants_work)
     }
 
@@ -98,7 +98,7 @@ impl Asking {
             (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
             (Some(other), _) => other.step = Step::Waiting(cx.clock.now + HEED_RETRY),
             // What this host says has changed meanwhile.
-            (None, Reply::Calling { call }) => cx.command(Waiter::Nobody, Command::HangUp(*call)),
+            (None, Reply::Calling { call }) => cx.command(ReplyTo::Nobody, Command::HangUp(*call)),
             (None, _) => {}
         }
     }
@@ -109,8 +109,8 @@ impl Asking {
             return;
         };
         let answer = match news {
-            CallNews::Heard { body, .. } => match Words::decode(body) {
-                Some(Words::Heeded(obstacle)) => Some(obstacle.map(str::to_owned)),
+            CallNews::Heard { body, .. } => match PeerMessage::decode(body) {
+                Some(PeerMessage::DrainProgress(obstacle)) => Some(obstacle.map(str::to_owned)),
                 _ => None,
             },
             CallNews::Lost(_) => None,
@@ -120,42 +120,42 @@ impl Asking {
                 other.why = obstacle;
                 return;
             }
-            Some(None) => other.step = Step::Heeded,
+            Some(None) => other.step = Step::Applied,
             None => {
                 "does not answer".clone_into(&mut other.why);
                 other.step = Step::Waiting(cx.clock.now + HEED_RETRY);
             }
         }
-        cx.command(Waiter::Nobody, Command::HangUp(call));
+        cx.command(ReplyTo::Nobody, Command::HangUp(call));
     }
 
     pub(crate) fn on_tick(
         &mut self,
-        (follower, names): (&mut Follower, &mut Names),
-        (work, duties): (&Work, &crate::features::duties::Duties),
+        (follower, names): (&mut Files, &mut Dns),
+        (work, duties): (&Health, &crate::features::duties::Duties),
         cx: &mut Cx<'_>,
     ) {
         if self.clients.is_empty() {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
             return;
         }
-        let said = super::said(&cx.node.local_member());
-        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.saying.said != said) {
+        let said = super::health_tags(&cx.node.local_member());
+        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.announcement.tags != said) {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
             self.inquiry = Some(Inquiry::new(said, cx));
         }
         let Some(inquiry) = &mut self.inquiry else { return };
         let now = cx.clock.now;
-        let obstacles = inquiry.obstacles((follower, names), cx);
-        inquiry.next = inquiry.next_look(now);
+        let obstacles = inquiry.blockers((follower, names), cx);
+        inquiry.next = inquiry.next_poll(now);
         let own = |client: &Client| {
             let running = duties
                 .running()
                 .filter(|_| client.wants_duties)
                 .map(|duty| format!("the duty {duty} still runs here"));
-            work.obstacles(&client.service, client.wants_work).into_iter().chain(running).collect::<Vec<_>>()
+            work.blockers(&client.service, client.wants_work).into_iter().chain(running).collect::<Vec<_>>()
         };
-        let is_over = |_: &Ticket, client: &mut Client| {
+        let is_over = |_: &RequestId, client: &mut Client| {
             obstacles.is_empty() && own(client).is_empty() || client.until <= now
         };
         for (client, wanted) in self.clients.extract_if(.., is_over) {
@@ -164,7 +164,7 @@ impl Asking {
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let left = left.into_iter().map(finding).take(HEED_NAMED).collect();
-            cx.errand(Errand::TellFound(client, Body::Findings(left)));
+            cx.emit(Effect::TellFound(client, Body::Findings(left)));
         }
     }
 
@@ -176,25 +176,32 @@ impl Asking {
 }
 
 impl Inquiry {
-    fn new(said: Said, cx: &Cx<'_>) -> Inquiry {
+    fn new(said: HealthTags, cx: &Cx<'_>) -> Inquiry {
         let now = cx.clock.now;
         let name = Text::from(cx.node.name());
         let live = cx.node.members().filter(|member| member.status == Status::Alive && member.name != name);
         let other = |member: villein_core::member::Member| {
-            let step = if member.versions.can_heed() { Step::Waiting(now) } else { Step::Mute };
+            let step = if member.versions.can_heed() { Step::Waiting(now) } else { Step::Unsupported };
             let to = SocketAddr::new(member.addr.ip(), member.port);
             (member.name, Other { to, step, why: "has not answered yet".to_owned() })
         };
         let others = live.map(other).collect();
-        let saying = Saying::new(name, said);
-        Inquiry { saying, began: now, changes: cx.node.changes(), others, heeded: None, next: None }
+        let saying = Announcement::new(name, said);
+        Inquiry {
+            announcement: saying,
+            began: now,
+            changes: cx.node.changes(),
+            others,
+            applied_at: None,
+            next: None,
+        }
     }
 
     /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
     /// services have followed as well.
-    fn obstacles(
+    fn blockers(
         &mut self,
-        (follower, names): (&mut Follower, &mut Names),
+        (follower, names): (&mut Files, &mut Dns),
         cx: &mut Cx<'_>,
     ) -> Vec<(Text, String)> {
         let now = cx.clock.now;
@@ -207,24 +214,24 @@ impl Inquiry {
         }
         self.call(cx);
         let is_behind = |other: &Other| match other.step {
-            Step::Mute => now < self.began + HEED_MUTE,
-            step => step != Step::Heeded,
+            Step::Unsupported => now < self.began + HEED_MUTE,
+            step => step != Step::Applied,
         };
         let behind = self.others.iter().filter(|(_, other)| is_behind(other));
         let mut behind: Vec<(Text, String)> =
             behind.map(|(name, other)| (name.clone(), other.why.clone())).collect();
-        let own = self.saying.obstacle(follower, names, cx);
-        behind.extend(own.map(|why| (self.saying.node.clone(), why)));
+        let own = self.announcement.blocker(follower, names, cx);
+        behind.extend(own.map(|why| (self.announcement.node.clone(), why)));
         if !behind.is_empty() {
-            self.heeded = None;
+            self.applied_at = None;
             return behind;
         }
-        let heeded = *self.heeded.get_or_insert(now);
+        let heeded = *self.applied_at.get_or_insert(now);
         let is_alone = self.others.is_empty() && !follower.has_files();
         if is_alone || heeded + HEED_LAG <= now {
             return Vec::new();
         }
-        vec![(self.saying.node.clone(), "services and resolvers may still follow".to_owned())]
+        vec![(self.announcement.node.clone(), "services and resolvers may still follow".to_owned())]
     }
 
     fn call(&mut self, cx: &mut Cx<'_>) {
@@ -234,29 +241,29 @@ impl Inquiry {
         let is_due = |other: &Other| matches!(other.step, Step::Waiting(at) if at <= now);
         for (name, other) in self.others.iter_mut().filter(|(_, other)| is_due(other)).take(room) {
             other.step = Step::Calling;
-            let [out, services] = self.saying.said.each_ref().map(Option::as_deref);
-            let body = Words::Heed { node: &self.saying.node, out, services }.encode();
-            cx.command(Waiter::Heed(name.clone()), Command::Call { to: other.to, body });
+            let [out, services] = self.announcement.tags.each_ref().map(Option::as_deref);
+            let body = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services }.encode();
+            cx.command(ReplyTo::Drain(name.clone()), Command::Call { to: other.to, body });
         }
     }
 
     fn hang_up(&self, cx: &mut Cx<'_>) {
         for other in self.others.values() {
             if let Step::Asked(call) = other.step {
-                cx.command(Waiter::Nobody, Command::HangUp(call));
+                cx.command(ReplyTo::Nobody, Command::HangUp(call));
             }
         }
     }
 
     /// Time at which something changes although nobody says anything.
-    fn next_look(&self, now: Instant) -> Option<Instant> {
+    fn next_poll(&self, now: Instant) -> Option<Instant> {
         let due = |other: &Other| match other.step {
             Step::Waiting(at) => Some(at),
-            Step::Mute => Some(self.began + HEED_MUTE),
+            Step::Unsupported => Some(self.began + HEED_MUTE),
             _ => None,
         };
         // A member that waits for a free call gets it when another one has ended.
         let others = self.others.values().filter_map(due);
-        others.chain(self.heeded.map(|heeded| heeded + HEED_LAG)).filter(|at| *at > now).min()
+        others.chain(self.applied_at.map(|heeded| heeded + HEED_LAG)).filter(|at| *at > now).min()
     }
 }

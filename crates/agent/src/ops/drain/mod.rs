@@ -2,55 +2,55 @@
 //!
 //! A host and its services take work or not, and it says so in its tags. A member has followed when its files are written, their
 //! service has read them, and its DNS answers accordingly. `asking` is the side of the host, which calls each live member;
-//! `answering` that of the members. Both use [`Saying`], because the host has files of its own as well.
+//! `answering` that of the members. Both use [`Announcement`], because the host has files of its own as well.
 //!
 //! Invariant: no member says that it has followed before it has.
 
 mod barrier;
 mod responder;
 
-use self::barrier::Asking;
-use self::responder::Answering;
+use self::barrier::Barrier;
+use self::responder::Responder;
 use crate::cx::Cx;
-use crate::features::dns::Names;
-use crate::features::files::Follower;
+use crate::features::dns::Dns;
+use crate::features::files::Files;
 use crate::model::service::SERVICES;
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::member::Member;
 use villein_core::text::Text;
 
 /// Both sides of this agent.
 #[derive(Debug, Default)]
-pub(crate) struct Heed {
-    pub(crate) asking: Asking,
-    pub(crate) answering: Answering,
+pub(crate) struct DrainBarrier {
+    pub(crate) barrier: Barrier,
+    pub(crate) responder: Responder,
 }
 
-/// The tags [`OUT`] and [`SERVICES`] of a host.
-type Said = [Option<Text>; 2];
+/// The tags [`UNAVAILABLE_TAG`] and [`SERVICES`] of a host.
+type HealthTags = [Option<Text>; 2];
 
-fn said(member: &Member) -> Said {
-    [OUT, SERVICES].map(|name| member.tags.get(name.as_bytes()).cloned())
+fn health_tags(member: &Member) -> HealthTags {
+    [UNAVAILABLE_TAG, SERVICES].map(|name| member.tags.get(name.as_bytes()).cloned())
 }
 
 /// What a host says of its work, and how far this agent has followed.
 #[derive(Debug)]
-struct Saying {
+struct Announcement {
     node: Text,
-    said: Said,
+    tags: HealthTags,
     /// State of the member table in which this agent knew it first.
     known: Option<u64>,
 }
 
-impl Saying {
-    fn new(node: Text, said: Said) -> Saying {
-        Saying { node, said, known: None }
+impl Announcement {
+    fn new(node: Text, said: HealthTags) -> Announcement {
+        Announcement { node, tags: said, known: None }
     }
 
     /// Why this agent has not followed yet; `None` if it has.
-    fn obstacle(&mut self, follower: &mut Follower, names: &mut Names, cx: &Cx<'_>) -> Option<String> {
+    fn blocker(&mut self, follower: &mut Files, names: &mut Dns, cx: &Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
-        let Some(member) = member.filter(|member| said(member) == self.said) else {
+        let Some(member) = member.filter(|member| health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not heard of it yet".to_owned());
         };
@@ -59,6 +59,6 @@ impl Saying {
             follower.hurry(&member, cx);
             cx.node.changes()
         });
-        follower.obstacle(&member, known, cx)
+        follower.blocker(&member, known, cx)
     }
 }

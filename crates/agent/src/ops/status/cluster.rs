@@ -5,9 +5,9 @@
 use super::report::{Gathered, is_there};
 use super::{duties, local};
 use crate::cx::Cx;
-use crate::cx::fanout::SILENT;
+use crate::cx::fanout::NO_ANSWER;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
-use crate::model::problem::{Age, Finding, Placed, Weight, kind};
+use crate::model::problem::{Age, Placed, Problem, Severity, kind};
 use crate::ops::why::absence;
 use crate::text::time::span;
 use std::collections::BTreeSet;
@@ -19,15 +19,15 @@ use villein_core::time::Duration;
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
 
 /// All findings. An agent that cannot know its members knows only its own host.
-pub(super) fn findings(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> {
+pub(super) fn problems(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> {
     let own: Text = cx.node.name().into();
     let mut found: Vec<Placed> =
-        local::findings(cx).into_iter().map(|finding| (own.clone(), finding)).collect();
-    let Some(gathered) = gathered.filter(|_| cx.doubt.is_none()) else { return found };
+        local::problems(cx).into_iter().map(|finding| (own.clone(), finding)).collect();
+    let Some(gathered) = gathered.filter(|_| cx.stale.is_none()) else { return found };
     for member in cx.node.members() {
         let reported = match gathered.reports.get(&member.name).filter(|_| is_there(&member, cx)) {
             Some(Ok(report)) => report
-                .findings
+                .problems
                 .iter()
                 .map(|finding| finding.clone().later(cx.clock.now.since(gathered.at)))
                 .collect(),
@@ -40,7 +40,7 @@ pub(super) fn findings(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> 
         found.extend(reported.into_iter().chain(seen).map(|finding| (member.name.clone(), finding)));
     }
     found.extend(of_clocks(gathered, &own));
-    let of_duties = duties::findings(&gathered.duties, cx);
+    let of_duties = duties::problems(&gathered.duties, cx);
     // The line of a duty on nobody has the reasons of its hosts, and that of a voter says whether it answers.
     let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
         of_duties
@@ -63,15 +63,19 @@ pub(super) fn findings(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> 
 }
 
 /// The finding of this agent about a member: it has failed, or does so again and again.
-pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
+pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Problem> {
     let name = &member.name;
     if member.status == Status::Failed {
-        let why = cx
-            .node
-            .absence(name)
-            .map_or_else(|| cx.journal.evidence(name), |absence| format!("it {}", absence::told(absence).1));
-        let finding =
-            Finding::new(Weight::Bad, kind::FAILED, "failed", format!("look at the host; {GONE_FOR_GOOD}"));
+        let why = cx.node.absence(name).map_or_else(
+            || cx.journal.evidence(name),
+            |absence| format!("it {}", absence::describe(absence).1),
+        );
+        let finding = Problem::new(
+            Severity::Critical,
+            kind::FAILED,
+            "failed",
+            format!("look at the host; {GONE_FOR_GOOD}"),
+        );
         return Some(
             finding
                 .because(&why)
@@ -84,8 +88,8 @@ pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
     let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;
     let what = format!("failed and came back {} times within {}, last", recent.len(), span(within));
     Some(
-        Finding::new(
-            Weight::Odd,
+        Problem::new(
+            Severity::Warning,
             kind::FLAPPING,
             what,
             "'villein why' says what was seen, and 'villein doctor' tests the network",
@@ -95,10 +99,10 @@ pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
 }
 
 /// A member counts as alive, and has given no report.
-pub(super) fn silent(why: &str) -> Finding {
-    let why = why.strip_prefix(SILENT).map_or(why, |rest| rest.trim_start_matches([':', ' ']));
-    Finding::new(
-        Weight::Odd,
+pub(super) fn silent(why: &str) -> Problem {
+    let why = why.strip_prefix(NO_ANSWER).map_or(why, |rest| rest.trim_start_matches([':', ' ']));
+    Problem::new(
+        Severity::Warning,
         kind::SILENT,
         "counts as alive, but gives no answer",
         "'villein doctor' tests the network to it",
@@ -125,7 +129,7 @@ fn of_clocks(gathered: &Gathered, own: &Text) -> Vec<Placed> {
             span(Duration::from_secs(ahead.abs_diff(usual))),
             if ahead > usual { "ahead" } else { "behind" }
         );
-        (name.clone(), Finding::new(Weight::Odd, kind::CLOCK, what, "let it follow a time server"))
+        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, "let it follow a time server"))
     };
     odd.map(finding).collect()
 }

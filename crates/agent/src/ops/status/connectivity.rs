@@ -1,33 +1,34 @@
 //! Findings about the addresses of this agent, and about why it does not reach its cluster.
 
 use crate::cx::Cx;
-use crate::model::problem::{Finding, Weight, kind};
+use crate::model::problem::{Problem, Severity, kind};
 use villein_core::member::Status;
 
-pub(super) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
+pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
     let mut found = Vec::new();
     if let Some((what, remedy)) = isolation(cx) {
-        found.push(Finding::new(Weight::Bad, kind::CONTACT, what, remedy));
+        found.push(Problem::new(Severity::Critical, kind::CONTACT, what, remedy));
     }
     let remedy = "end the program that has the port, or choose another address";
     found.extend(
-        cx.counters.unopened.values().map(|line| Finding::new(Weight::Bad, kind::PORT, line, remedy)),
+        cx.counters.unopened.values().map(|line| Problem::new(Severity::Critical, kind::PORT, line, remedy)),
     );
     let is_private = cx.config.sources.merged.bind.as_ref().is_some_and(|bind| bind.starts_with(b"private"));
     if is_private && cx.config.advertised().ip().is_loopback() {
         let what =
             "this host has no private address, so the agent listens on 127.0.0.1 alone until one comes";
-        found.push(Finding::new(Weight::Note, kind::SETTINGS, what, ""));
+        found.push(Problem::new(Severity::Info, kind::SETTINGS, what, ""));
     }
     found
 }
 
 /// Says so if most members have failed: this host may be the one that is cut off.
-pub(crate) fn minority(cx: &Cx<'_>) -> Option<Finding> {
+pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let (alive, failed) = (cx.node.live_nodes(), cx.node.stats().failed);
     let what = format!("{failed} members count as failed, and {alive} as alive");
     let remedy = "if the others run, this host is on the smaller side of a split network";
-    (cx.doubt.is_none() && failed > alive).then(|| Finding::new(Weight::Odd, kind::CONTACT, what, remedy))
+    (cx.stale.is_none() && failed > alive)
+        .then(|| Problem::new(Severity::Warning, kind::CONTACT, what, remedy))
 }
 
 /// Why this agent is without its cluster, as exactly as that is known, and the remedy.
@@ -53,7 +54,7 @@ fn isolation(cx: &Cx<'_>) -> Option<(String, String)> {
             ),
         ));
     }
-    let (_, doubt) = cx.doubt?;
+    let (_, doubt) = cx.stale?;
     Some(match cx.counters.join_failure.as_ref().filter(|_| is_alone) {
         Some(why) => (format!("{doubt}: {why}"), remedy_for_join(why)),
         None => (doubt.to_owned(), ANY_CAUSE.to_owned()),

@@ -2,12 +2,12 @@
 
 use crate::cx::Cx;
 use crate::features::duties::{ENDED, SOON, STARTED};
-use crate::model::problem::{Finding, Placed, Weight, kind};
+use crate::model::problem::{Placed, Problem, Severity, kind};
 use crate::ops::why::absence::is_expected;
 use villein_core::member::{Absence, Status};
 use villein_rpc::response::{Duties, Duty, VoterState};
 
-pub(super) fn findings(duties: &Duties, cx: &Cx<'_>) -> Vec<Placed> {
+pub(super) fn problems(duties: &Duties, cx: &Cx<'_>) -> Vec<Placed> {
     let mut found = Vec::new();
     let is_starting = |voter: &VoterState| {
         voter.why.starts_with(STARTED.as_bytes()) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
@@ -18,8 +18,8 @@ pub(super) fn findings(duties: &Duties, cx: &Cx<'_>) -> Vec<Placed> {
     let is_passing = (votes..votes + starting).contains(&(duties.voters.len() / 2));
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && *why != SOON && !why.starts_with(ENDED.as_bytes()) && !is_passing {
-            let finding = Finding::new(
-                Weight::Bad,
+            let finding = Problem::new(
+                Severity::Critical,
                 kind::NOBODY,
                 "on nobody",
                 "correct that; the hosts try again by themselves",
@@ -37,15 +37,15 @@ pub(super) fn findings(duties: &Duties, cx: &Cx<'_>) -> Vec<Placed> {
     };
     for voter in duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !is_told(voter)) {
         let remedy = "run Villein there, or correct lease_voters; duties need a majority of the voters";
-        let finding = Finding::new(Weight::Odd, kind::VOTER, "this voter does not vote", remedy);
+        let finding = Problem::new(Severity::Warning, kind::VOTER, "this voter does not vote", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
     }
     found
 }
 
 /// A host cannot end the work under a lease.
-pub(super) fn stuck(name: &str, why: &str) -> Finding {
+pub(super) fn stuck(name: &str, why: &str) -> Problem {
     let remedy =
         format!("correct the command, or end the work by hand and run 'villein duties -ended={name}' there");
-    Finding::new(Weight::Bad, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
+    Problem::new(Severity::Critical, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
 }

@@ -5,7 +5,7 @@
 use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_TOGETHER, WHY_DAY};
 use crate::model::service::{self, SERVICES};
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
@@ -54,7 +54,7 @@ impl History {
     }
 
     fn change(&mut self, kind: MemberEventKind, member: &Member, cx: &Cx<'_>) -> Option<String> {
-        let out = member.tags.get(OUT.as_bytes()).filter(|_| kind != MemberEventKind::Reap);
+        let out = member.tags.get(UNAVAILABLE_TAG.as_bytes()).filter(|_| kind != MemberEventKind::Reap);
         let before = match out {
             Some(why) => self.out.insert(member.name.clone(), why.clone()),
             None => self.out.remove(&member.name),

@@ -4,7 +4,7 @@ use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::features::duties::forgetful;
 use crate::limits::{FAULT_MEMORY, FINDING_NAMES, HANDLER_STILL_RUNNING, STANDSTILL};
-use crate::model::problem::{Age, Finding, Weight, kind, listed};
+use crate::model::problem::{Age, Problem, Severity, kind, listed};
 use villein_core::member::Status;
 use villein_core::note::{Level, Note};
 use villein_core::text::Text;
@@ -15,20 +15,20 @@ pub(crate) const NO_KEY: &str = "on the host that was away when the key was chan
 /// Remedy for a host that does not keep up.
 pub(crate) const LOAD: &str = "look what else keeps the processors, the memory or the disk of this host busy";
 
-pub(crate) fn findings(cx: &Cx<'_>) -> Vec<Finding> {
-    let mut found: Vec<Finding> = cx.counters.troubles.findings(cx.clock.now).collect();
-    found.extend(super::connectivity::findings(cx));
+pub(crate) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
+    let mut found: Vec<Problem> = cx.counters.troubles.problems(cx.clock.now).collect();
+    found.extend(super::connectivity::problems(cx));
     found.extend(of_keys(cx));
     found.extend(of_duties(cx));
     let remedy = "correct the member, or the file or its template and then reload the agent";
     let remarks = cx.counters.file_remarks.values().flatten();
-    found.extend(remarks.map(|what| Finding::new(Weight::Odd, kind::FILE, what, remedy)));
+    found.extend(remarks.map(|what| Problem::new(Severity::Warning, kind::FILE, what, remedy)));
     if let Some((since, command)) = &cx.counters.oldest_script
         && let time = cx.clock.now.since(*since)
         && time >= HANDLER_STILL_RUNNING[0]
     {
         let remedy = "end it if it hangs, and give it a 'timeout'";
-        let finding = Finding::new(Weight::Odd, kind::HANDLER, "has been running", remedy);
+        let finding = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
         found.push(finding.of(handler(command)).aged(Age::For(time.as_secs())));
     }
     found
@@ -41,7 +41,7 @@ pub(crate) fn on_note(note: &Note, cx: &mut Cx<'_>) {
         Note::Overslept { late } if *late >= STANDSTILL => {
             let what = format!("stood still for {} s, last", late.as_secs());
             cx.counters.troubles.remember(
-                Finding::new(Weight::Odd, kind::OVERLOAD, what, LOAD),
+                Problem::new(Severity::Warning, kind::OVERLOAD, what, LOAD),
                 cx.clock.now,
                 FAULT_MEMORY,
             );
@@ -78,16 +78,16 @@ const OLD_KEY: (&str, &str) = (
     "write the key that 'villein keys -list' shows into encrypt_key, or take encrypt_key out where there is a keyring file; then reload",
 );
 
-fn of_keys(cx: &Cx<'_>) -> Vec<Finding> {
+fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     let mut found = Vec::new();
     let strangers: Vec<String> =
         cx.node.strangers().take(FINDING_NAMES).map(|host| host.to_string()).collect();
     if !strangers.is_empty() {
         let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
-        found.push(Finding::new(Weight::Bad, kind::KEY, what, NO_KEY));
+        found.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
     }
     if has_old_key(cx) {
-        found.push(Finding::new(Weight::Odd, kind::KEY, OLD_KEY.0, OLD_KEY.1));
+        found.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY.0, OLD_KEY.1));
     }
     if cx.config.exec.is_on() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which program a
@@ -102,8 +102,8 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Finding> {
                 "{} may let all its users change the keys of the cluster, and so run what this host allows ('exec')",
                 listed(&names)
             );
-            found.push(Finding::new(
-                Weight::Odd,
+            found.push(Problem::new(
+                Severity::Warning,
                 kind::KEY,
                 what,
                 "run this version of Villein there, or set rpc_auth on it",
@@ -113,9 +113,9 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Finding> {
     found
 }
 
-fn of_duties(cx: &Cx<'_>) -> Vec<Finding> {
-    let odd = |what: &str, remedy: &str| Finding::new(Weight::Odd, kind::SETTINGS, what, remedy);
-    let mut found: Vec<Finding> = forgetful(cx).map(|(what, remedy)| odd(what, remedy)).into_iter().collect();
+fn of_duties(cx: &Cx<'_>) -> Vec<Problem> {
+    let odd = |what: &str, remedy: &str| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
+    let mut found: Vec<Problem> = forgetful(cx).map(|(what, remedy)| odd(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
     let old: Vec<Text> = cx.config.lease_voters.iter().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.config.duties.iter().any(|spec| spec.ends_in_ns.is_some_and(|time| time > 0)) {
@@ -127,8 +127,8 @@ fn of_duties(cx: &Cx<'_>) -> Vec<Finding> {
             return super::duties::stuck(name, why);
         }
         // The check of a duty may well choose among hosts. If none is left, that is a fault of the duty.
-        let weight = if why.starts_with("its check ") { Weight::Note } else { Weight::Odd };
-        Finding::new(weight, kind::DUTY, "cannot run", "correct that; the host tries again by itself")
+        let weight = if why.starts_with("its check ") { Severity::Info } else { Severity::Warning };
+        Problem::new(weight, kind::DUTY, "cannot run", "correct that; the host tries again by itself")
             .of(name)
             .because(why)
     }));

@@ -6,10 +6,10 @@ use super::overview::{item, line, out_of_service, status, timed, unsure, with_ag
 use crate::cx::Cx;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
-use crate::model::peer::Report;
-use crate::model::problem::Finding;
+use crate::model::peer::HostReport;
+use crate::model::problem::Problem;
 use crate::model::service::instance::{self, Instance};
-use crate::model::tags::OUT;
+use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::why::absence;
 use villein_core::member::Member;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
@@ -17,23 +17,23 @@ use villein_rpc::response::{Account, Status, StatusItem, verdict};
 /// `report` is `None` for a member that was not asked.
 pub(super) fn view(
     member: &Member,
-    report: Option<&Result<Report, String>>,
+    report: Option<&Result<HostReport, String>>,
     account: Account,
     history: &History,
     cx: &Cx<'_>,
 ) -> Status {
     let (name, known) = (&member.name, report.and_then(|report| report.as_ref().ok()));
-    let mut findings: Vec<Finding> = of_member(member, cx).into_iter().collect();
+    let mut findings: Vec<Problem> = of_member(member, cx).into_iter().collect();
     findings.extend(report.into_iter().flat_map(|report| {
-        report.as_ref().map_or_else(|why| vec![silent(why)], |report| report.findings.clone())
+        report.as_ref().map_or_else(|why| vec![silent(why)], |report| report.problems.clone())
     }));
-    let (faults, notes): (Vec<Finding>, Vec<Finding>) = findings.into_iter().partition(Finding::is_fault);
+    let (faults, notes): (Vec<Problem>, Vec<Problem>) = findings.into_iter().partition(Problem::is_fault);
     let state = match cx.node.absence(name).filter(|absence| absence::is_expected(Some(*absence))) {
-        Some(absence) => absence::told(absence).1.to_owned(),
+        Some(absence) => absence::describe(absence).1.to_owned(),
         None if matches!(member.status.name(), "failed" | "left") => format!("has {}", member.status.name()),
         None => format!("is {}", member.status.name()),
     };
-    let (verdict, headline) = match (cx.doubt, faults.len()) {
+    let (verdict, headline) = match (cx.stale, faults.len()) {
         (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
         (None, 0) => (verdict::WELL, format!("Nothing is wrong. {name} {state}.")),
         (None, 1) => (verdict::FAULTS, format!("1 fault. {name} {state}.")),
@@ -85,21 +85,21 @@ fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
     instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
 }
 
-fn about(member: &Member, report: Option<&Report>, cx: &Cx<'_>) -> Vec<StatusItem> {
+fn about(member: &Member, report: Option<&HostReport>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let release = match report {
         Some(report) => Some(report.version.as_str()),
         None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not asked"),
         None if !member.versions.can_heed() => Some("Villein before 0.3: not asked"),
         None => None,
     };
-    let out = match (member.tags.get(OUT.as_bytes()), report) {
+    let out = match (member.tags.get(UNAVAILABLE_TAG.as_bytes()), report) {
         (Some(reasons), Some(report)) => Some(with_age(&reasons.to_string(), report.drained)),
         _ => out_of_service(member, None, cx).map(|item| item.text.to_string()),
     };
     let tags = member
         .tags
         .iter()
-        .filter(|(name, _)| !crate::model::tags::is_of_agent(name))
+        .filter(|(name, _)| !crate::model::tags::is_reserved(name))
         .map(|(name, value)| format!("{name}={value}"));
     let rtt_ms = Host::of(member, cx.node).rtt_ms.filter(|_| *member.name != *cx.node.name());
     let facts = [

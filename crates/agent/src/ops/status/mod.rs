@@ -23,12 +23,12 @@ pub use crate::text::time::span;
 use self::history::History;
 use self::report::{Gathered, can_report, is_there};
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket, Waiter};
-use crate::cx::fanout::{Answers, Survey, Topic};
+use crate::cx::effect::{Effect, ReplyTo, RequestId};
+use crate::cx::fanout::{Answers, FanOut, Topic};
 use crate::features::duties::{Duties, Listing};
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
-use crate::model::peer::{Report, Words};
+use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::Placed;
 use crate::ops::doctor::Examination;
 use crate::ops::why::{Question, Why};
@@ -44,7 +44,7 @@ use villein_rpc::response::Status;
 /// Somebody who looks.
 #[derive(Debug)]
 pub(crate) enum Viewer {
-    Client(Ticket),
+    Client(RequestId),
     /// An HTTP client, by its connection.
     Http(u64),
 }
@@ -79,7 +79,7 @@ impl StatusErrand {
 
 /// State of the cluster, as far as it was asked for.
 #[derive(Debug, Default)]
-pub(crate) struct Overseer {
+pub(crate) struct StatusCollector {
     pub(crate) history: History,
     gathered: Option<Gathered>,
     /// Time of the last survey's beginning.
@@ -90,10 +90,10 @@ pub(crate) struct Overseer {
     made: Option<((i64, u64, bool), Arc<Status>)>,
 }
 
-impl Overseer {
+impl StatusCollector {
     /// Answers a wish for [`Cluster`](StatusErrand::Cluster) or [`Doctor`](StatusErrand::Doctor), when the others have.
     pub(crate) fn ask(&mut self, wish: StatusErrand, duties: &Duties, cx: &mut Cx<'_>) {
-        if cx.doubt.is_some() {
+        if cx.stale.is_some() {
             return self.answer(wish, cx);
         }
         if let Some(waiting) = &mut self.waiting {
@@ -108,8 +108,8 @@ impl Overseer {
         let mut others: Vec<_> = cx.node.members().filter(|member| can_report(member, cx)).collect();
         // The voters come first, because a large cluster may not be through in time.
         others.sort_by_key(|member| !cx.config.lease_voters.contains(&member.name));
-        asked.extend(others.into_iter().map(|member| (member, Words::Report { has_details: false })));
-        Survey::begin(Topic::Status(cx.clock.unix_seconds, listing), asked, cx);
+        asked.extend(others.into_iter().map(|member| (member, PeerMessage::Report { has_details: false })));
+        FanOut::begin(Topic::Status(cx.clock.unix_seconds, listing), asked, cx);
     }
 
     /// Takes the reports of the others, who were asked at this time of day.
@@ -124,13 +124,13 @@ impl Overseer {
         let gathered = self.gathered.as_ref();
         let errand = match wish {
             StatusErrand::Cluster(viewer) => {
-                let state = (cx.clock.unix_seconds, cx.node.changes(), cx.doubt.is_some());
+                let state = (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some());
                 self.made.take_if(|(made_for, _)| *made_for != state);
                 let make = || {
                     (
                         state,
                         Arc::new(overview::of_cluster(
-                            cluster::findings(gathered, cx),
+                            cluster::problems(gathered, cx),
                             gathered,
                             &self.history,
                             cx,
@@ -141,12 +141,12 @@ impl Overseer {
             }
             StatusErrand::Doctor(request) => {
                 let reports = gathered
-                    .filter(|_| cx.doubt.is_none())
+                    .filter(|_| cx.stale.is_none())
                     .into_iter()
                     .flat_map(|gathered| &gathered.reports);
                 let reported =
                     reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
-                let mut findings = cluster::findings(gathered, cx);
+                let mut findings = cluster::problems(gathered, cx);
                 findings.extend(connectivity::minority(cx).map(|finding| (cx.node.name().into(), finding)));
                 let out = cx
                     .node
@@ -158,21 +158,21 @@ impl Overseer {
             }
             other => other,
         };
-        cx.errand(Errand::Status(errand));
+        cx.emit(Effect::Status(errand));
     }
 
     /// Asks a member for its report, and others for what they have seen of it.
     pub(crate) fn ask_member(viewer: Viewer, name: &Text, why: &mut Why, cx: &mut Cx<'_>) {
         let Some(member) = cx.node.member(name) else {
-            return cx.errand(Errand::Status(unknown(viewer, name)));
+            return cx.emit(Effect::Status(unknown(viewer, name)));
         };
         let (question, others) = why.question(name, cx);
         let mut asked: Vec<_> =
-            others.into_iter().map(|other| (other, Words::Recall { node: name })).collect();
-        asked.extend(can_report(&member, cx).then_some((member, Words::Report { has_details: true })));
+            others.into_iter().map(|other| (other, PeerMessage::Recall { node: name })).collect();
+        asked.extend(can_report(&member, cx).then_some((member, PeerMessage::Report { has_details: true })));
         // An agent without its cluster would get no answers.
-        asked.retain(|_| cx.doubt.is_none());
-        Survey::begin(Topic::Member(viewer, question), asked, cx);
+        asked.retain(|_| cx.stale.is_none());
+        FanOut::begin(Topic::Member(viewer, question), asked, cx);
     }
 
     pub(crate) fn on_member_surveyed(
@@ -184,20 +184,23 @@ impl Overseer {
     ) {
         let account = question.account(answers, cx);
         let Some(member) = cx.node.member(&account.node) else {
-            return cx.errand(Errand::Status(unknown(viewer, &account.node)));
+            return cx.emit(Effect::Status(unknown(viewer, &account.node)));
         };
-        let own = (*member.name == *cx.node.name()).then(|| Ok(Report::new(true, cx)));
-        let report = own.or_else(|| answers.get(&member.name).map(Report::read));
+        let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, cx)));
+        let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
         let view = member::view(&member, report.as_ref(), account, &self.history, cx);
-        cx.errand(Errand::Status(StatusErrand::Tell(viewer, Ok(Arc::new(view)))));
+        cx.emit(Effect::Status(StatusErrand::Tell(viewer, Ok(Arc::new(view)))));
     }
 
     /// Tells another agent what is wrong on this host.
     pub(crate) fn on_call(call: StreamId, news: &CallNews, duties: &Duties, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
-        let Some(Words::Report { has_details }) = Words::decode(body) else { return };
-        let report = Report { voter: duties.knowledge(cx), ..Report::new(has_details, cx) };
-        cx.command(Waiter::Nobody, Command::Say { call, body: Words::Reported(Box::new(report)).encode() });
+        let Some(PeerMessage::Report { has_details }) = PeerMessage::decode(body) else { return };
+        let report = HostReport { voter: duties.knowledge(cx), ..HostReport::new(has_details, cx) };
+        cx.command(
+            ReplyTo::Nobody,
+            Command::Say { call, body: PeerMessage::Reported(Box::new(report)).encode() },
+        );
     }
 
     /// The times at which members have failed or left, and a second list of those that have left but may return.

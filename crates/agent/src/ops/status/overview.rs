@@ -4,9 +4,9 @@ use super::history::History;
 use super::report::{Gathered, is_there};
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
-use crate::model::problem::{Age, Finding, Placed, Weight, folded, kind, listed};
+use crate::model::problem::{Age, Placed, Problem, Severity, folded, kind, listed};
 use crate::model::service::{self, instance};
-use crate::model::tags::{OUT, is_of_agent};
+use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{Absence, Member, Status as State};
 use villein_core::note::Level;
@@ -42,7 +42,7 @@ pub(super) fn of_cluster(
         (1, all) => format!("1 of {all} hosts is alive."),
         (alive, all) => format!("{alive} of {all} hosts are alive."),
     };
-    let (verdict, headline) = match (cx.doubt, lines.len()) {
+    let (verdict, headline) = match (cx.stale, lines.len()) {
         (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
         (None, 0) => (verdict::WELL, format!("Nothing is wrong. {counted}")),
         (None, 1) => (verdict::FAULTS, format!("1 fault. {counted}")),
@@ -52,7 +52,7 @@ pub(super) fn of_cluster(
         .into_iter()
         .map(|(hosts, finding)| line(hosts, &finding))
         .map(|line| item(line.subject, line.text.to_string()));
-    let gathered = gathered.filter(|_| cx.doubt.is_none());
+    let gathered = gathered.filter(|_| cx.stale.is_none());
     let changes = changes(history, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
@@ -101,14 +101,17 @@ pub(super) fn status<'a>(
 pub(super) fn unsure((level, why): (Level, &str), cx: &Cx<'_>) -> String {
     match cx.counters.cut_off_since.filter(|_| level == Level::Warn) {
         Some(since) => {
-            format!("This agent has been cut off{}.", Age::For(cx.clock.now.since(since).as_secs()).told())
+            format!(
+                "This agent has been cut off{}.",
+                Age::For(cx.clock.now.since(since).as_secs()).describe()
+            )
         }
         None => format!("{}{}.", why[..1].to_uppercase(), &why[1..]),
     }
 }
 
 /// The line for a finding of these hosts.
-pub(super) fn line(hosts: Vec<Text>, finding: &Finding) -> StatusFault {
+pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
     let (subject, text) = match (&*finding.kind, &*finding.subject) {
         (_, "") if hosts.len() == 1 => (hosts[0].to_string(), finding.text()),
         (_, "") => (format!("{} hosts", hosts.len()), format!("on {}: {}", listed(&hosts), finding.text())),
@@ -122,7 +125,7 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Finding) -> StatusFault {
     };
     let hosts = if finding.kind == kind::NOBODY { Vec::new() } else { hosts };
     let (weight, kind, remedy) =
-        (finding.weight.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
+        (finding.severity.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
     StatusFault {
         weight,
         kind,
@@ -136,17 +139,19 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Finding) -> StatusFault {
 
 /// Lines for the failed hosts. What they have in common stands before their names, because it points to the cause.
 fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
-    let mut failed: BTreeMap<Text, Finding> = failed.into_iter().collect();
+    let mut failed: BTreeMap<Text, Problem> = failed.into_iter().collect();
     let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
     for host in hosts.iter().filter(|_| failed.len() >= FAILED_TOGETHER) {
-        for tag in host.tags.iter().filter(|(name, _)| !is_of_agent(name)) {
+        for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
             tagged.entry(tag).or_default().push(&host.name);
         }
     }
     let together = |subject: String, of: String, group: Vec<Placed>| {
         let ages = group.iter().map(|(_, finding)| finding.age);
-        let (newest, oldest) =
-            (ages.clone().min().unwrap_or(Age::Unknown).told(), ages.max().unwrap_or(Age::Unknown).told());
+        let (newest, oldest) = (
+            ages.clone().min().unwrap_or(Age::Unknown).describe(),
+            ages.max().unwrap_or(Age::Unknown).describe(),
+        );
         let when = if newest == oldest { newest } else { format!(", the last{newest}") };
         let (remedy, hosts) = (
             group[0].1.remedy.as_str().into(),
@@ -154,7 +159,7 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
         );
         let text = format!("{of}failed{when}: {}", listed(&hosts));
         StatusFault {
-            weight: Weight::Bad.word().into(),
+            weight: Severity::Critical.word().into(),
             kind: kind::FAILED.into(),
             subject: subject.into(),
             text: text.into(),
@@ -164,7 +169,7 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
         }
     };
     // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
-    let share = |names: &[&Text], failed: &BTreeMap<Text, Finding>| {
+    let share = |names: &[&Text], failed: &BTreeMap<Text, Problem>| {
         names.iter().filter(|name| failed.contains_key(**name)).count()
     };
     let mut tags: Vec<_> = tagged.into_iter().collect();
@@ -198,10 +203,11 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
 /// Why a host takes no work, if that is nobody's fault.
 pub(super) fn out_of_service(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Option<StatusItem> {
     if cx.node.absence(&host.name) == Some(Absence::Away) {
-        let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).told();
+        let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).describe();
         return Some(item(host.name.clone(), format!("shut down{ago} and expected back")));
     }
-    let reasons = host.tags.get(OUT.as_bytes()).filter(|_| host.status == State::Alive)?.to_string();
+    let reasons =
+        host.tags.get(UNAVAILABLE_TAG.as_bytes()).filter(|_| host.status == State::Alive)?.to_string();
     let reported = || {
         let gathered = gathered?;
         Some(
@@ -265,7 +271,7 @@ fn offered(hosts: &[Member]) -> Vec<StatusItem> {
 /// Adds to the reasons of a host since when it is drained.
 pub(super) fn with_age(reasons: &str, seconds: Option<u64>) -> String {
     match (reasons.strip_prefix("drained"), seconds) {
-        (Some(rest), Some(seconds)) => format!("drained{}{rest}", Age::Ago(seconds).told()),
+        (Some(rest), Some(seconds)) => format!("drained{}{rest}", Age::Ago(seconds).describe()),
         _ => reasons.to_owned(),
     }
 }
@@ -338,7 +344,7 @@ pub(super) fn timed(ago: Duration, name: impl Into<Text>, text: impl Into<Text>,
 }
 
 /// The note of `doctor` about a host that is out of service. A check that fails has a finding of its own.
-pub(super) fn takes_no_work(reasons: &str) -> Finding {
+pub(super) fn takes_no_work(reasons: &str) -> Problem {
     let remedy = if reasons.starts_with("drained") { "'villein drain -off' ends a drain" } else { "" };
-    Finding::new(Weight::Note, kind::SETTINGS, "this host takes no work", remedy).because(reasons)
+    Problem::new(Severity::Info, kind::SETTINGS, "this host takes no work", remedy).because(reasons)
 }

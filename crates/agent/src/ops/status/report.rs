@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Listing;
 use crate::limits::{FINDING_TEXT, REPORT_FINDINGS};
-use crate::model::peer::{Report, Words};
+use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::kind;
 use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
@@ -17,12 +17,12 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response::Duties;
 
-impl Report {
+impl HostReport {
     /// The report of this host.
-    pub(crate) fn new(has_details: bool, cx: &Cx<'_>) -> Report {
-        let mut findings = local::findings(cx);
+    pub(crate) fn new(has_details: bool, cx: &Cx<'_>) -> HostReport {
+        let mut findings = local::problems(cx);
         // An agent that has just started finds its cluster within moments.
-        let is_starting = cx.doubt.is_some_and(|(level, _)| level == Level::Info) && cx.node.others_live();
+        let is_starting = cx.stale.is_some_and(|(level, _)| level == Level::Info) && cx.node.others_live();
         findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
         let mut details = Vec::new();
         if has_details {
@@ -41,10 +41,10 @@ impl Report {
             .drained_at
             .map(|at| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0));
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Report {
+        HostReport {
             version,
             unix_seconds: cx.clock.unix_seconds,
-            findings,
+            problems: findings,
             drained,
             drained_services: drained_services(cx),
             voter: None,
@@ -54,21 +54,21 @@ impl Report {
     }
 
     /// Reads the answer of another agent, or says why there is none.
-    pub(super) fn read(answer: &Result<Box<[u8]>, String>) -> Result<Report, String> {
-        match Words::decode(answer.as_ref()?) {
-            Some(Words::Reported(report)) => Ok(Report { voter: None, ..*report }.bounded()),
+    pub(super) fn read(answer: &Result<Box<[u8]>, String>) -> Result<HostReport, String> {
+        match PeerMessage::decode(answer.as_ref()?) {
+            Some(PeerMessage::Reported(report)) => Ok(HostReport { voter: None, ..*report }.bounded()),
             _ => Err("its answer is none that this release knows".to_owned()),
         }
     }
 
-    fn bounded(mut self) -> Report {
-        self.findings.sort_by_key(|finding| finding.weight);
-        self.findings.truncate(REPORT_FINDINGS);
+    fn bounded(mut self) -> HostReport {
+        self.problems.sort_by_key(|finding| finding.severity);
+        self.problems.truncate(REPORT_FINDINGS);
         self.drained_services.retain(|(name, _)| crate::model::service::is_name(name.as_bytes()));
         self.drained_services.truncate(REPORT_FINDINGS);
         self.drained_services.shrink_to_fit();
         let texts = self
-            .findings
+            .problems
             .iter_mut()
             .flat_map(|one| [&mut one.kind, &mut one.subject, &mut one.what, &mut one.why, &mut one.remedy]);
         for text in texts.chain([&mut self.version]) {
@@ -102,7 +102,7 @@ pub(crate) struct Gathered {
     pub(super) at: Instant,
     /// Times of day at which they were asked, and at which the last one came.
     pub(super) window: (i64, i64),
-    pub(super) reports: BTreeMap<Text, Result<Report, String>>,
+    pub(super) reports: BTreeMap<Text, Result<HostReport, String>>,
     pub(super) duties: Duties,
 }
 
@@ -112,11 +112,13 @@ impl Gathered {
         let reports = answers
             .iter()
             .filter(|(name, _)| cx.node.member(name).is_some_and(|member| member.versions.can_heed()));
-        let brief = |report| Report { details: Vec::new(), ..report };
+        let brief = |report| HostReport { details: Vec::new(), ..report };
         Gathered {
             at: cx.clock.now,
             window: (began, cx.clock.unix_seconds),
-            reports: reports.map(|(name, answer)| (name.clone(), Report::read(answer).map(brief))).collect(),
+            reports: reports
+                .map(|(name, answer)| (name.clone(), HostReport::read(answer).map(brief)))
+                .collect(),
             duties: listing.merged(answers, cx),
         }
     }

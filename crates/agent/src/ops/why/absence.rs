@@ -5,7 +5,7 @@ use crate::text::time::span;
 use villein_core::member::{Absence, Status};
 
 /// A word for programs, and the rest of a sentence that begins with the name of the member.
-pub(crate) fn told(absence: Absence) -> (&'static str, &'static str) {
+pub(crate) fn describe(absence: Absence) -> (&'static str, &'static str) {
     match absence {
         Absence::Restarting => ("restarting", "is restarting its agent"),
         Absence::Away => ("away", "was shut down, and is expected back"),
@@ -24,7 +24,7 @@ pub(crate) fn failure(name: &[u8], cx: &Cx<'_>) -> Option<String> {
     cx.node.member(name).filter(|member| member.status == Status::Failed)?;
     let since = format!("failed {} ago", span(cx.node.gone_for(name)?));
     Some(match cx.node.absence(name) {
-        Some(absence) => format!("{}, and so {since}", told(absence).1),
+        Some(absence) => format!("{}, and so {since}", describe(absence).1),
         None => since,
     })
 }

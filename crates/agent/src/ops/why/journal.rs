@@ -5,7 +5,7 @@
 
 use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
-use crate::model::peer::Sight;
+use crate::model::peer::Observation;
 use crate::model::problem::listed;
 use crate::text::time::span;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,7 +21,7 @@ pub(crate) struct Trace {
     pub(crate) at: Instant,
     /// Node that saw it.
     pub(crate) by: Text,
-    pub(crate) what: Sight,
+    pub(crate) what: Observation,
 }
 
 /// All traces of one day.
@@ -45,19 +45,19 @@ struct Record {
 impl Record {
     /// Traces since the member was last there again.
     fn open(&self) -> impl Iterator<Item = &Trace> {
-        self.traces.iter().rev().take_while(|trace| trace.what != Sight::Back)
+        self.traces.iter().rev().take_while(|trace| trace.what != Observation::Back)
     }
 
     fn add(&mut self, trace: Trace) {
         let is_same = |known: &Trace| known.by == trace.by && known.what == trace.what;
         let is_known = match trace.what {
-            Sight::Back => !self.open().any(|known| known.what.accuses()),
+            Observation::Back => !self.open().any(|known| known.what.accuses()),
             // The finding of a node says more than its message.
-            Sight::Accused | Sight::Told => {
+            Observation::Accused | Observation::Told => {
                 self.open().any(|known| known.by == trace.by && known.what.accuses())
             }
             // This can go on for long, and the last time counts.
-            Sight::OnlyTcp | Sight::Relayed => {
+            Observation::OnlyTcp | Observation::Relayed => {
                 self.traces.retain(|known| !is_same(known));
                 false
             }
@@ -66,7 +66,7 @@ impl Record {
         if is_known {
             return;
         }
-        if trace.what == Sight::CalledFailed {
+        if trace.what == Observation::CalledFailed {
             self.failures.push_back(trace.at);
             self.failures.drain(..self.failures.len().saturating_sub(WHY_FAILURES));
         }
@@ -76,10 +76,11 @@ impl Record {
 
     /// Traces of the last failure and of what came after it; if there was none, of the last accusation.
     fn latest(&self) -> impl Iterator<Item = &Trace> {
-        let last = |is_it: fn(Sight) -> bool| self.traces.iter().rposition(|trace| is_it(trace.what));
-        let anchor = last(|what| what == Sight::CalledFailed).or_else(|| last(|what| what != Sight::Back));
+        let last = |is_it: fn(Observation) -> bool| self.traces.iter().rposition(|trace| is_it(trace.what));
+        let anchor =
+            last(|what| what == Observation::CalledFailed).or_else(|| last(|what| what != Observation::Back));
         let before = self.traces.iter().take(anchor.unwrap_or(0));
-        let begin = before.rev().position(|trace| trace.what == Sight::Back);
+        let begin = before.rev().position(|trace| trace.what == Observation::Back);
         self.traces.iter().skip(begin.map_or(0, |distance| anchor.unwrap_or(0) - distance))
     }
 
@@ -89,15 +90,17 @@ impl Record {
         let (mut wrong, mut accusers, mut failed) = (BTreeSet::new(), BTreeSet::new(), None);
         for Trace { at, by, what } in &self.traces {
             match what {
-                Sight::Back => {
+                Observation::Back => {
                     let is_back_soon = failed.take().is_none_or(|failed| at.since(failed) < WHY_RESTART);
                     if is_back_soon && accusers.len() == 1 {
                         wrong.append(&mut accusers);
                     }
                     accusers.clear();
                 }
-                Sight::CalledFailed => failed = Some(*at),
-                Sight::Accused | Sight::Silent | Sight::Refusing => drop(accusers.insert(by)),
+                Observation::CalledFailed => failed = Some(*at),
+                Observation::Accused | Observation::Silent | Observation::Refusing => {
+                    drop(accusers.insert(by))
+                }
                 _ => {}
             }
         }
@@ -105,7 +108,8 @@ impl Record {
     }
 
     fn accusers(&self) -> BTreeSet<&Text> {
-        let accuses = |what| matches!(what, Sight::Accused | Sight::Silent | Sight::Refusing);
+        let accuses =
+            |what| matches!(what, Observation::Accused | Observation::Silent | Observation::Refusing);
         self.traces.iter().filter(|trace| accuses(trace.what)).map(|trace| &trace.by).collect()
     }
 }
@@ -153,27 +157,29 @@ impl Journal {
     pub(crate) fn on_note(&mut self, note: &Note, absence: impl Fn(&[u8]) -> Option<Absence>, now: Instant) {
         let me = self.me.clone();
         let (node, by, what) = match note {
-            Note::FoundSilent { node } => (node, &me, Sight::Silent),
-            Note::FoundRefusing { node } => (node, &me, Sight::Refusing),
-            Note::ProbeOnlyTcp { node } => (node, &me, Sight::OnlyTcp),
-            Note::ProbeRelayed { node } => (node, &me, Sight::Relayed),
+            Note::FoundSilent { node } => (node, &me, Observation::Silent),
+            Note::FoundRefusing { node } => (node, &me, Observation::Refusing),
+            Note::ProbeOnlyTcp { node } => (node, &me, Observation::OnlyTcp),
+            Note::ProbeRelayed { node } => (node, &me, Observation::Relayed),
             Note::Suspected { node, from } | Note::SuspicionConfirmed { node, from } if *from == me => {
-                (node, from, Sight::Told)
+                (node, from, Observation::Told)
             }
             Note::Suspected { node, from } | Note::SuspicionConfirmed { node, from } => {
-                (node, from, Sight::Accused)
+                (node, from, Observation::Accused)
             }
-            Note::CalledDead { node, from } => (node, from, Sight::CalledFailed),
-            Note::SuspicionRefuted { node } => (node, node, Sight::Back),
-            Note::MemberFailed { name, .. } if absence(name).is_some() => (name, &me, Sight::CalledFailed),
+            Note::CalledDead { node, from } => (node, from, Observation::CalledFailed),
+            Note::SuspicionRefuted { node } => (node, node, Observation::Back),
+            Note::MemberFailed { name, .. } if absence(name).is_some() => {
+                (name, &me, Observation::CalledFailed)
+            }
             Note::MemberJoined { name, .. } | Note::MemberRestarted { name }
                 if self.members.contains_key(name) =>
             {
-                (name, name, Sight::Back)
+                (name, name, Observation::Back)
             }
             _ => return,
         };
-        if what != Sight::Back && is_expected(absence(node)) {
+        if what != Observation::Back && is_expected(absence(node)) {
             return;
         }
         if !self.members.contains_key(node) {
@@ -201,7 +207,7 @@ impl Journal {
     /// Traces of the last failure of a member that is announced at `addr`, and of what came after it.
     pub(super) fn recall(&self, node: &[u8], addr: Option<SocketAddr>, now: Instant) -> Vec<Trace> {
         let heard = addr.and_then(|addr| self.heard(addr));
-        let heard = heard.map(|at| Trace { at, by: self.me.clone(), what: Sight::Heard });
+        let heard = heard.map(|at| Trace { at, by: self.me.clone(), what: Observation::Heard });
         let known = self.members.get(node).into_iter().flat_map(Record::latest).cloned();
         known.chain(heard).filter(|trace| now.since(trace.at) < WHY_DAY).collect()
     }
@@ -224,10 +230,10 @@ impl Journal {
     /// Evidence of the present failure of a member, in a few words; empty if this agent has seen nothing.
     pub(crate) fn evidence(&self, node: &[u8]) -> String {
         let open = || self.members.get(node).into_iter().flat_map(Record::open);
-        let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Sight::Told;
+        let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Observation::Told;
         let accusers: BTreeSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
         match () {
-            () if open().any(|trace| trace.what == Sight::Refusing) => {
+            () if open().any(|trace| trace.what == Observation::Refusing) => {
                 "its host says that no agent listens there".to_owned()
             }
             () if accusers.is_empty() => String::new(),
@@ -257,17 +263,19 @@ impl Journal {
     }
 
     /// The node that noticed the present failure of a member, and its evidence, for the log.
-    pub(crate) fn told(&self, node: &Text, addr: SocketAddr, now: Instant) -> String {
+    pub(crate) fn describe(&self, node: &Text, addr: SocketAddr, now: Instant) -> String {
         let traces: Vec<&Trace> =
             self.members.get(node).map(|record| record.open().collect()).unwrap_or_default();
         let accusers: Vec<String> = traces
             .iter()
             .rev()
-            .filter(|trace| trace.what.accuses() && !matches!(trace.what, Sight::CalledFailed | Sight::Told))
+            .filter(|trace| {
+                trace.what.accuses() && !matches!(trace.what, Observation::CalledFailed | Observation::Told)
+            })
             .map(|trace| trace.by.to_string())
             .collect();
         let who = match &accusers[..] {
-            [] => match traces.iter().find(|trace| trace.what == Sight::CalledFailed) {
+            [] => match traces.iter().find(|trace| trace.what == Observation::CalledFailed) {
                 Some(trace) => format!("{} says so", trace.by),
                 None => "another member says so".to_owned(),
             },
@@ -276,7 +284,7 @@ impl Journal {
         };
         let own = traces.iter().find(|trace| trace.by == self.me && trace.what.is_found());
         let what = match own.map(|trace| trace.what) {
-            Some(Sight::Refusing) => "; nothing listens at its address",
+            Some(Observation::Refusing) => "; nothing listens at its address",
             Some(_) => "; it answers no pings of this agent",
             None => "",
         };
@@ -313,7 +321,7 @@ mod tests {
         journal
     }
 
-    fn recalled(journal: &Journal, node: &str) -> Vec<(String, Sight)> {
+    fn recalled(journal: &Journal, node: &str) -> Vec<(String, Observation)> {
         let traces = journal.recall(node.as_bytes(), None, at(100_000));
         traces.into_iter().map(|trace| (trace.by.to_string(), trace.what)).collect()
     }
@@ -332,11 +340,11 @@ mod tests {
             (60_000, suspected("x", "late")),
         ]);
         let expected = [
-            ("me", Sight::Silent),
-            ("a", Sight::Accused),
-            ("a", Sight::CalledFailed),
-            ("x", Sight::Back),
-            ("late", Sight::Accused),
+            ("me", Observation::Silent),
+            ("a", Observation::Accused),
+            ("a", Observation::CalledFailed),
+            ("x", Observation::Back),
+            ("late", Observation::Accused),
         ];
         assert_eq!(recalled(&journal, "x"), expected.map(|(by, what)| (by.to_owned(), what)));
         assert_eq!(journal.failures(b"x", at(100_000)), 1);
@@ -359,10 +367,10 @@ mod tests {
             ),
         ] {
             let mut journal = journal(&notes);
-            assert_eq!(journal.told(&"x".into(), addr, at(9000)), expected);
+            assert_eq!(journal.describe(&"x".into(), addr, at(9000)), expected);
             journal.hear(addr, at(5000));
             let expected = format!("{expected}; its last packet came 4 s ago");
-            assert_eq!(journal.told(&"x".into(), addr, at(9000)), expected);
+            assert_eq!(journal.describe(&"x".into(), addr, at(9000)), expected);
         }
     }
 

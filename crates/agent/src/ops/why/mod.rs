@@ -8,10 +8,10 @@ pub(crate) mod journal;
 
 use self::journal::{Standout, Trace};
 use crate::cx::Cx;
-use crate::cx::effect::{Errand, Ticket, Waiter};
-use crate::cx::fanout::{Answers, Survey, Topic};
+use crate::cx::effect::{Effect, ReplyTo, RequestId};
+use crate::cx::fanout::{Answers, FanOut, Topic};
 use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
-use crate::model::peer::{Recalled, Sight, Words};
+use crate::model::peer::{Observation, PeerMessage, Recalled};
 use crate::model::problem::listed;
 use crate::text::time::span;
 use std::net::SocketAddr;
@@ -44,14 +44,14 @@ impl Why {
     }
 
     /// Answers a client; without a name, it wants to know which members stand out.
-    pub(crate) fn begin(&mut self, client: Ticket, node: &Text, cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, client: RequestId, node: &Text, cx: &mut Cx<'_>) {
         if node.is_empty() {
-            return cx.errand(Errand::TellFound(client, Body::Findings(findings(cx))));
+            return cx.emit(Effect::TellFound(client, Body::Findings(findings(cx))));
         }
         let (question, others) = self.question(node, cx);
-        Survey::begin(
+        FanOut::begin(
             Topic::Why(client, question),
-            others.into_iter().map(|other| (other, Words::Recall { node })),
+            others.into_iter().map(|other| (other, PeerMessage::Recall { node })),
             cx,
         );
     }
@@ -76,7 +76,7 @@ impl Why {
     /// Answers another agent.
     pub(crate) fn on_call(call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
-        let Some(Words::Recall { node }) = Words::decode(body) else { return };
+        let Some(PeerMessage::Recall { node }) = PeerMessage::decode(body) else { return };
         let now = cx.clock.now;
         let traces = cx.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
             let ago_ms = u64::try_from(now.since(trace.at).as_millis()).unwrap_or(u64::MAX);
@@ -84,7 +84,7 @@ impl Why {
         });
         let failures = u32::try_from(cx.journal.failures(node, now)).unwrap_or(u32::MAX);
         let answer = Recalled { failures, traces: traces.collect() };
-        cx.command(Waiter::Nobody, Command::Say { call, body: Words::Recalled(answer).encode() });
+        cx.command(ReplyTo::Nobody, Command::Say { call, body: PeerMessage::Recalled(answer).encode() });
     }
 }
 
@@ -104,7 +104,7 @@ impl Question {
     /// Makes one story of the answers.
     pub(crate) fn account(mut self, answers: &Answers, cx: &Cx<'_>) -> Account {
         for body in answers.values().flatten() {
-            if let Some(Words::Recalled(answer)) = Words::decode(body) {
+            if let Some(PeerMessage::Recalled(answer)) = PeerMessage::decode(body) {
                 self.take(answer, cx.clock.now);
             }
         }
@@ -117,11 +117,11 @@ impl Question {
             what: what.into(),
         };
         let story = merged(self.traces);
-        let is_told = story.iter().any(|trace| trace.what == Sight::CalledFailed);
+        let is_told = story.iter().any(|trace| trace.what == Observation::CalledFailed);
         // Of earlier failures only the times are known.
         let first = story
             .iter()
-            .filter(|trace| trace.what != Sight::Heard)
+            .filter(|trace| trace.what != Observation::Heard)
             .map(|trace| cx.clock.now.since(trace.at))
             .max();
         let earlier = cx
@@ -139,13 +139,13 @@ impl Question {
         let gone = cx.node.gone_for(&self.node).unwrap_or_default();
         let has_failed = member.as_ref().is_some_and(|member| member.status == Status::Failed);
         if let Some(absence) = cx.node.absence(&self.node) {
-            traces.push(record(gone, self.node.clone(), absence::told(absence)));
+            traces.push(record(gone, self.node.clone(), absence::describe(absence)));
         } else if has_failed && !is_told {
             // No agent that saw it runs any more, or it is more than a day ago.
             traces.push(record(
                 gone,
                 cx.node.name().into(),
-                (Sight::CalledFailed.kind(), Sight::CalledFailed.told()),
+                (Observation::CalledFailed.kind(), Observation::CalledFailed.told()),
             ));
         }
         traces.sort_by_key(|trace| trace.at);
@@ -167,23 +167,23 @@ fn addr_of(node: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
 /// Makes one story of what several agents saw and heard. All of them hear the same messages, at nearly the same time.
 fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
     traces.sort_by(|one, other| (one.at, &one.by, one.what).cmp(&(other.at, &other.by, other.what)));
-    let last_heard = traces.iter().rposition(|trace| trace.what == Sight::Heard);
+    let last_heard = traces.iter().rposition(|trace| trace.what == Observation::Heard);
     let mut story: Vec<Trace> = Vec::new();
     for (place, trace) in traces.iter().enumerate() {
         let is_near = |other: &Trace| trace.at.since(other.at).max(other.at.since(trace.at)) < WHY_SAME;
         let is_told = match trace.what {
-            Sight::Heard => Some(place) != last_heard,
+            Observation::Heard => Some(place) != last_heard,
             // The accuser itself says by what.
-            Sight::Accused => traces.iter().any(|other| {
+            Observation::Accused => traces.iter().any(|other| {
                 is_near(other) && other.by == trace.by && (other.what.is_found() && other.what.accuses())
             }),
-            Sight::Told => {
+            Observation::Told => {
                 traces.iter().any(|other| is_near(other) && other.what.accuses() && other != trace)
             }
             _ => false,
         };
         // Several nodes may call a member failed at the same time.
-        let is_one = |other: &Trace| other.by == trace.by || trace.what == Sight::CalledFailed;
+        let is_one = |other: &Trace| other.by == trace.by || trace.what == Observation::CalledFailed;
         let is_known = |other: &Trace| is_near(other) && other.what == trace.what && is_one(other);
         if !is_told && !story.iter().any(is_known) {
             story.push(trace.clone());
@@ -238,21 +238,21 @@ mod tests {
     fn several_agents_tell_one_story() {
         let trace = |at: u64, by: &str, what| Trace { at: Instant::from_nanos(at), by: by.into(), what };
         let traces = vec![
-            trace(5, "a", Sight::Heard),
-            trace(9, "b", Sight::Heard),
-            trace(20, "a", Sight::Silent),
-            trace(21, "a", Sight::Accused),
-            trace(22, "c", Sight::Accused),
-            trace(23, "c", Sight::Accused),
-            trace(30, "b", Sight::CalledFailed),
-            trace(31, "a", Sight::CalledFailed),
-            trace(32, "b", Sight::Told),
+            trace(5, "a", Observation::Heard),
+            trace(9, "b", Observation::Heard),
+            trace(20, "a", Observation::Silent),
+            trace(21, "a", Observation::Accused),
+            trace(22, "c", Observation::Accused),
+            trace(23, "c", Observation::Accused),
+            trace(30, "b", Observation::CalledFailed),
+            trace(31, "a", Observation::CalledFailed),
+            trace(32, "b", Observation::Told),
         ];
         let expected = [
-            trace(9, "b", Sight::Heard),
-            trace(20, "a", Sight::Silent),
-            trace(22, "c", Sight::Accused),
-            trace(30, "b", Sight::CalledFailed),
+            trace(9, "b", Observation::Heard),
+            trace(20, "a", Observation::Silent),
+            trace(22, "c", Observation::Accused),
+            trace(30, "b", Observation::CalledFailed),
         ];
         assert_eq!(merged(traces), expected);
     }

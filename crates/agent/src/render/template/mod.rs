@@ -182,7 +182,7 @@ pub(super) fn render_with(
 mod tests {
     use super::*;
     use crate::features::files::tests::host;
-    use crate::model::tags::OUT;
+    use crate::model::tags::UNAVAILABLE_TAG;
     use proptest::prelude::*;
 
     fn filled(text: &str, members: &[Host]) -> Result<String, String> {
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn who_should_get_no_work_or_could_end_a_line_is_left_out() {
         let members = [
-            host("a", "10.0.0.1", &[(OUT, "drained")]),
+            host("a", "10.0.0.1", &[(UNAVAILABLE_TAG, "drained")]),
             host("b\nevil", "10.0.0.2", &[]),
             host("c", "10.0.0.3", &[("x", "\u{85}")]),
             host("d", "10.0.0.4", &[("x", "{{ 7 * 7 }}")]),

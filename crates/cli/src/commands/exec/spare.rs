@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
@@ -42,7 +42,9 @@ impl Spare {
 
     /// Looks which hosts take work.
     pub(super) fn look(&mut self, members: &[Member]) {
-        let works = |member: &&Member| member.status == "alive" && !member.tags.contains_key(OUT.as_bytes());
+        let works = |member: &&Member| {
+            member.status == "alive" && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+        };
         let names = members.iter().filter(works).map(|member| &member.name);
         self.working = names.filter(|name| self.chosen.contains(*name)).cloned().collect();
     }
@@ -70,7 +72,7 @@ mod tests {
         let member = |name: &str, status: &str, out: bool| Member {
             name: name.into(),
             status: status.into(),
-            tags: out.then(|| (OUT.into(), "drained".into())).into_iter().collect(),
+            tags: out.then(|| (UNAVAILABLE_TAG.into(), "drained".into())).into_iter().collect(),
             ..Member::default()
         };
         let names = ["a", "b", "c"].map(Text::from);

@@ -4,7 +4,7 @@ use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::expression::{glob, meant};
 use villein_agent::internal::model::drain::is_drain;
 use villein_agent::internal::model::service::host_of;
-use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
@@ -92,7 +92,8 @@ impl Who {
     }
 
     fn fate(&self, member: &Member) -> Fate {
-        let drain = member.tags.get(OUT.as_bytes()).map(Text::to_string).filter(|why| is_drain(why));
+        let drain =
+            member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string).filter(|why| is_drain(why));
         let status = member.status.to_string();
         match (&status[..], drain) {
             ("alive", Some(why)) if !self.all => Fate::Skipped(why),
@@ -163,7 +164,7 @@ mod tests {
             ("d", "alive", Some("drained; check web fails")),
             ("e", "alive", Some("check web fails")),
         ] {
-            let tags: Vec<_> = out.map(|why| (OUT, why)).into_iter().collect();
+            let tags: Vec<_> = out.map(|why| (UNAVAILABLE_TAG, why)).into_iter().collect();
             who.add(member(name, status, &tags));
         }
         let names =
@@ -174,7 +175,7 @@ mod tests {
             (vec!["b".into()], vec!["c".into(), "d".into()])
         );
         who.all = true;
-        who.add(member("f", "alive", &[(OUT, "drained")]));
+        who.add(member("f", "alive", &[(UNAVAILABLE_TAG, "drained")]));
         assert_eq!(who.asked.len(), 3);
     }
 

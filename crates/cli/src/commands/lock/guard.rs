@@ -25,7 +25,9 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use villein_agent::internal::features::duties::guard::{Action, Course, Input, Job, Nanos, ORDER, Order};
+use villein_agent::internal::features::duties::guard::{
+    Action, GuardSpec, GuardState, Input, Job, Nanos, ORDER,
+};
 use villein_agent::internal::text::escape;
 use villein_rpc::request::{Ability, Lock, LockState, Resume};
 use villein_rpc::response::Parting;
@@ -59,7 +61,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     // Otherwise lists of processes call it "exe". With a name of its own it lives on after `killall -9 villein`, and ends what
     // it runs in order.
     let _ = prctl::set_name(c"lock-guard");
-    let order = std::env::var_os(ORDER).and_then(|order| Order::decode(order.as_bytes()));
+    let order = std::env::var_os(ORDER).and_then(|order| GuardSpec::decode(order.as_bytes()));
     let order = order
         .filter(|_| !words.is_empty())
         .ok_or("Only an agent or 'villein lock' starts a guard.".to_owned());
@@ -76,13 +78,13 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 }
 
 struct Guard {
-    order: Order,
+    order: GuardSpec,
     /// The command with its arguments.
     command: Vec<OsString>,
     rpc: RpcArgs,
     request: Lock,
     place: Place,
-    course: Course,
+    course: GuardState,
     children: Children,
     signals: Signals,
     timer: OwnedFd,
@@ -110,7 +112,7 @@ struct Guard {
 
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
-    fn new(order: Order, words: &[OsString]) -> Result<Guard, String> {
+    fn new(order: GuardSpec, words: &[OsString]) -> Result<Guard, String> {
         let told = |error: io::Error| villein_host::internal::os_words(&error);
         signals::reset().map_err(told)?;
         let open = |number: Option<i32>| number.map(inherited).transpose().map_err(told);
@@ -143,7 +145,7 @@ impl Guard {
         let about = About { name: request.name.to_vec(), is_duty: order.duty != 0, notes, mark, folder };
         let traces = Traces::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
         Ok(Guard {
-            course: Course::new(order.wishes()),
+            course: GuardState::new(order.wishes()),
             place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
             order,
             command: words[1..].to_vec(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use villein_agent::internal::model::drain;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::internal::model::tags::OUT;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
 use villein_agent::internal::render::members;
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::span;
@@ -82,8 +82,10 @@ impl Screen {
         ];
         if !self.is_classic {
             tags.remove(villein_agent::internal::model::service::SERVICES.as_bytes());
-            let out =
-                tags.remove(OUT.as_bytes()).filter(|_| member.status == "alive").map(|why| why.to_string());
+            let out = tags
+                .remove(UNAVAILABLE_TAG.as_bytes())
+                .filter(|_| member.status == "alive")
+                .map(|why| why.to_string());
             let out = out.map(|why| if drain::is_drain(&why) { "drained".to_owned() } else { cut(&why, 24) });
             let since =
                 gone.get(&member.name).map(|seconds| format!("{} ago", span(Duration::from_secs(*seconds))));
@@ -118,7 +120,7 @@ fn urgency(member: &Member) -> (u8, Option<Colour>) {
     match &member.status[..] {
         b"failed" => (0, Some(Colour::Bad)),
         b"left" => (3, Some(Colour::Past)),
-        b"alive" if !member.tags.contains_key(OUT.as_bytes()) => (2, None),
+        b"alive" if !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()) => (2, None),
         _ => (1, Some(Colour::Odd)),
     }
 }

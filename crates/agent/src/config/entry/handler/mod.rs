@@ -447,7 +447,7 @@ mod tests {
     fn only_a_handler_that_names_it_hears_of_lost_contact() {
         let filter = |text: &str| Handler::parse(format!("{text}=x").as_bytes()).expect("it is valid").filter;
         for (text, hears) in [("*", false), ("", false), ("cut-off", true), ("user, cut-off", true)] {
-            assert_eq!(filter(text).names(Contact::CutOff), hears, "{text}");
+            assert_eq!(filter(text).names(Contact::Partitioned), hears, "{text}");
             assert!(!filter(text).names(Contact::Reconnected), "{text}");
         }
         assert_eq!(filter("cut-off").words().collect::<Vec<_>>(), [b"cut-off"]);

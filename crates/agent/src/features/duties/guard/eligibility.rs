@@ -22,7 +22,7 @@ pub(super) enum Checked {
 
 /// All that speaks for and against this host.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fitness {
+pub(super) struct Eligibility {
     takes_back: bool,
     /// Time between two checks, and the longest time for one; `None` if there is no check.
     interval: Option<Nanos>,
@@ -41,9 +41,9 @@ pub(super) struct Fitness {
     why: String,
 }
 
-impl Fitness {
-    pub(super) fn new(takes_back: bool, interval: Option<Nanos>) -> Fitness {
-        Fitness { takes_back, interval, ..Fitness::default() }
+impl Eligibility {
+    pub(super) fn new(takes_back: bool, interval: Option<Nanos>) -> Eligibility {
+        Eligibility { takes_back, interval, ..Eligibility::default() }
     }
 
     /// Whether this host may ask for the lease.
@@ -127,7 +127,7 @@ impl Fitness {
         Some(if before.is_none_or(|ill| ill.is_empty()) { Checked::Bad } else { Checked::StillBad })
     }
 
-    /// Time at which [`pass`](Fitness::pass) has something to do.
+    /// Time at which [`pass`](Eligibility::pass) has something to do.
     pub(super) fn deadline(&self) -> Nanos {
         match (self.interval, self.began) {
             (Some(_), None) => self.due,

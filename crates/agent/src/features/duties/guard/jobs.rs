@@ -1,8 +1,8 @@
 //! What a guard runs under its lease, and what the end of each command means.
 
 use super::eligibility::{Checked, PROOF};
-use super::state::{Course, Phase, Then};
-use super::termination::{Ending, Rules, Stopped};
+use super::state::{GuardState, Phase, Then};
+use super::termination::{Rules, Stopped, Termination};
 use super::{Action, Job, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
@@ -25,7 +25,7 @@ fn told(time: Nanos) -> String {
     duration(Duration::from_nanos(time / unit * unit))
 }
 
-impl Course {
+impl GuardState {
     /// Begins to end what earlier guards have left. Nothing interrupts that.
     pub(super) fn clear(&mut self, out: &mut Vec<Action>) {
         self.phase = Phase::Clearing(if self.wishes.only_clears { Then::Exit(0) } else { Then::Again(0) });
@@ -94,7 +94,7 @@ impl Course {
             grace: self.wishes.grace,
             patience: (!self.wishes.is_duty).then_some(STOP_PATIENCE.max(self.wishes.ends_in)),
         };
-        self.ending = Ending::new(rules, self.has_run);
+        self.ending = Termination::new(rules, self.has_run);
         self.is_late = self.held.is_none();
         self.phase = Phase::Ending(then);
     }

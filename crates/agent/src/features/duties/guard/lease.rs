@@ -1,12 +1,12 @@
 //! What the words of the agent mean for a guard, and its absence.
 
-use super::state::{Course, Phase, Then};
+use super::state::{GuardState, Phase, Then};
 use super::{Action, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::text::Text;
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
 
-impl Course {
+impl GuardState {
     /// Keeps the lease of a dead guard until everything that ran under it has ended. Nothing starts under it.
     pub(super) fn on_inherited(&mut self, now: Nanos, held: Held, out: &mut Vec<Action>) {
         if matches!(self.phase, Phase::Clearing(_)) && now < held.until {

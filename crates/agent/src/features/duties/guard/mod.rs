@@ -1,7 +1,7 @@
 //! The course of a guard: the process that runs something while this host holds a lease (`villein lock`, and one for each
 //! duty of the configuration).
 //!
-//! [`Course`] decides when the guard asks for the lease, what it runs, ends and says, and when it gives the lease back. It
+//! [`GuardState`] decides when the guard asks for the lease, what it runs, ends and says, and when it gives the lease back. It
 //! reads no clock and starts no process. `fitness` decides whether this host can do the work, `work` what runs under the
 //! lease, `ending` how all of it is ended, and `lease` what the agent's words and its absence mean.
 //!
@@ -18,8 +18,8 @@ mod termination;
 #[cfg(test)]
 mod tests;
 
-pub use self::spec::{GUARD, ORDER, Order};
-pub use self::state::Course;
+pub use self::spec::{GUARD, GuardSpec, ORDER};
+pub use self::state::GuardState;
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord, Parting};
 

@@ -18,7 +18,7 @@ pub const ORDER: &str = "VILLEIN_GUARD_ORDER";
 
 /// Order of a guard. It holds a token, so it has no `Debug`.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Order {
+pub struct GuardSpec {
     /// Fingerprint of the duty as configured; 0 for `villein lock`.
     pub duty: u64,
     /// Whether to end what a dead guard has left, and nothing more.
@@ -63,7 +63,7 @@ pub struct Order {
     pub front: Option<i32>,
 }
 
-impl Order {
+impl GuardSpec {
     /// Value of [`ORDER`].
     pub fn encode(&self) -> String {
         let mut bytes = Vec::new();
@@ -72,13 +72,13 @@ impl Order {
     }
 
     /// Reads that value.
-    pub fn decode(value: &[u8]) -> Option<Order> {
+    pub fn decode(value: &[u8]) -> Option<GuardSpec> {
         postcard::from_bytes(&BASE64_STANDARD.decode(value).ok()?).ok()
     }
 
     /// The part that the guard decides with.
     pub fn wishes(&self) -> Wishes {
-        let Order { only_clears, waits, is_quiet, takes_back, grace, ends_in, at_least, .. } = *self;
+        let GuardSpec { only_clears, waits, is_quiet, takes_back, grace, ends_in, at_least, .. } = *self;
         Wishes {
             is_duty: self.duty != 0,
             has_stop: self.stop.is_some(),
@@ -97,7 +97,7 @@ impl Order {
 
     /// Request for the lease of this name.
     pub fn request(&self, name: Text) -> Lock {
-        let Order { at_most, priority, takes_back: take_back, waits: wait, ends_in, duty, .. } = *self;
+        let GuardSpec { at_most, priority, takes_back: take_back, waits: wait, ends_in, duty, .. } = *self;
         Lock { name, at_most, priority, take_back, wait, ends_in, duty, resume: None }
     }
 }

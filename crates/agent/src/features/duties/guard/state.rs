@@ -1,8 +1,8 @@
 //! The story of a guard from one lease to the next.
 
-use super::eligibility::{Fitness, PROOF};
+use super::eligibility::{Eligibility, PROOF};
 use super::jobs::{NO_AGENT, PATIENCE};
-use super::termination::{Ending, Span};
+use super::termination::{Span, Termination};
 use super::{Action, Input, Job, Nanos, Wishes};
 use villein_rpc::request::Ability;
 use villein_rpc::response::{Held, LeaseRecord};
@@ -44,7 +44,7 @@ pub(super) enum Phase {
 
 /// Everything that a guard knows.
 #[derive(Debug)]
-pub struct Course {
+pub struct GuardState {
     pub(super) wishes: Wishes,
     pub(super) phase: Phase,
     /// The lease, with the last times that were told.
@@ -65,8 +65,8 @@ pub struct Course {
     pub(super) is_prepared: bool,
     /// Time at which the command began.
     pub(super) began: Nanos,
-    pub(super) ending: Ending,
-    pub(super) fitness: Fitness,
+    pub(super) ending: Termination,
+    pub(super) fitness: Eligibility,
     /// Whether the lease was asked for from holders of lower priority too.
     pub(super) takes_back: bool,
     /// Exit status of the command.
@@ -85,10 +85,10 @@ pub struct Course {
     pub(super) said: Vec<String>,
 }
 
-impl Course {
+impl GuardState {
     /// A guard that has done nothing yet. It begins with the first input.
-    pub fn new(wishes: Wishes) -> Course {
-        Course {
+    pub fn new(wishes: Wishes) -> GuardState {
+        GuardState {
             phase: Phase::New,
             held: None,
             alone_since: None,
@@ -99,8 +99,8 @@ impl Course {
             is_idle: false,
             is_prepared: false,
             began: 0,
-            ending: Ending::default(),
-            fitness: Fitness::new(wishes.takes_back, wishes.check),
+            ending: Termination::default(),
+            fitness: Eligibility::new(wishes.takes_back, wishes.check),
             takes_back: false,
             status: None,
             told: String::new(),

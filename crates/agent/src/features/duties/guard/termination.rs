@@ -58,7 +58,7 @@ struct Try {
 
 /// How far an ending is.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ending {
+pub(super) struct Termination {
     rules: Rules,
     /// Whether `-stop` must still succeed.
     is_due: bool,
@@ -75,10 +75,10 @@ pub(super) struct Ending {
     kill_next: Nanos,
 }
 
-impl Ending {
+impl Termination {
     /// Begins to end everything. `has_run` says whether something may be there that only `-stop` ends.
-    pub(super) fn new(rules: Rules, has_run: bool) -> Ending {
-        Ending { rules, is_due: has_run, ..Ending::default() }
+    pub(super) fn new(rules: Rules, has_run: bool) -> Termination {
+        Termination { rules, is_due: has_run, ..Termination::default() }
     }
 
     /// Number of tries of `-stop` that have failed, unless one has succeeded since.
@@ -197,7 +197,7 @@ impl Ending {
         }
     }
 
-    /// Time at which [`pass`](Ending::pass) has something to do, if nothing happens before.
+    /// Time at which [`pass`](Termination::pass) has something to do, if nothing happens before.
     pub(super) fn deadline(&self, is_busy: bool, lease: Option<Span>) -> Nanos {
         let running = self.running.filter(|running| !running.was_killed).map(|running| running.end);
         let gives_up = self.gives_up.filter(|_| self.is_due && self.running.is_none());

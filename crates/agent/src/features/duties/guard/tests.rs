@@ -27,7 +27,7 @@ const ASK: Action = Action::Ask { takes_back: false };
 
 /// Processes that end when they are killed, and otherwise when a test says so.
 struct World {
-    course: Course,
+    course: GuardState,
     now: Nanos,
     running: BTreeSet<Job>,
     /// Whether something may run that only `-stop` ends.
@@ -45,7 +45,7 @@ impl World {
     /// `may_run` says whether an earlier guard may have left something.
     fn after(wishes: Wishes, may_run: bool) -> World {
         let mut world = World {
-            course: Course::new(wishes),
+            course: GuardState::new(wishes),
             now: 1,
             running: BTreeSet::new(),
             has_run: may_run,
@@ -300,7 +300,7 @@ fn villein_lock_tries_to_stop_for_a_minute() {
 
 #[test]
 fn what_cannot_be_killed_does_not_keep_stop_from_running() {
-    let mut course = Course::new(Wishes { has_stop: true, ..wishes() });
+    let mut course = GuardState::new(Wishes { has_stop: true, ..wishes() });
     let mut out = Vec::new();
     for input in
         [Input::Time, Input::Cleared(false), Input::Time, held(7, 10 * SECOND, 14 * SECOND), Input::Ready]
@@ -579,7 +579,7 @@ fn a_short_job_keeps_its_lease_over_many_extensions() {
 
 #[test]
 fn the_lease_of_a_dead_guard_is_kept_until_its_work_has_ended() {
-    let mut course = Course::new(service());
+    let mut course = GuardState::new(service());
     let mut give = |input| {
         let mut out = Vec::new();
         course.handle(1, input, &mut out);

@@ -22,11 +22,11 @@ mod run;
 use crate::cx::counters::Exit;
 use crate::cx::ids::ChildOwner;
 use crate::limits::HANDLER_FAULT_MEMORY;
-use crate::model::problem::{Finding, Weight, kind};
+use crate::model::problem::{Problem, Severity, kind};
 use crate::ops::status::local::handler;
 
-use self::persist::Keeper;
-use self::queue::{Lane, Waiting};
+use self::persist::EventsWriter;
+use self::queue::{HandlerQueue, Waiting};
 use self::run::{End, Run};
 use crate::config::entry::handler::{EventFilter, Handler};
 use crate::cx::Cx;
@@ -40,28 +40,28 @@ use villein_core::time::Instant;
 
 /// All handlers with their waiting events and running scripts.
 #[derive(Debug)]
-pub(crate) struct Invoker {
+pub(crate) struct Handlers {
     /// The lanes of the handlers, in the order of the configuration.
-    lanes: Vec<Lane>,
+    lanes: Vec<HandlerQueue>,
     runs: BTreeMap<ChildId, Run>,
     next_lane: u64,
     /// Number of the next event.
     next_number: u64,
     answers: HandlerAnswers,
-    keeper: Keeper,
+    keeper: EventsWriter,
 }
 
-impl Invoker {
+impl Handlers {
     /// Creates an invoker for handlers in the order of the configuration. The seed is for the events file.
-    pub(crate) fn new(handlers: &[Handler], seed: [u8; 32]) -> Invoker {
-        let lanes = (0..).zip(handlers).map(|(id, handler)| Lane::new(id, handler)).collect();
-        Invoker {
+    pub(crate) fn new(handlers: &[Handler], seed: [u8; 32]) -> Handlers {
+        let lanes = (0..).zip(handlers).map(|(id, handler)| HandlerQueue::new(id, handler)).collect();
+        Handlers {
             lanes,
             runs: BTreeMap::new(),
             next_lane: handlers.len() as u64,
             next_number: 0,
             answers: HandlerAnswers::default(),
-            keeper: Keeper::new(seed),
+            keeper: EventsWriter::new(seed),
         }
     }
 
@@ -164,14 +164,15 @@ impl Invoker {
     /// remaining old handlers are dropped. Running scripts go on unchanged.
     pub(crate) fn replace_handlers(&mut self, handlers: &[Handler], cx: &mut Cx<'_>) {
         let mut before = std::mem::take(&mut self.lanes);
-        let mut take = |handler: &Handler, is_wanted: fn(&Lane, &Handler) -> bool| {
+        let mut take = |handler: &Handler, is_wanted: fn(&HandlerQueue, &Handler) -> bool| {
             let at = before.iter().position(|lane| is_wanted(lane, handler))?;
             Some(before.remove(at).with(handler))
         };
-        let same: Vec<Option<Lane>> = handlers.iter().map(|handler| take(handler, Lane::is_for)).collect();
+        let same: Vec<Option<HandlerQueue>> =
+            handlers.iter().map(|handler| take(handler, HandlerQueue::is_for)).collect();
         for (handler, same) in handlers.iter().zip(same) {
-            let lane = same.or_else(|| take(handler, Lane::has_filter_of));
-            self.lanes.push(lane.unwrap_or_else(|| Lane::new(self.next_lane, handler)));
+            let lane = same.or_else(|| take(handler, HandlerQueue::has_filter_of));
+            self.lanes.push(lane.unwrap_or_else(|| HandlerQueue::new(self.next_lane, handler)));
             self.next_lane += 1;
         }
         for lane in before {
@@ -223,14 +224,14 @@ impl Invoker {
         let oldest = self.runs.values().map(|run| (run.started, &run.handler.command)).min();
         cx.counters.oldest_script = oldest.map(|(since, command)| (since, command.as_slice().into()));
         cx.counters.handlers.clear();
-        cx.counters.handlers.extend(self.lanes.iter().map(Lane::counts));
+        cx.counters.handlers.extend(self.lanes.iter().map(HandlerQueue::counts));
     }
 
     /// Index of the lane that starts the next script: among those that may start one, the lane with the earliest event,
     /// and for the same event the first in the configuration.
     fn next_lane(&self) -> Option<usize> {
         let is_taken = self.runs.values().any(Run::holds_turn);
-        let may_start = |lane: &Lane| lane.has_room() && !(is_taken && lane.takes_turns());
+        let may_start = |lane: &HandlerQueue| lane.has_room() && !(is_taken && lane.takes_turns());
         let lanes = self.lanes.iter().enumerate().filter(|(_, lane)| may_start(lane));
         lanes.filter_map(|(index, lane)| Some((lane.first()?, index))).min().map(|(_, index)| index)
     }
@@ -248,7 +249,7 @@ impl Invoker {
             self.end(run, End { status: Some(&status), output: b"", output_total: 0 }, cx);
             return;
         };
-        let id = cx.owners.new_child(ChildOwner::Handlers);
+        let id = cx.ids.new_child(ChildOwner::Handlers);
         self.runs.insert(id, run);
         self.keeper.started(number, lane_id, id, None);
         self.keeper.hand_over(Some((id, again)), cx);
@@ -278,7 +279,8 @@ impl Invoker {
 /// Takes note of the end of a handler's script. `failure` says how it has failed.
 pub(crate) fn on_script(command: &[u8], failure: Option<&str>, cx: &mut Cx<'_>) {
     let Some(why) = failure else { return cx.counters.troubles.clear(kind::HANDLER, &handler(command)) };
-    let finding = Finding::new(Weight::Odd, kind::HANDLER, "failed", "correct it; the log has its output");
+    let finding =
+        Problem::new(Severity::Warning, kind::HANDLER, "failed", "correct it; the log has its output");
     cx.counters.troubles.remember(
         finding.of(handler(command)).because(why),
         cx.clock.now,
@@ -291,9 +293,9 @@ mod tests {
     use super::*;
     use crate::config::{Config, Machine};
     use crate::cx::counters::{Counters, HandlerCounts};
-    use crate::cx::effect::Errand;
+    use crate::cx::effect::Effect;
     use crate::cx::log::Log;
-    use crate::cx::member_cache::Roster;
+    use crate::cx::member_cache::MemberCache;
     use crate::cx::telemetry::Telemetry;
     use crate::io::{Action, Clock, Outbox, Spawn};
     use crate::ops::why::journal::Journal;
@@ -310,11 +312,11 @@ mod tests {
         config: Config,
         node: Node,
         counters: Counters,
-        owners: crate::cx::ids::Owners,
+        owners: crate::cx::ids::Ids,
         log: Log,
         telemetry: Telemetry,
-        errands: VecDeque<Errand>,
-        invoker: Invoker,
+        errands: VecDeque<Effect>,
+        invoker: Handlers,
         started: Vec<(ChildId, Spawn)>,
         printed: String,
         now: Instant,
@@ -332,11 +334,11 @@ mod tests {
             Bench {
                 node: Node::new(config.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
                 counters: Counters::default(),
-                owners: crate::cx::ids::Owners::default(),
+                owners: crate::cx::ids::Ids::default(),
                 log: Log::new(&config),
                 telemetry: Telemetry::new(&config),
                 errands: VecDeque::new(),
-                invoker: Invoker::new(&handlers(texts), [7; 32]),
+                invoker: Handlers::new(&handlers(texts), [7; 32]),
                 started: Vec::new(),
                 printed: String::new(),
                 now: Instant::ORIGIN,
@@ -344,20 +346,20 @@ mod tests {
             }
         }
 
-        fn with(&mut self, act: impl FnOnce(&mut Invoker, &mut Cx<'_>)) {
+        fn with(&mut self, act: impl FnOnce(&mut Handlers, &mut Cx<'_>)) {
             let mut out = Outbox::new();
             let mut cx = Cx {
                 clock: Clock { now: self.now, unix_seconds: 0, offset_seconds: 0 },
                 config: &self.config,
                 node: &self.node,
-                doubt: None,
+                stale: None,
                 journal: &Journal::new("n".into()),
-                roster: &mut Roster::default(),
+                member_cache: &mut MemberCache::default(),
                 counters: &mut self.counters,
-                owners: &mut self.owners,
+                ids: &mut self.owners,
                 telemetry: &mut self.telemetry,
                 log: &mut self.log,
-                errands: &mut self.errands,
+                effects: &mut self.errands,
                 out: &mut out,
             };
             cx.log.open_console(cx.out);
@@ -406,7 +408,7 @@ mod tests {
         /// Answers that were sent to queries.
         fn answers(&self) -> Vec<&[u8]> {
             let answer = |errand| match errand {
-                &Errand::Command(_, Command::RespondWithOutput { ref output, .. }) => Some(&output[..]),
+                &Effect::Command(_, Command::RespondWithOutput { ref output, .. }) => Some(&output[..]),
                 _ => None,
             };
             self.errands.iter().filter_map(answer).collect()
@@ -453,7 +455,7 @@ mod tests {
         bench.fire("a");
         assert_eq!(bench.started(), ["slow a"]);
         bench.now = bench.invoker.deadline().expect("a script runs");
-        bench.with(Invoker::on_tick);
+        bench.with(Handlers::on_tick);
         assert_eq!(bench.started(), ["slow a", "next a"]);
         bench.ends(0, b"");
         bench.ends(1, b"");

@@ -16,7 +16,7 @@ use villein_core::time::Instant;
 
 /// Writer of the events file.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct EventsWriter {
     mark: Mark,
     state: State,
     /// Records that the driver does not have yet.
@@ -39,11 +39,11 @@ enum State {
     Failed(Instant),
 }
 
-impl Keeper {
+impl EventsWriter {
     /// Makes a keeper that keeps nothing until there is a file.
-    pub(super) fn new(seed: [u8; 32]) -> Keeper {
+    pub(super) fn new(seed: [u8; 32]) -> EventsWriter {
         let mark = std::array::from_fn(|at| seed[at]);
-        Keeper {
+        EventsWriter {
             mark,
             state: State::Absent,
             records: Vec::new(),
@@ -132,7 +132,7 @@ impl Keeper {
         self.named.clear();
     }
 
-    /// Replaces the file with the records since [`begin`](Keeper::begin).
+    /// Replaces the file with the records since [`begin`](EventsWriter::begin).
     pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
         if self.records.len() > EVENTS_FILE_BYTES {
             self.on_failed("there are too many", cx);

@@ -19,7 +19,7 @@ use villein_core::time::Duration;
 
 /// A handler with its waiting events.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct HandlerQueue {
     /// Identifies the lane; never reused, even after a reload.
     pub(super) id: u64,
     pub(super) handler: Arc<Handler>,
@@ -49,9 +49,9 @@ struct Queue {
     folded: Vec<(u64, Option<Job>)>,
 }
 
-impl Lane {
-    pub(super) fn new(id: u64, handler: &Handler) -> Lane {
-        Lane {
+impl HandlerQueue {
+    pub(super) fn new(id: u64, handler: &Handler) -> HandlerQueue {
+        HandlerQueue {
             id,
             handler: Arc::new(handler.clone()),
             queue: Queue::default(),
@@ -72,13 +72,13 @@ impl Lane {
 
     /// Gives the lane to `handler`, with its waiting events and running scripts, so that events keep their order. The
     /// counters belong to a command: for another command they begin at zero.
-    pub(super) fn with(self, handler: &Handler) -> Lane {
-        let lane = Lane { handler: Arc::new(handler.clone()), ..self };
+    pub(super) fn with(self, handler: &Handler) -> HandlerQueue {
+        let lane = HandlerQueue { handler: Arc::new(handler.clone()), ..self };
         if lane.handler.command == self.handler.command {
             return lane;
         }
         let counts = HandlerCounts { running: lane.counts.running, ..HandlerCounts::default() };
-        Lane { counts, losses: Throttle::default(), ..lane }
+        HandlerQueue { counts, losses: Throttle::default(), ..lane }
     }
 
     /// Whether one more script of this handler may run.

@@ -4,7 +4,7 @@
 //! release 0.1.0 do not know the file: if one of them has run later events meanwhile, the old ones must not follow those.
 //! Invariant: each event goes on waiting, runs, or is named in the log.
 
-use super::Invoker;
+use super::Handlers;
 use super::queue::Waiting;
 use super::run::Run;
 use crate::config::entry::handler::Handler;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::note::Level;
 
-impl Invoker {
+impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
     /// each handler gets the events that waited for it, before later ones.
     pub(crate) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
@@ -115,7 +115,7 @@ impl Invoker {
             self.next_lane += 1;
             (self.next_lane - 1, Arc::new(before.clone()))
         };
-        let id = cx.owners.new_child(ChildOwner::Handlers);
+        let id = cx.ids.new_child(ChildOwner::Handlers);
         cx.out.adopt(id, process.clone());
         self.runs.insert(id, Run::new(lane, event, Some(process), cx.clock.now));
     }
