@@ -37,6 +37,6 @@ mod text;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;
-pub use compat::paths::*;
-pub use features::cluster::lifecycle::EXIT_MISCONFIGURED;
+pub use compat::*;
+pub use features::cluster::EXIT_MISCONFIGURED;
 pub use recording::replay;

@@ -1,8 +1,10 @@
 //! Notes of the node: they become log lines, counters, and the journal of failures.
 
 use super::Agent;
-use crate::cx::Cx;
+use crate::cx::faults::{Fault, StateFile};
+use crate::features::duties;
 use crate::io::Outbox;
+use crate::limits::STANDSTILL;
 use crate::ops::why::absence;
 use crate::text::escape;
 use std::net::SocketAddr;
@@ -22,12 +24,18 @@ impl Agent {
             Component::Serf => "serf",
         };
         self.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
-        with_cx!(self, out, |cx| {
-            self.doctor.on_note(note, cx);
-            crate::ops::status::local::on_note(note, cx);
-        });
-        if let Some(witness) = &mut self.witness {
-            witness.on_note(note, component, self.clock, &self.log);
+        with_cx!(self, out, |cx| self.doctor.on_note(note, cx));
+        match note {
+            Note::SnapshotFailed { why } => {
+                self.faults.record(Fault::WriteFailed(StateFile::Snapshot, why.clone()), self.clock.now)
+            }
+            Note::Overslept { late } if *late >= STANDSTILL => {
+                self.faults.record(Fault::Stalled(*late), self.clock.now)
+            }
+            _ => {}
+        }
+        if let Some(observer) = &mut self.observer {
+            observer.on_note(note, component, self.clock, &self.log);
         }
         // Changes of the cluster are all logged. Faults of other nodes are limited, because they could go on without
         // end.
@@ -39,28 +47,28 @@ impl Agent {
             {
                 text = format!("{text} in {}", path.display());
             }
-            with_cx!(self, out, |cx| cx.log(note.level(), component, &escape::line(text.as_bytes())));
+            self.log(note.level(), component, &escape::line(text.as_bytes()), out);
         }
         match note {
-            Note::MemberFailed { name, .. } => self.tell_failure(name, out),
+            Note::MemberFailed { name, .. } => self.log_failure(name, out),
             Note::MemberRestarted { name } => {
-                self.overseer.history.add(name, "restarted", self.clock.now);
-                with_cx!(self, out, |cx| self.duties.on_joined(name, cx));
+                self.status.history.on_restarted(name, self.clock.now);
+                self.send(duties::Input::MemberRestarted(name), out);
             }
             _ => {}
         }
     }
 
     /// Says who noticed a failure, and by what. Serf's line about it has no room for that.
-    fn tell_failure(&mut self, name: &Text, out: &mut Outbox) {
+    fn log_failure(&mut self, name: &Text, out: &mut Outbox) {
         with_cx!(self, out, |cx| {
             let member = cx.node.members().find(|member| member.name == *name);
             let Some(member) = member else { return };
             let why = match (cx.stale, cx.node.absence(name)) {
-                (Some((_, doubt)), _) => format!("but {doubt}"),
+                (Some(stale), _) => format!("but {stale}"),
                 (None, Some(absence)) => format!("it {}", absence::describe(absence).1),
                 (None, None) => {
-                    cx.journal.describe(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
+                    self.journal.describe(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
                 }
             };
             let text = format!("{name} has failed: {why}");

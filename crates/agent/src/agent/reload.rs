@@ -1,19 +1,13 @@
-//! Puts into force what the agent is told about itself: its surroundings, and a configuration that was read again.
+//! Applies a configuration that was read again.
 
 use super::Agent;
-use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo};
-use crate::io::{ConfigFile, Outbox, ProcessEnv};
+use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::features::cluster;
+use crate::io::{ConfigFile, Outbox};
 use crate::text::escape;
 use villein_core::note::Level;
 
 impl Agent {
-    /// Takes note of the surroundings of this process, before the agent starts.
-    pub(super) fn settle_in(&mut self, surroundings: ProcessEnv, out: &mut Outbox) {
-        self.config.surroundings = surroundings;
-        with_cx!(self, out, |cx| self.work.restore_results(cx));
-    }
-
     /// Applies the configuration files that were read again after SIGHUP.
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
@@ -29,7 +23,7 @@ impl Agent {
                     let why: Vec<&str> = message.split_whitespace().collect();
                     let text = format!("configuration not read again: {}", why.join(" "));
                     cx.log(Level::Err, "agent", &escape::line(text.as_bytes()));
-                    cx.emit(Effect::Reloaded);
+                    cx.emit(Effect::Transition(Transition::Reloaded));
                 });
             }
         };
@@ -37,7 +31,7 @@ impl Agent {
             self.log.set_level(level);
             self.config.log_level = level;
         }
-        self.counters.key_of_settings = plan.key;
+        self.local.configured_key = plan.key;
         self.config.handlers = plan.handlers;
         self.config.files = plan.files;
         self.config.checks = plan.checks;
@@ -52,19 +46,16 @@ impl Agent {
             for notice in plan.notices.iter().chain(plan.log_level.as_ref().err()) {
                 cx.announce(notice);
             }
-            self.invoker.replace_handlers(&cx.config.handlers, cx);
-            self.follower.reload(cx);
-            self.work.reload(cx);
-            self.duties.reload(cx);
+            self.features.reload(cx);
             if let Some(tags) = plan.configured_tags {
-                self.own_tags.on_reload(tags, cx);
+                self.features.handle(cluster::Input::ConfiguredTags(tags), cx);
             }
             match plan.tags {
                 Ok(Some(change)) => cx.emit(Effect::ChangeTags(ReplyTo::Reload, change)),
-                Ok(None) => cx.emit(Effect::Reloaded),
+                Ok(None) => cx.emit(Effect::Transition(Transition::Reloaded)),
                 Err(why) => {
                     cx.announce(&format!("Failed to update tags: {why}"));
-                    cx.emit(Effect::Reloaded);
+                    cx.emit(Effect::Transition(Transition::Reloaded));
                 }
             }
             for warning in plan.warnings {

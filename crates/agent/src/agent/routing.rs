@@ -1,35 +1,40 @@
-//! Gives the ends of children and file operations, and the news of calls, to the parts that own them.
+//! Gives the outcome of a child, a file operation, a call, a fan-out or a command of the node to whoever started it.
 
 use super::Agent;
-use crate::cx::Cx;
-use crate::cx::ids::{CallOwner, ChildOwner, FileOwner};
+use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::cx::fanout::FanOut;
+use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
+use crate::cx::request::Response;
 use crate::features::duties::LEASE_MARK;
+use crate::features::{cluster, duties, exec, files, handlers, health};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
+use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 
 impl Agent {
-    /// Handles the end of a child. A script has all its output in `output`.
+    /// Handles the exit of a child. A script has all its output in `output`.
     pub(super) fn on_child(
         &mut self,
         id: ChildId,
         status: ChildStatus,
-        [output, errors]: [Printed<'_>; 2],
+        output: &Printed<'_>,
+        errors: &Printed<'_>,
         out: &mut Outbox,
     ) {
-        let Some(owner) = self.owners.children.remove(&id) else { return };
-        with_cx!(self, out, |cx| match owner {
-            ChildOwner::Handlers => self.invoker.on_child((id, &status), output.last, output.total, cx),
-            ChildOwner::Files => self.follower.on_child((id, &status), output.last, cx),
-            ChildOwner::Health => self.work.on_child((id, &status), output.last, cx),
-            ChildOwner::Exec => self.exec.runner.on_ended((id, status), &output, &errors, cx),
-            ChildOwner::Guards => self.duties.supervisor.on_ended((id, &status), &errors, cx),
-            ChildOwner::Lifecycle => self.lifecycle.on_program(id, &output, cx),
-        });
+        let Some(owner) = self.ids.children.remove(&id) else { return };
+        match owner {
+            ChildOwner::Handlers => self.send(handlers::Input::Child(id, &status, output), out),
+            ChildOwner::Files => self.send(files::Input::Child(id, &status, output.last), out),
+            ChildOwner::Health => self.send(health::Input::Child(id, &status, output.last), out),
+            ChildOwner::Exec => self.send(exec::Input::Child { id, status, output, errors }, out),
+            ChildOwner::Guards => self.send(duties::Input::GuardExited(id, &status, errors), out),
+            ChildOwner::Lifecycle => self.send(cluster::Input::Child(id, output), out),
+        }
     }
 
     pub(super) fn on_file(
@@ -39,51 +44,91 @@ impl Agent {
         out: &mut Outbox,
     ) {
         let Some(owner) = FileOwner::of(id) else { return };
-        with_cx!(self, out, |cx| match owner {
-            FileOwner::Files => self.follower.on_file(id, result, cx),
-            FileOwner::Voter => self.duties.on_file(id, &result, cx),
-            FileOwner::Guards => self.duties.supervisor.on_file(id, &result, cx),
-            FileOwner::Http => self.http.on_file(id, &result, cx),
-        });
+        match owner {
+            FileOwner::Files => self.send(files::Input::File(id, result), out),
+            FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
+            FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
+        }
     }
 
-    /// A call of another agent belongs to the part that its first message is for.
     pub(super) fn on_call(&mut self, call: StreamId, news: &CallNews, out: &mut Outbox) {
         let owner = match news {
-            CallNews::Lost(_) => self.owners.calls.remove(&call),
-            CallNews::Heard { body, .. } => {
-                Some(*self.owners.calls.entry(call).or_insert_with(|| match PeerMessage::decode(body) {
-                    Some(PeerMessage::Examine(_) | PeerMessage::PassOn { .. } | PeerMessage::Greet(_)) => {
-                        CallOwner::Doctor
-                    }
-                    Some(PeerMessage::ListLeases | PeerMessage::ListDuties) => CallOwner::Duties,
-                    Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
-                    Some(PeerMessage::Recall { .. }) => CallOwner::Why,
-                    Some(PeerMessage::Report { .. }) => CallOwner::Status,
-                    // It hangs up on all but a command.
-                    _ => CallOwner::Exec,
-                }))
-            }
+            CallNews::Lost(_) => self.ids.calls.remove(&call),
+            CallNews::Heard { body, .. } => Some(*self.ids.calls.entry(call).or_insert_with(|| callee(body))),
         };
         let Some(owner) = owner else { return };
         with_cx!(self, out, |cx| match owner {
-            CallOwner::FanOut => self.surveys.on_call(call, news, cx),
+            CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
+            CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
+            CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
             CallOwner::Doctor => self.doctor.on_call(call, news, cx),
-            CallOwner::Duties => self.duties.on_call(call, news, cx),
-            CallOwner::Exec if call.is_dialed() => self.exec.requests.on_call(call, news, cx),
-            CallOwner::Exec => self.exec.runner.on_call(call, news, cx),
-            CallOwner::Drain if call.is_dialed() => self.heed.barrier.on_call(call, news, cx),
-            CallOwner::Drain => self.heed.responder.on_call(call, news),
-            CallOwner::Status => StatusCollector::on_call(call, news, &self.duties, cx),
-            CallOwner::Why => Why::on_call(call, news, cx),
+            CallOwner::Drain => self.drain.on_call(call, news, cx),
+            CallOwner::Status => StatusCollector::on_call(call, news, view!(self), cx),
+            CallOwner::Why => Why::on_call(call, news, view!(self), cx),
         });
     }
 
-    /// Handles a datagram of another agent.
-    pub(super) fn on_told(&mut self, from: SocketAddr, body: &[u8], out: &mut Outbox) {
-        with_cx!(self, out, |cx| match body.strip_prefix(&LEASE_MARK) {
-            Some(words) => self.duties.on_datagram(from, words, cx),
-            None => self.doctor.on_told(from, body, cx),
+    /// Handles a datagram that another agent has sent to this one, outside of gossip.
+    pub(super) fn on_peer_datagram(&mut self, from: SocketAddr, body: &[u8], out: &mut Outbox) {
+        match body.strip_prefix(&LEASE_MARK) {
+            Some(message) => self.send(duties::Input::Datagram(from, message), out),
+            None => with_cx!(self, out, |cx| self.doctor.on_datagram(from, body, cx)),
+        }
+    }
+
+    pub(super) fn on_fan_out_ended(&mut self, fan_out: &FanOut, out: &mut Outbox) {
+        let FanOut { owner, number, answers, .. } = fan_out;
+        with_cx!(self, out, |cx| match owner {
+            FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
+            FanOutOwner::Status =>
+                self.status.on_answers(*number, answers, &mut self.doctor, view!(self), cx),
+            FanOutOwner::Why => self.why.on_answers(*number, answers, view!(self), cx),
         });
+    }
+
+    pub(super) fn on_reply(&mut self, reply_to: ReplyTo, reply: &Reply, out: &mut Outbox) {
+        if let (Reply::Calling { call }, Some(owner)) = (reply, reply_to.call_owner()) {
+            self.ids.calls.insert(*call, owner);
+        }
+        match reply_to {
+            ReplyTo::Nobody => {}
+            ReplyTo::Client(client, kind) => self.respond(client, Response::Node(kind, reply.clone()), out),
+            ReplyTo::Join(number) => self.send(cluster::Input::JoinReply(number, reply), out),
+            ReplyTo::Absence => self.send(cluster::Input::AbsenceAnnounced, out),
+            ReplyTo::Leave => self.send(cluster::Input::LeaveReply(reply), out),
+            ReplyTo::Reload => with_cx!(self, out, |cx| {
+                if let Reply::Failed(why) = reply {
+                    cx.announce(&format!("Failed to update tags: {why}"));
+                }
+                cx.emit(Effect::Transition(Transition::Reloaded));
+            }),
+            ReplyTo::Health => self.send(health::Input::Published(reply), out),
+            ReplyTo::Script(query, length) => {
+                self.send(handlers::Input::Responded { query: &query, length, reply }, out);
+            }
+            ReplyTo::Exec(client) => self.send(exec::Input::Calling(client, reply), out),
+            ReplyTo::Farewell(want) => self.send(duties::Input::Sealed(want, reply), out),
+            ReplyTo::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
+            ReplyTo::FanOut(number, name) => {
+                with_cx!(self, out, |cx| self.fan_outs.on_calling(number, name, reply, cx));
+            }
+            ReplyTo::Drain(member) => with_cx!(self, out, |cx| self.drain.on_calling(&member, reply, cx)),
+        }
+    }
+}
+
+/// A call of another agent belongs to the part that its first message is for.
+fn callee(first_message: &[u8]) -> CallOwner {
+    match PeerMessage::decode(first_message) {
+        Some(PeerMessage::Examine(_) | PeerMessage::PassOn { .. } | PeerMessage::Greet(_)) => {
+            CallOwner::Doctor
+        }
+        Some(PeerMessage::ListLeases | PeerMessage::ListDuties) => CallOwner::Duties,
+        Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
+        Some(PeerMessage::Recall { .. }) => CallOwner::Why,
+        Some(PeerMessage::Report { .. }) => CallOwner::Status,
+        // It hangs up on everything but a command.
+        _ => CallOwner::Exec,
     }
 }

@@ -3,6 +3,7 @@
 //! The flags of the command line and what the host found out (addresses, host name) are combined here; the code
 //! that uses [`Config`] asks for nothing else. The defaults of the protocol are those of the core.
 
+mod compat;
 pub mod decode;
 pub(crate) mod entry;
 pub mod kept;
@@ -17,10 +18,11 @@ pub mod table;
 use self::entry::exec::Allowed;
 use self::entry::handler::Handler;
 pub use self::recorded::{HostFacts, RecordedConfig};
+#[doc(hidden)] // Their names up to release 0.3.0.
+pub use self::recorded::{HostFacts as Found, RecordedConfig as Recipe};
 #[doc(hidden)] // Its name in release 0.1.0.
 pub use self::table as file;
 pub use self::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, ServiceSpec, Setting};
-pub use crate::compat::names::config::*;
 use crate::io::{ProcessEnv, Sink};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};

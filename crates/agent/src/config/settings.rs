@@ -5,7 +5,7 @@
 //! empty text, an empty list and a duration of zero mean the same as no value.
 
 #[doc(hidden)] // Their paths in release 0.1.0.
-pub use crate::compat::adapters::{kept_keys, kept_tags};
+pub use super::compat::{kept_keys, kept_tags};
 
 use super::decode::{Problem, decode};
 use super::lint::suspicious::odd;

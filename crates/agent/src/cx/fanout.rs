@@ -1,151 +1,159 @@
-//! Surveys: one question to several agents, each in a call of its own, and all answers together.
+//! Fan-outs: a question to several agents, each in a call of its own, with all answers delivered together.
 //!
-//! The part that asks chooses the members and reads the answers. Invariant: a survey ends once, after [`SURVEY_TIME`] at the
-//! latest, and has no call open then.
+//! The owner chooses the members, keeps its own state under the number of the fan-out, and decodes the answers.
+//! Invariant: a fan-out ends once, after [`SURVEY_TIME`] at the latest, and has no call open then.
 
-use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId};
-use crate::features::duties::Listing;
+use super::Cx;
+use super::effect::{Effect, ReplyTo};
+use super::ids::FanOutOwner;
 use crate::limits::{SURVEY_CALLS, SURVEY_TIME, SURVEYS};
 use crate::model::peer::PeerMessage;
-use crate::ops::status::Viewer;
-use crate::ops::why::Question;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::fmt;
 use villein_core::command::{Command, Reply};
+use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
-/// Purpose of a survey, with what its part needs to make a result of the answers.
-#[derive(Debug)]
-pub(crate) enum Topic {
-    Why(RequestId, Question),
-    Duties(RequestId, Listing),
-    /// The reports of all hosts, which were asked at this time of day.
-    Status(i64, Listing),
-    Member(Viewer, Question),
+/// The answer of each member by its name. Members that were never called have no entry.
+pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;
+
+/// Why a member has not answered.
+#[derive(Clone, Debug)]
+pub(crate) enum NoAnswer {
+    /// This agent had no room for the call.
+    Busy,
+    /// The fan-out ended first.
+    TimedOut,
+    /// The call has failed.
+    Lost(ExchangeError),
+    /// The answer is not one that this release understands.
+    Unknown,
 }
 
-/// Answer of each member by its name, or why there is none.
-pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, String>>;
+impl fmt::Display for NoAnswer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NoAnswer::Busy => f.write_str("this agent has too many calls open"),
+            NoAnswer::TimedOut => f.write_str("it does not answer"),
+            NoAnswer::Lost(why) => write!(f, "it does not answer: {why}"),
+            NoAnswer::Unknown => f.write_str("its answer is none that this release knows"),
+        }
+    }
+}
 
-/// One survey.
+/// One fan-out.
 #[derive(Debug)]
 pub(crate) struct FanOut {
-    pub(crate) topic: Topic,
+    pub(crate) owner: FanOutOwner,
+    pub(crate) number: u64,
     pub(crate) answers: Answers,
     until: Instant,
-    /// Members that are not called yet, the next one last.
+    /// Members that have not been called yet, the next one last.
     waiting: Vec<(Text, Command)>,
     calls: BTreeMap<StreamId, Text>,
-    /// Calls that were begun and have not ended, also those that have no number yet.
+    /// Calls in progress, including those that have no stream yet.
     open: usize,
 }
 
-impl FanOut {
-    /// Begins to ask each of these members its question, in their order.
-    pub(crate) fn begin<'a>(
-        topic: Topic,
-        asked: impl IntoIterator<Item = (Member, PeerMessage<'a>)>,
-        cx: &mut Cx<'_>,
-    ) {
+impl Cx<'_> {
+    /// Asks each of these members its question, in their order. Returns the number with which the answers come back.
+    pub(crate) fn fan_out<'a>(
+        &mut self,
+        owner: FanOutOwner,
+        questions: impl IntoIterator<Item = (Member, PeerMessage<'a>)>,
+    ) -> u64 {
         let call = |(member, question): (Member, PeerMessage<'_>)| {
-            let to = SocketAddr::new(member.addr.ip(), member.port);
-            (member.name, Command::Call { to, body: question.encode() })
+            let call = Command::Call { to: member.socket_addr(), body: question.encode() };
+            (member.name, call)
         };
-        let mut waiting: Vec<(Text, Command)> = asked.into_iter().map(call).collect();
+        let mut waiting: Vec<(Text, Command)> = questions.into_iter().map(call).collect();
         waiting.reverse();
-        let (answers, until) = (Answers::new(), cx.clock.now + SURVEY_TIME);
-        cx.emit(Effect::Survey(Box::new(FanOut {
-            topic,
-            answers,
-            until,
+        let number = self.ids.new_fan_out();
+        self.emit(Effect::FanOut(Box::new(FanOut {
+            owner,
+            number,
+            answers: Answers::new(),
+            until: self.clock.now + SURVEY_TIME,
             waiting,
             calls: BTreeMap::new(),
             open: 0,
         })));
+        number
     }
 }
 
-/// Surveys that are under way, the oldest first.
+/// Fan-outs in progress by their numbers, so the oldest comes first.
 #[derive(Debug, Default)]
-pub(crate) struct FanOuts {
-    next: u64,
-    all: BTreeMap<u64, FanOut>,
-}
+pub(crate) struct FanOuts(BTreeMap<u64, FanOut>);
 
 impl FanOuts {
-    pub(crate) fn add(&mut self, survey: FanOut, cx: &mut Cx<'_>) {
-        self.all.insert(self.next, survey);
-        self.next += 1;
-        if let Some((_, oldest)) = (self.all.len() > SURVEYS).then(|| self.all.pop_first()).flatten() {
+    pub(crate) fn add(&mut self, fan_out: FanOut, cx: &mut Cx<'_>) {
+        self.0.insert(fan_out.number, fan_out);
+        if let Some((_, oldest)) = (self.0.len() > SURVEYS).then(|| self.0.pop_first()).flatten() {
             end(oldest, cx);
         }
-        self.on_tick(cx);
+        self.advance(cx);
     }
 
-    /// Handles the reply to a call that was begun.
+    /// Handles the node's reply to the command that opens a call.
     pub(crate) fn on_calling(&mut self, number: u64, name: Text, reply: &Reply, cx: &mut Cx<'_>) {
-        match (self.all.get_mut(&number), reply) {
-            (Some(survey), Reply::Calling { call }) => drop(survey.calls.insert(*call, name)),
-            (Some(survey), _) => {
-                survey.open -= 1;
-                survey.answers.insert(name, Err("this agent has too many calls open".to_owned()));
-                self.on_tick(cx);
+        match (self.0.get_mut(&number), reply) {
+            (Some(fan_out), Reply::Calling { call }) => drop(fan_out.calls.insert(*call, name)),
+            (Some(fan_out), _) => {
+                fan_out.open -= 1;
+                fan_out.answers.insert(name, Err(NoAnswer::Busy));
+                self.advance(cx);
             }
-            (None, Reply::Calling { call }) => cx.command(ReplyTo::Nobody, Command::HangUp(*call)),
+            (None, Reply::Calling { call }) => cx.hang_up(*call),
             (None, _) => {}
         }
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
-        let asked = self.all.values_mut().find_map(|survey| Some((survey.calls.remove(&call)?, survey)));
-        let Some((name, survey)) = asked else { return };
+        let owner = self.0.values_mut().find_map(|fan_out| Some((fan_out.calls.remove(&call)?, fan_out)));
+        let Some((name, fan_out)) = owner else { return };
         let answer = match news {
             CallNews::Heard { body, .. } => {
-                cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                cx.hang_up(call);
                 Ok(body.clone())
             }
-            CallNews::Lost(why) => Err(format!("{NO_ANSWER}: {why}")),
+            CallNews::Lost(why) => Err(NoAnswer::Lost(why.clone())),
         };
-        survey.answers.insert(name, answer);
-        survey.open -= 1;
-        self.on_tick(cx);
+        fan_out.answers.insert(name, answer);
+        fan_out.open -= 1;
+        self.advance(cx);
     }
 
-    /// Begins the calls for which there is room, and ends the surveys that are complete or late.
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    /// Ends the fan-outs that are complete or late, and opens the calls for which there is room.
+    pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_over =
-            |_: &u64, survey: &mut FanOut| survey.until <= now || survey.open + survey.waiting.len() == 0;
-        for (_, survey) in self.all.extract_if(.., is_over) {
-            end(survey, cx);
+            |_: &u64, fan_out: &mut FanOut| fan_out.until <= now || fan_out.open + fan_out.waiting.len() == 0;
+        for (_, fan_out) in self.0.extract_if(.., is_over) {
+            end(fan_out, cx);
         }
-        for (number, survey) in &mut self.all {
-            while survey.open < SURVEY_CALLS
-                && let Some((name, call)) = survey.waiting.pop()
+        for (number, fan_out) in &mut self.0 {
+            while fan_out.open < SURVEY_CALLS
+                && let Some((name, call)) = fan_out.waiting.pop()
             {
-                survey.open += 1;
+                fan_out.open += 1;
                 cx.command(ReplyTo::FanOut(*number, name), call);
             }
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.all.values().next().map(|oldest| oldest.until)
+        self.0.values().next().map(|oldest| oldest.until)
     }
 }
 
-/// Reason why a member that was called has no answer.
-pub(crate) const NO_ANSWER: &str = "it does not answer";
-
-/// Ends a survey. Members that were never called have no entry among the answers.
-fn end(mut survey: FanOut, cx: &mut Cx<'_>) {
-    for (call, name) in std::mem::take(&mut survey.calls) {
-        cx.command(ReplyTo::Nobody, Command::HangUp(call));
-        survey.answers.insert(name, Err(NO_ANSWER.to_owned()));
+fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
+    for (call, name) in std::mem::take(&mut fan_out.calls) {
+        cx.hang_up(call);
+        fan_out.answers.insert(name, Err(NoAnswer::TimedOut));
     }
-    cx.emit(Effect::Surveyed(Box::new(survey)));
+    cx.emit(Effect::FanOutEnded(Box::new(fan_out)));
 }

@@ -39,10 +39,19 @@ pub(crate) enum CallOwner {
     Why,
 }
 
+/// Part that asks several agents at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FanOutOwner {
+    Duties,
+    Status,
+    Why,
+}
+
 /// Numbers that were given out, and their owners.
 #[derive(Debug, Default)]
 pub(crate) struct Ids {
     next_child: u64,
+    next_fan_out: u64,
     next_file: BTreeMap<FileOwner, u64>,
     pub(crate) children: BTreeMap<ChildId, ChildOwner>,
     pub(crate) calls: BTreeMap<StreamId, CallOwner>,
@@ -55,6 +64,11 @@ impl Ids {
         self.next_child += 1;
         self.children.insert(id, owner);
         id
+    }
+
+    pub(crate) fn new_fan_out(&mut self) -> u64 {
+        self.next_fan_out += 1;
+        self.next_fan_out
     }
 
     /// A number for the next operation on a file.

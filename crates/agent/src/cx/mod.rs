@@ -1,17 +1,21 @@
-//! Context that every part of an agent works with: the clock, the node (read-only), the log, and two ways to act.
+//! The context in which features, operations and client protocols run: the clock, the settings, the node (read-only), the
+//! log, and two ways to act.
 //!
-//! A part never calls another part. It leaves an [`Effect`], and the agent carries out all errands in order before the
-//! next input. So each part borrows only itself, and the effects have one order.
+//! [`Effect`]s stay inside the process; actions go to the [`Outbox`]. No part calls another one, so each borrows only
+//! itself, and the effects have one order.
 
 pub(crate) mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;
 pub(crate) mod fanout;
-mod faults;
+pub(crate) mod faults;
 pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;
+pub(crate) mod request;
 pub(crate) mod telemetry;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod throttle;
 
 use self::counters::Counters;
@@ -21,11 +25,15 @@ use self::log::Log;
 use self::member_cache::MemberCache;
 use self::telemetry::Telemetry;
 use crate::config::{Config, LogFormat};
+use crate::cx::faults::Faults;
+use crate::cx::request::{RequestId, Response};
 use crate::io::conn::is_on_socket;
 use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
-use crate::ops::why::journal::Journal;
+use crate::model::peer::PeerMessage;
+use villein_core::io::StreamId;
+
 use crate::text::escape;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -38,12 +46,12 @@ pub(crate) struct Cx<'a> {
     pub(crate) clock: Clock,
     pub(crate) config: &'a Config,
     pub(crate) node: &'a Node,
-    /// Reason why this agent cannot know its members.
+    /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
-    /// Observations of this agent about failures.
-    pub(crate) journal: &'a Journal,
+
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
+    pub(crate) faults: &'a mut Faults,
     pub(crate) ids: &'a mut Ids,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,
@@ -97,8 +105,22 @@ impl Cx<'_> {
         }
     }
 
-    pub(crate) fn emit(&mut self, errand: Effect) {
-        self.effects.push_back(errand);
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.effects.push_back(effect);
+    }
+
+    /// Sends a response to a client.
+    pub(crate) fn respond(&mut self, client: RequestId, response: Response) {
+        self.emit(Effect::Respond(client, response));
+    }
+
+    /// Sends a message to another agent, in a call that is open.
+    pub(crate) fn send(&mut self, call: StreamId, message: &PeerMessage<'_>) {
+        self.command(ReplyTo::Nobody, Command::Say { call, body: message.encode() });
+    }
+
+    pub(crate) fn hang_up(&mut self, call: StreamId) {
+        self.command(ReplyTo::Nobody, Command::HangUp(call));
     }
 
     /// Sends a command to the node.
@@ -106,7 +128,7 @@ impl Cx<'_> {
         self.emit(Effect::Command(waiter, command));
     }
 
-    /// Sends a command to the node before all waiting errands, because the decision for it depends on the node's
+    /// Sends a command to the node before all queued effects, because the decision for it depends on the node's
     /// present state.
     pub(crate) fn command_now(&mut self, waiter: ReplyTo, command: Command) {
         self.effects.push_front(Effect::Command(waiter, command));

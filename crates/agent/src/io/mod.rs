@@ -17,9 +17,10 @@ pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::outbox::Outbox;
 pub use self::probe::{PROBE_ANSWER, Probe};
+#[doc(hidden)] // Its name in release 0.3.0.
+pub use self::process_env::ProcessEnv as Surroundings;
 pub use self::process_env::{ProcessEnv, Service, ServiceState};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
-pub use crate::compat::names::io::*;
 
 use serde::{Deserialize, Serialize, Serializer};
 use std::borrow::Cow;

@@ -1,16 +1,67 @@
 //! How well this agent is connected to its cluster, and so whether its member list can be trusted.
 
+use std::fmt;
+use villein_core::exchange_error::ExchangeError;
 use villein_core::note::Level;
 
-/// Reason why an agent cannot know its members, with the level at which the log tells it.
-pub(crate) type StaleReason = (Level, &'static str);
+/// Why the member list of this agent may be wrong or incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StaleReason {
+    /// There are members to find, and none was found yet.
+    NotJoined,
+    /// No other member is heard.
+    Partitioned,
+    /// Less than half of the members are heard.
+    Minority,
+    /// The host refuses all outgoing packets.
+    CannotSend,
+    /// Members from the snapshot have neither answered nor failed yet.
+    AwaitingMembers,
+    /// A partition has just ended, and the members are still finding each other.
+    Rejoining,
+}
 
-/// Change of this agent's contact with its cluster, for handlers.
+impl StaleReason {
+    /// Whether something is wrong, as opposed to a state that passes by itself.
+    pub(crate) fn is_fault(self) -> bool {
+        matches!(self, StaleReason::Partitioned | StaleReason::Minority | StaleReason::CannotSend)
+    }
+
+    /// Level at which it is logged.
+    pub(crate) fn level(self) -> Level {
+        if self.is_fault() { Level::Warn } else { Level::Info }
+    }
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            StaleReason::NotJoined => "this agent has not reached its cluster yet",
+            StaleReason::Partitioned => {
+                "this agent seems to be cut off: all other members fell silent at once"
+            }
+            StaleReason::Minority => {
+                "this agent seems to be cut off from most members: less than half of them answer"
+            }
+            StaleReason::CannotSend => "this agent cannot send anything, so others may seem to have failed",
+            StaleReason::AwaitingMembers => {
+                "members that were there before the restart have not answered yet"
+            }
+            StaleReason::Rejoining => "this agent was cut off, and finds its cluster again",
+        }
+    }
+}
+
+impl fmt::Display for StaleReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}
+
+/// Change of this agent's contact with its cluster, as an event for handlers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contact {
     /// The agent hears no other member, or only a minority.
     Partitioned,
-    /// The agent knows its cluster again.
+    /// The agent's member list can be trusted again.
     Reconnected,
 }
 
@@ -26,10 +77,25 @@ impl Contact {
     }
 }
 
-/// Contact of this agent with its cluster.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Readiness {
-    /// Whether it has tried to join, successful or not.
-    pub(crate) is_ready: bool,
-    pub(crate) stale: Option<StaleReason>,
+/// Why a connection to another agent could not be made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectFailure {
+    Refused,
+    NoRoute,
+    /// A timeout, or any other error.
+    Other,
+}
+
+impl ConnectFailure {
+    /// `None` if the connection was made. Drivers report an error of the operating system as its `strerror` text.
+    pub(crate) fn of(error: &ExchangeError) -> Option<ConnectFailure> {
+        match error {
+            ExchangeError::Connect(errno) if errno.ends_with("refused") => Some(ConnectFailure::Refused),
+            ExchangeError::Connect(errno) if errno.ends_with("network is unreachable") => {
+                Some(ConnectFailure::NoRoute)
+            }
+            ExchangeError::Connect(_) | ExchangeError::ConnectTimedOut => Some(ConnectFailure::Other),
+            _ => None,
+        }
+    }
 }

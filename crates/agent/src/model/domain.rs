@@ -2,11 +2,13 @@
 //!
 //! Invariant: two labels of any length fit before it, so every name of a member or a tag is a valid one.
 
-use crate::features::dns::message::LABEL;
 use std::fmt;
 
 /// Longest domain: a name has 253 characters at most (RFC 1035), and two labels with their dots take 128 of them.
 const LONGEST: usize = 125;
+
+/// Longest label of a DNS name.
+pub(crate) const LABEL: usize = 63;
 
 /// A domain, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]

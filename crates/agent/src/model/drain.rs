@@ -5,6 +5,9 @@ use std::fmt;
 
 const DAY: i64 = 24 * 3600;
 
+/// The word with which the text of a drain begins.
+pub(crate) const DRAINED: &str = "drained";
+
 /// A drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Drain {
@@ -14,7 +17,7 @@ pub(crate) struct Drain {
 
 impl fmt::Display for Drain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(until) = self.until else { return f.write_str("drained") };
+        let Some(until) = self.until else { return f.write_str(DRAINED) };
         let ((year, month, day), second) = (civil_date(until.div_euclid(DAY)), until.rem_euclid(DAY));
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
         write!(f, "drained until {year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
@@ -22,10 +25,14 @@ impl fmt::Display for Drain {
 }
 
 impl Drain {
+    pub(crate) fn has_expired(self, unix_seconds: i64) -> bool {
+        self.until.is_some_and(|until| until <= unix_seconds)
+    }
+
     /// Reads the first reason of a tag. `None` if it is no drain.
     pub(crate) fn read(text: &str) -> Option<Drain> {
         let first = text.split("; ").next()?;
-        if first == "drained" {
+        if first == DRAINED {
             return Some(Drain { until: None });
         }
         let (date, time) = first.strip_prefix("drained until ")?.strip_suffix(" UTC")?.split_once(' ')?;

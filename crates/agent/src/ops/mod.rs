@@ -6,3 +6,16 @@ pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod status;
 pub(crate) mod why;
+
+use self::status::LocalState;
+use self::why::journal::Journal;
+use crate::features::Features;
+
+/// Read-only state of the agent, for those who describe it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct View<'a> {
+    pub(crate) features: &'a Features,
+    /// What this agent has observed about failures of members.
+    pub(crate) journal: &'a Journal,
+    pub(crate) local: &'a LocalState,
+}

@@ -60,7 +60,7 @@ fn group(tag: &str, text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::files::tests::host;
+    use crate::render::tests::host;
 
     #[test]
     fn tags_make_groups() {

@@ -208,7 +208,7 @@ fn entries_in(parts: [&[u8]; 2], members: &[Host], domain: Option<&str>) -> Entr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::files::tests::host;
+    use crate::render::tests::host;
     use proptest::prelude::*;
 
     const OLD: &str = "127.0.0.1 localhost\n127.0.1.1 web9.lan web9 # this host\n";

@@ -97,3 +97,23 @@ pub(super) fn json(value: &serde_json::Value) -> Vec<u8> {
     bytes.push(b'\n');
     bytes
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::Host;
+    use std::net::IpAddr;
+
+    /// A live member, as formats get it.
+    pub(crate) fn host(name: &str, ip: &str, tags: &[(&str, &str)]) -> Host {
+        let mut host = Host::default();
+        host.member.name = name.into();
+        host.member.addr = match ip.parse().expect("it is an address") {
+            IpAddr::V4(ip) => ip.octets().to_vec(),
+            IpAddr::V6(ip) => ip.octets().to_vec(),
+        };
+        host.member.port = 7946;
+        host.member.status = "alive".into();
+        host.member.tags = tags.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        host
+    }
+}

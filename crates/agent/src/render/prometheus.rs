@@ -61,7 +61,7 @@ fn label(tag: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::files::tests::host;
+    use crate::render::tests::host;
 
     #[test]
     fn a_member_is_a_group() {

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use villein_agent::internal::ops::status;
+use villein_agent::internal::ops::status::title;
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::Clock;
@@ -76,7 +77,7 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
         return status.lists.iter().fold(text, |text, list| text + &block(list, status, terminal));
     }
     // The changes of a day are for the page, and for the view of a member.
-    let lists = status.lists.iter().filter(|list| list.title != "Changes");
+    let lists = status.lists.iter().filter(|list| list.title != title::CHANGES);
     lists
         .enumerate()
         .fold(text, |text, (number, list)| text + if number == 0 { "\n" } else { "" } + &line(list, status))
@@ -84,7 +85,7 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
 
 /// A list in one line.
 fn line(list: &StatusList, status: &Status) -> String {
-    let comma = if list.title == "Out of service" { "," } else { "" };
+    let comma = if list.title == title::OUT_OF_SERVICE { "," } else { "" };
     let items =
         list.items.iter().map(|item| format!("{}{}{comma} {}", time(item, status), item.name, item.text));
     escape::line(format!("{}: {}", list.title, items.collect::<Vec<_>>().join("; ")).as_bytes()).into_owned()

@@ -5,11 +5,14 @@
 
 use crate::api::rpc::stats;
 use crate::cx::Cx;
-use crate::features::duties::HELD;
+use crate::features::duties::{Cause, LeaseState};
+use crate::features::handlers::HandlerCounts;
 use crate::model::problem::kind;
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::ops::View;
 use crate::ops::status::local;
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
@@ -47,7 +50,7 @@ impl Page {
 }
 
 /// Writes all metrics.
-pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
+pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     let mut page = Page { text: String::new(), is_open };
     let stats = cx.node.stats();
     let alive = stats.members.saturating_sub(stats.failed + stats.left);
@@ -97,19 +100,18 @@ pub(super) fn text(is_open: bool, cx: &Cx<'_>) -> Vec<u8> {
         dropped.into_iter().map(|(what, count)| (format!("what={what}"), count as f64)).collect();
     let dropped: Vec<(&str, f64)> = dropped.iter().map(|(what, count)| (what.as_str(), *count)).collect();
     page.put("dropped", "counter", "What came and was refused, or could not be sent.", &dropped);
-    of_handlers(&mut page, cx);
-    of_faults(&mut page, cx);
-    of_duties(&mut page, cx);
+    of_handlers(&mut page, view);
+    of_faults(&mut page, view, cx);
+    of_duties(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
     }
     page.text.into_bytes()
 }
 
-fn of_handlers(page: &mut Page, cx: &Cx<'_>) {
-    let handlers = &cx.counters.handlers;
-    let sum =
-        |of: fn(&crate::cx::counters::HandlerCounts) -> u64| handlers.iter().map(of).sum::<u64>() as f64;
+fn of_handlers(page: &mut Page, view: View<'_>) {
+    let handlers = view.features.handlers.report().counts();
+    let sum = |of: fn(&HandlerCounts) -> u64| handlers.iter().map(of).sum::<u64>() as f64;
     page.put(
         "handler_runs",
         "counter",
@@ -125,8 +127,8 @@ fn of_handlers(page: &mut Page, cx: &Cx<'_>) {
 }
 
 /// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
-fn of_faults(page: &mut Page, cx: &Cx<'_>) {
-    let findings = local::problems(cx);
+fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
+    let findings = local::problems(view, cx);
     let labels = kind::COUNTED.map(|kind| {
         (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
     });
@@ -167,26 +169,29 @@ fn of_faults(page: &mut Page, cx: &Cx<'_>) {
 }
 
 /// Writes which duties and locks this host holds.
-fn of_duties(page: &mut Page, cx: &Cx<'_>) {
+fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     if cx.config.lease_voters.is_empty() {
         return;
     }
     // A duty that this host cannot do is not absent, so that an alarm sees when nobody has it.
-    let mut duties = stats::duties(cx);
-    for name in cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()) {
-        duties.entry(name.to_string()).or_default();
-    }
+    let report = view.features.duties.report();
+    let (leases, blocked) = (report.leases(), report.blocked());
+    let configured: BTreeSet<&Text> = cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()).collect();
+    let names = leases.keys().chain(blocked.keys().copied()).chain(configured.iter().copied());
+    // Names that differ only in invalid UTF-8 share a label.
+    let duties: BTreeMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
     let label = |name: &String| {
         format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
     };
     let labels: Vec<String> = duties.keys().map(label).collect();
     let (mut held, mut stuck, mut offered) = (Vec::new(), Vec::new(), Vec::new());
-    for (label, (name, state)) in labels.iter().zip(&duties) {
-        held.push((label.as_str(), f64::from(state.starts_with(HELD))));
-        if cx.config.duties.iter().any(|spec| spec.name.as_ref().is_some_and(|own| *own == **name)) {
+    for (label, &name) in labels.iter().zip(duties.values()) {
+        held.push((label.as_str(), f64::from(matches!(leases.get(name), Some(LeaseState::Held(_))))));
+        if configured.contains(name) {
             offered.push((label.as_str(), 1.0));
         }
-        stuck.push((label.as_str(), f64::from(cx.counters.stuck.contains(name))));
+        let is_stuck = blocked.get(name).is_some_and(|blocked| blocked.cause == Cause::Stuck);
+        stuck.push((label.as_str(), f64::from(is_stuck)));
     }
     page.put(
         "duty_held",

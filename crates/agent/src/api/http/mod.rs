@@ -22,12 +22,12 @@ use self::routes::Next;
 use self::session::{Doing, Session};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
+use crate::cx::request::{RequestId, RequestKind, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
 };
-use crate::model::contact::Readiness;
-use crate::ops::status::{self, StatusErrand, Viewer};
+use crate::ops::{View, status};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,8 +35,6 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::request::StatusOf;
-use villein_rpc::response::Status;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
@@ -51,7 +49,7 @@ pub(crate) struct Http {
 
 impl Http {
     /// Handles an event of a connection.
-    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, standing: Readiness, cx: &mut Cx<'_>) {
+    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, view: View<'_>, cx: &mut Cx<'_>) {
         if let ConnEvent::Accepted { from } = event {
             return self.accept(conn, from, cx);
         }
@@ -84,7 +82,7 @@ impl Http {
             | ConnEvent::Identified { .. }
             | ConnEvent::Connected => return,
         }
-        self.run(conn, standing, cx);
+        self.run(conn, view, cx);
     }
 
     fn accept(&mut self, conn: u64, from: SocketAddr, cx: &mut Cx<'_>) {
@@ -107,7 +105,7 @@ impl Http {
     }
 
     /// Handles the waiting requests, until one has to wait or none is whole.
-    fn run(&mut self, conn: u64, standing: Readiness, cx: &mut Cx<'_>) {
+    fn run(&mut self, conn: u64, view: View<'_>, cx: &mut Cx<'_>) {
         while let Some(session) = self.sessions.get_mut(&conn)
             && session.is_free()
         {
@@ -141,13 +139,14 @@ impl Http {
                 session.wrong_tokens += 1;
                 session.is_last |= session.wrong_tokens >= WRONG_TOKENS;
             }
-            let next = routes::next(&request, &body, (session.peer, standing), cx);
+            let next = routes::next(&request, &body, session.peer, view, cx);
             self.begin(conn, &request, next, cx);
         }
     }
 
     fn begin(&mut self, conn: u64, request: &Request, next: Next, cx: &mut Cx<'_>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let id = RequestId { conn: Conn::Http(conn), seq: 0 };
         match next {
             Next::Answer(answer) => self.answer(conn, &answer, request.method != Method::Head, cx),
             Next::Events { for_browser, since } => {
@@ -162,17 +161,17 @@ impl Http {
                     self.close(conn, cx);
                 }
             }
-            Next::Status(node) => {
+            Next::Forward { body, may_change } => {
                 session.doing = Doing::Looking { has_body: request.method != Method::Head };
-                cx.emit(Effect::Status(StatusErrand::of(Viewer::Http(conn), StatusOf { node, gone: false })));
+                cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
             }
             Next::Fire(command) => {
                 session.doing = Doing::Firing;
-                cx.command(ReplyTo::Http(conn), command);
+                cx.command(ReplyTo::Client(id, RequestKind::Event), command);
             }
             Next::Ask(asking, params) => {
                 session.doing = Doing::Asking(asking);
-                cx.command(ReplyTo::Http(conn), Command::Query(params));
+                cx.command(ReplyTo::Client(id, RequestKind::Query), Command::Query(params));
             }
         }
     }
@@ -241,27 +240,24 @@ impl Http {
         }
     }
 
-    /// Answers a client that has asked for the status.
-    pub(crate) fn on_status(
-        &mut self,
-        conn: u64,
-        status: Result<&Status, &String>,
-        standing: Readiness,
-        cx: &mut Cx<'_>,
-    ) {
-        let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) else {
-            return;
+    /// Sends a client the response to the request that it waits for.
+    pub(crate) fn respond(&mut self, conn: u64, response: Outcome, view: View<'_>, cx: &mut Cx<'_>) {
+        let response = match response {
+            Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
+            Outcome::Status(status) => Response::new(JSON, status::json(&status).into_bytes()),
+            Outcome::Body(villein_rpc::Reply::Stats(stats)) => routes::info(stats),
+            // The only error is a name that no member has.
+            Outcome::Done(Err(why)) => refuse(404, &why),
+            other => unreachable!("no route makes a request with the response {other:?}"),
         };
-        let answer = status.map_or_else(
-            |why| refuse(404, why),
-            |status| Response::new(JSON, status::json(status).into_bytes()),
-        );
-        self.answer(conn, &answer, *has_body, cx);
-        self.run(conn, standing, cx);
+        if let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) {
+            self.answer(conn, &response, *has_body, cx);
+            self.run(conn, view, cx);
+        }
     }
 
     /// Handles the node's reply to the command of a client.
-    pub(crate) fn on_reply(&mut self, conn: u64, reply: &Reply, standing: Readiness, cx: &mut Cx<'_>) {
+    fn on_reply(&mut self, conn: u64, reply: &Reply, view: View<'_>, cx: &mut Cx<'_>) {
         match reply {
             Reply::Failed(why) => self.answer(conn, &refuse(400, &why.to_string()), true, cx),
             Reply::QueryStarted { key } => {
@@ -276,11 +272,11 @@ impl Http {
             }
             _ => self.answer(conn, &Response::new(JSON, b"{}\n".to_vec()), true, cx),
         }
-        self.run(conn, standing, cx);
+        self.run(conn, view, cx);
     }
 
     /// Sends an event to all streams, and answers to the client that asked.
-    pub(crate) fn on_event(&mut self, event: &Event, standing: Readiness, cx: &mut Cx<'_>) {
+    pub(crate) fn on_event(&mut self, event: &Event, view: View<'_>, cx: &mut Cx<'_>) {
         let (Event::QueryAck { key, .. }
         | Event::QueryResponse { key, .. }
         | Event::QueryFailed { key, .. }
@@ -298,7 +294,7 @@ impl Http {
             if self.sessions.get_mut(&conn).is_some_and(|session| session.end_stream(cx)) {
                 return self.close(conn, cx);
             }
-            self.run(conn, standing, cx);
+            self.run(conn, view, cx);
         }
     }
 

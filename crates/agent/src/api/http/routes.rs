@@ -6,12 +6,11 @@ use super::request::{Method, Request};
 use super::response::{JSON, Response, refuse};
 use super::{access, metrics};
 use crate::api::access::Need;
-use crate::api::rpc::stats;
 use crate::cx::Cx;
-use crate::model::contact::Readiness;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::model::service::instance::{self, state};
+use crate::ops::View;
 use crate::render::selector::Choice;
 use crate::render::{Form, OWN_PORT};
 use crate::text::gojson::Object;
@@ -20,7 +19,8 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
-use villein_rpc::request::MemberFilter;
+use villein_rpc::request::{MemberFilter, StatusOf};
+use villein_rpc::response::Stats;
 
 /// The page for people.
 const PAGE: &[u8] = include_bytes!("page.html");
@@ -34,8 +34,11 @@ pub(super) enum Next {
         for_browser: bool,
         since: Option<String>,
     },
-    /// Find out the status of this member, or of the cluster if the name is empty.
-    Status(Text),
+    /// Hand this request to the agent, as an RPC client would.
+    Forward {
+        body: villein_rpc::Request,
+        may_change: bool,
+    },
     /// Give the node this command, and answer when it is done.
     Fire(Command),
     /// Send this query, and stream the answers.
@@ -71,7 +74,8 @@ fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
 pub(super) fn next(
     request: &Request,
     body: &[u8],
-    (peer, standing): (SocketAddr, Readiness),
+    peer: SocketAddr,
+    view: View<'_>,
     cx: &mut Cx<'_>,
 ) -> Next {
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
@@ -92,14 +96,18 @@ pub(super) fn next(
     {
         return Next::Answer(refuse(400, &why));
     }
+    let forward = |body| Next::Forward {
+        body,
+        may_change: access::check(request, peer, Need::Change, cx.config).is_ok(),
+    };
     let result = match path[..] {
         [""] => Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.to_vec()) }),
-        ["livez"] => Ok(health(true, "the agent runs", standing)),
-        ["readyz"] if standing.is_ready => Ok(health(true, "ready", standing)),
-        ["readyz"] => Ok(health(false, "the first attempt to join is under way", standing)),
+        ["livez"] => Ok(health(true, "the agent runs", cx)),
+        ["readyz"] if view.features.cluster.report().is_ready => Ok(health(true, "ready", cx)),
+        ["readyz"] => Ok(health(false, "the first attempt to join is under way", cx)),
         ["metrics"] => {
             let is_open = request.accept.contains("application/openmetrics-text");
-            Ok(Response::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, cx)))
+            Ok(Response::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, view, cx)))
         }
         ["v1", "members"] => {
             let node = cx.node;
@@ -110,17 +118,15 @@ pub(super) fn next(
             Some(node) if node.is_empty() => {
                 Err("node is empty; leave it out for the whole cluster".to_owned())
             }
-            node => return Next::Status(node.cloned().unwrap_or_default()),
+            node => {
+                let node = node.cloned().unwrap_or_default();
+                return forward(villein_rpc::Request::Status(StatusOf { node, gone: false }));
+            }
         },
         ["v1", "targets"] => targets(request, cx),
-        ["v1", "info"] => Ok(info(access::check(request, peer, Need::Change, cx.config).is_ok(), cx)),
+        ["v1", "info"] => return forward(villein_rpc::Request::Stats),
         ["v1", "coordinates"] => coordinates(cx),
-        ["v1", "events"] => {
-            // An `EventSource` comes back with the URL of its first request, so the header is the newer one.
-            let since =
-                request.last_event.clone().or_else(|| request.parameter("since").map(Text::to_string));
-            return Next::Events { for_browser: request.accept.contains("text/event-stream"), since };
-        }
+        ["v1", "events"] => return stream(request),
         ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
         ["v1", "services", ref name @ ..] => services(name.first().copied(), request, cx),
         ["v1", "events", _] => return fire(request, body),
@@ -130,6 +136,12 @@ pub(super) fn next(
         },
     };
     Next::Answer(result.unwrap_or_else(|why| refuse(400, &why)))
+}
+
+fn stream(request: &Request) -> Next {
+    // An `EventSource` comes back with the URL of its first request, so the header is the newer one.
+    let since = request.last_event.clone().or_else(|| request.parameter("since").map(Text::to_string));
+    Next::Events { for_browser: request.accept.contains("text/event-stream"), since }
 }
 
 fn fire(request: &Request, body: &[u8]) -> Next {
@@ -158,10 +170,13 @@ const POLICY: &str = "Content-Security-Policy: default-src 'none'; connect-src '
                       style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n\
                       Referrer-Policy: no-referrer\r\n";
 
-fn health(is_well: bool, text: &str, standing: Readiness) -> Response {
-    let doubt = standing.stale.map(|(_, why)| format!(", but {why}")).unwrap_or_default();
-    let body = format!("{text}{doubt}\n").into_bytes();
-    Response { status: if is_well { 200 } else { 503 }, ..Response::new("text/plain; charset=utf-8", body) }
+fn health(is_healthy: bool, text: &str, cx: &Cx<'_>) -> Response {
+    let stale = cx.stale.map(|reason| format!(", but {reason}")).unwrap_or_default();
+    let body = format!("{text}{stale}\n").into_bytes();
+    Response {
+        status: if is_healthy { 200 } else { 503 },
+        ..Response::new("text/plain; charset=utf-8", body)
+    }
 }
 
 /// The expressions of a request that choose members.
@@ -209,9 +224,9 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
         port.ok_or("the port that Prometheus asks is missing, or none: write port=9100, or service=NAME")?;
     let choice =
         Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
-    if let Some((_, why)) = cx.stale {
+    if let Some(reason) = cx.stale {
         // After an error Prometheus keeps its targets. A shorter list would end alarms.
-        return Ok(refuse(503, why));
+        return Ok(refuse(503, reason.text()));
     }
     let form = Form::Prometheus { port };
     let chosen = choice.of(&form, cx.member_cache.records(cx.node).iter(), |_| None);
@@ -224,8 +239,8 @@ fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Re
     if wanted.is_some_and(|wanted| !states.iter().any(|state| *wanted == **state)) {
         return Err(format!("state is one of {}", states.join(", ")));
     }
-    if let Some((_, why)) = cx.stale {
-        return Ok(refuse(503, why));
+    if let Some(reason) = cx.stale {
+        return Ok(refuse(503, reason.text()));
     }
     let members = cx.member_cache.records(cx.node);
     let mut all = instance::of(members.iter());
@@ -235,8 +250,8 @@ fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Re
     Ok(Response::new(JSON, line(&json!({"services": instance::json(&all)}))))
 }
 
-fn info(with_commands: bool, cx: &Cx<'_>) -> Response {
-    let sections = stats::of_agent(with_commands, cx).into_iter().map(|(name, values)| {
+pub(super) fn info(stats: Stats) -> Response {
+    let sections = stats.into_iter().map(|(name, values)| {
         let values = serde_json::to_value(Object(&values)).expect("keys are texts");
         (name.to_string(), values)
     });

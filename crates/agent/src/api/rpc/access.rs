@@ -9,7 +9,7 @@ use super::session::{Outcome, Session};
 use crate::api::access::{Need, Who};
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::RequestKind;
+use crate::cx::request::RequestKind;
 use crate::io::conn::is_on_socket;
 use crate::io::{Caller, Conn, ConnOp};
 use villein_core::note::Level;

@@ -4,24 +4,20 @@
 //! that client libraries know.
 
 use super::session::{Outcome, Session};
-use super::stats;
 use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
 use crate::config::entry::handler::EventFilter;
 use crate::cx::Cx;
-use crate::cx::effect::{
-    Effect, EndErrand, JoinPurpose, LeaseErrand, ReplyTo, RequestId, RequestKind, WorkErrand,
-};
+use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::log::level_named;
+use crate::cx::request::{RequestId, RequestKind};
 use crate::cx::throttle::Throttle;
+use crate::io::Conn;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
-use crate::model::drain::Drain;
 use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{self, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
-use crate::ops::doctor::Examination;
-use crate::ops::status::{StatusErrand, Viewer};
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
 use villein_core::member::Status;
@@ -60,42 +56,33 @@ impl Session {
             Request::Event(body) => self.event(seq, body, cx),
             Request::Members => self.members(seq, cx),
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
-            Request::Join(body) => {
-                let purpose = JoinPurpose::Rpc(self.wait(seq));
-                cx.emit(Effect::Join { purpose, texts: body.existing, replay: body.replay });
+            Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
+            Request::Tags(body) => self.tags(seq, body, cx),
+            Request::Lock(_) | Request::Duties if cx.config.lease_voters.is_empty() => {
+                self.refuse(seq, NO_VOTERS, cx)
+            }
+            Request::Join(_)
+            | Request::Leave
+            | Request::Drain(_)
+            | Request::DrainService(_)
+            | Request::Heed(_)
+            | Request::Retire
+            | Request::Doctor(_)
+            | Request::Status(_)
+            | Request::Why(_)
+            | Request::Stats
+            | Request::Ended(_)
+            | Request::Duties => {
+                self.wait(seq);
+                self.forward(seq, request, cx);
                 Outcome::Answered
             }
-            Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
-            Request::Leave => self.pass_on(seq, |ticket| Effect::End(EndErrand::LeaveFor(ticket)), cx),
-            Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Drain(body) => {
-                let drained = drained(body.off, body.seconds, cx);
-                self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Drain(ticket, drained)), cx)
+            // These are acknowledged at once, and records follow.
+            Request::Exec(_) | Request::Lock(_) | Request::LockState(_) => {
+                self.has_commands = true;
+                self.forward(seq, request, cx);
+                self.accept(seq, None, cx)
             }
-            Request::DrainService(body) => {
-                let drained = drained(body.off, body.seconds, cx);
-                self.pass_on(
-                    seq,
-                    |ticket| Effect::Work(WorkErrand::DrainService(ticket, body.name, drained)),
-                    cx,
-                )
-            }
-            Request::Heed(body) => {
-                self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Heed(ticket, body)), cx)
-            }
-            Request::Retire => self.pass_on(seq, |ticket| Effect::Work(WorkErrand::Retire(ticket)), cx),
-            Request::Exec(body) => self.exec(seq, body, cx),
-            Request::Doctor(body) => self.doctor(seq, body.nodes, cx),
-            Request::Status(body) => {
-                self.pass_on(seq, |ticket| Effect::Status(StatusErrand::of(Viewer::Client(ticket), body)), cx)
-            }
-            Request::Lock(body) => self.lock(seq, body, cx),
-            Request::LockState(body) => self.lock_state(seq, body, cx),
-            Request::Ended(body) => {
-                self.pass_on(seq, |ticket| Effect::Lease(LeaseErrand::Ended(ticket, body.name)), cx)
-            }
-            Request::Duties => self.duties(seq, cx),
-            Request::Why(body) => self.pass_on(seq, |ticket| Effect::Why(ticket, body.node), cx),
             Request::Stream(body) => self.stream(seq, &body.filter, cx),
             Request::Monitor(body) => self.monitor(seq, &body.log_level, cx),
             Request::Stop(body) => self.stop(seq, body.stop, cx),
@@ -107,10 +94,7 @@ impl Session {
             Request::ListKeys => self.list_keys(seq, cx),
             Request::Query(body) => self.query(seq, body, cx),
             Request::Respond(body) => self.answer_query(seq, body, cx),
-            Request::Stats => {
-                let body = Body::Stats(stats::of_agent(self.may(Need::Change, cx.config), cx));
-                self.accept(seq, Some(&body), cx)
-            }
+
             Request::GetCoordinate(body) => {
                 let body = Body::Coordinate(records::of_coordinate(cx.node.coordinate(&body.node)));
                 self.accept(seq, Some(&body), cx)
@@ -122,17 +106,11 @@ impl Session {
         }
     }
 
-    fn doctor(&mut self, seq: u64, names: Vec<Text>, cx: &mut Cx<'_>) -> Outcome {
-        let may_change = self.may(Need::Change, cx.config);
-        let request = |client| Examination { client, names, may_change };
-        self.pass_on(seq, |client| Effect::Status(StatusErrand::Doctor(request(client))), cx)
-    }
-
-    /// Leaves a request to the part of the agent that answers it later.
-    fn pass_on(&mut self, seq: u64, errand: impl FnOnce(RequestId) -> Effect, cx: &mut Cx<'_>) -> Outcome {
-        let ticket = self.wait(seq);
-        cx.emit(errand(ticket));
-        Outcome::Answered
+    /// Hands a request to the agent, which routes it to a feature or an operation.
+    fn forward(&self, seq: u64, body: Request, cx: &mut Cx<'_>) {
+        let (id, may_change) =
+            (RequestId { conn: Conn::Rpc(self.conn), seq }, self.may(Need::Change, cx.config));
+        cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
     }
 
     fn accept(&mut self, seq: u64, body: Option<&Body>, cx: &mut Cx<'_>) -> Outcome {
@@ -189,7 +167,7 @@ impl Session {
         cx: &mut Cx<'_>,
     ) -> Outcome {
         let ticket = self.wait(seq);
-        cx.command(ReplyTo::Rpc(ticket, awaited), command);
+        cx.command(ReplyTo::Client(ticket, awaited), command);
         Outcome::Answered
     }
 
@@ -250,41 +228,8 @@ impl Session {
                 cx,
             );
         }
-        let waiter = ReplyTo::Rpc(self.wait(seq), RequestKind::Plain);
-        cx.emit(Effect::ChangeTags(waiter, change));
-        Outcome::Answered
-    }
-
-    fn exec(&mut self, seq: u64, body: request::Exec, cx: &mut Cx<'_>) -> Outcome {
-        self.has_commands = true;
-        let outcome = self.accept(seq, None, cx);
-        cx.emit(Effect::Exec(RequestId { conn: self.conn, seq }, body));
-        outcome
-    }
-
-    fn lock(&mut self, seq: u64, body: request::Lock, cx: &mut Cx<'_>) -> Outcome {
-        if cx.config.lease_voters.is_empty() {
-            return self.refuse(seq, NO_VOTERS, cx);
-        }
-        self.has_commands = true;
-        let outcome = self.accept(seq, None, cx);
-        cx.emit(Effect::Lease(LeaseErrand::Lock(RequestId { conn: self.conn, seq }, body)));
-        outcome
-    }
-
-    fn lock_state(&mut self, seq: u64, body: request::LockState, cx: &mut Cx<'_>) -> Outcome {
-        self.has_commands = true;
-        let outcome = self.accept(seq, None, cx);
-        cx.emit(Effect::Lease(LeaseErrand::State(RequestId { conn: self.conn, seq }, body)));
-        outcome
-    }
-
-    fn duties(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
-        if cx.config.lease_voters.is_empty() {
-            return self.refuse(seq, NO_VOTERS, cx);
-        }
-        let ticket = self.wait(seq);
-        cx.emit(Effect::Lease(LeaseErrand::List(ticket)));
+        let reply_to = ReplyTo::Client(self.wait(seq), RequestKind::Plain);
+        cx.emit(Effect::ChangeTags(reply_to, change));
         Outcome::Answered
     }
 
@@ -319,7 +264,7 @@ impl Session {
     fn stop(&mut self, seq: u64, stopped: u64, cx: &mut Cx<'_>) -> Outcome {
         self.streams.remove(&stopped);
         if self.has_commands {
-            cx.emit(Effect::Stop(RequestId { conn: self.conn, seq: stopped }));
+            self.forward(seq, Request::Stop(request::Stop { stop: stopped }), cx);
         }
         self.monitor.take_if(|monitor| monitor.seq == stopped);
         self.accept(seq, None, cx)
@@ -368,12 +313,6 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
         RequestKind::Respond | RequestKind::Plain | RequestKind::KeyChange | RequestKind::KeyList => {}
     }
     why.to_string()
-}
-
-fn drained(off: bool, seconds: u64, cx: &Cx<'_>) -> Option<Drain> {
-    (!off).then(|| Drain {
-        until: (seconds > 0).then(|| cx.clock.unix_seconds.saturating_add_unsigned(seconds)),
-    })
 }
 
 /// Reason why this agent cannot know all members; empty if it can.

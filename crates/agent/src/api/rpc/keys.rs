@@ -5,7 +5,7 @@
 
 use super::session::{Outcome, Session};
 use crate::cx::Cx;
-use crate::cx::effect::RequestKind;
+use crate::cx::request::RequestKind;
 use villein_core::command::{Command, KeyReport, KeyRequest};
 use villein_core::crypto::decode_base64;
 use villein_core::note::Level;

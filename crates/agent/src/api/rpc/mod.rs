@@ -18,7 +18,8 @@ pub(crate) use self::commands::equal_in_constant_time;
 use self::session::{Outcome, Session};
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId, RequestKind};
+use crate::cx::effect::{Effect, ReplyTo};
+use crate::cx::request::{RequestKind, Response};
 use crate::io::{Caller, Conn, ConnEvent, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP,
@@ -28,11 +29,10 @@ use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::{Command, Reply};
-use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::response::{ExecRecord, Joined, LeaseRecord, QueryAnswer, QueryRecord};
+use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
 
 /// All RPC connections.
@@ -44,9 +44,16 @@ pub(crate) struct Rpc {
     /// Connections whose users are being looked up, with the ends of their time, in the order of these.
     unknown: VecDeque<(Instant, u64)>,
     /// Client request to which each running query belongs. Queries of clients that have disconnected go on.
-    queries: BTreeMap<QueryKey, RequestId>,
+    queries: BTreeMap<QueryKey, Ticket>,
     /// Number of the log line up to which all monitors are up to date.
     lines_seen: u64,
+}
+
+/// A request on one of the connections.
+#[derive(Clone, Copy, Debug)]
+struct Ticket {
+    conn: u64,
+    seq: u64,
 }
 
 impl Rpc {
@@ -185,7 +192,7 @@ impl Rpc {
         self.unknown.retain(|&(_, unknown)| unknown != conn);
         let session = self.sessions.remove(&conn);
         if session.as_ref().is_some_and(|session| session.has_commands) {
-            cx.emit(Effect::Forget(conn));
+            cx.emit(Effect::Disconnected(Conn::Rpc(conn)));
         }
         session.is_some()
     }
@@ -197,13 +204,35 @@ impl Rpc {
         }
     }
 
+    /// Sends a client the response to its request `seq`, or a record that follows it.
+    pub(crate) fn respond(&mut self, conn: u64, seq: u64, response: Response, cx: &mut Cx<'_>) {
+        let ticket = Ticket { conn, seq };
+        match response {
+            Response::Done(result) => self.answer(ticket, result, None, cx),
+            Response::Body(body) => self.answer(ticket, Ok(()), Some(&body), cx),
+            Response::Status(status) => {
+                self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone())), cx)
+            }
+            Response::Joined(result) => {
+                let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
+                self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
+            }
+            Response::Node(kind, reply) => self.on_reply(ticket, kind, &reply, cx),
+            Response::Exec { records, more } => {
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.put_exec(seq, &records, more, cx);
+                }
+            }
+            Response::Lease(record) => {
+                if let Some(session) = self.sessions.get_mut(&conn) {
+                    session.put_lease(seq, record, cx);
+                }
+            }
+        }
+    }
+
     /// Answers a request that waited for the node.
-    pub(crate) fn on_reply(
-        &mut self,
-        (ticket, awaited): (RequestId, RequestKind),
-        reply: &Reply,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_reply(&mut self, ticket: Ticket, awaited: RequestKind, reply: &Reply, cx: &mut Cx<'_>) {
         match reply {
             Reply::Failed(why) => {
                 let text = commands::refusal(awaited, why, cx);
@@ -244,49 +273,7 @@ impl Rpc {
         }
     }
 
-    /// Sends a client what its command on another host has printed, or how it ended.
-    pub(crate) fn on_exec(
-        &mut self,
-        client: RequestId,
-        records: &[ExecRecord],
-        more: Option<StreamId>,
-        cx: &mut Cx<'_>,
-    ) {
-        if let Some(session) = self.sessions.get_mut(&client.conn) {
-            session.put_exec(client.seq, records, more, cx);
-        }
-    }
-
-    /// Sends a client what has become of the lease that it wants.
-    pub(crate) fn on_lease(&mut self, client: RequestId, record: LeaseRecord, cx: &mut Cx<'_>) {
-        if let Some(session) = self.sessions.get_mut(&client.conn) {
-            session.put_lease(client.seq, record, cx);
-        }
-    }
-
-    /// Answers `status`, `doctor`, `duties` and `why`.
-    pub(crate) fn on_found(&mut self, client: RequestId, found: &Body, cx: &mut Cx<'_>) {
-        self.answer(client, Ok(()), Some(found), cx);
-    }
-
-    /// Answers `join`.
-    pub(crate) fn on_joined(&mut self, ticket: RequestId, result: Result<usize, String>, cx: &mut Cx<'_>) {
-        let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
-        self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
-    }
-
-    /// Answers `leave` and `ended`.
-    pub(crate) fn on_left(&mut self, ticket: RequestId, result: Result<(), String>, cx: &mut Cx<'_>) {
-        self.answer(ticket, result, None, cx);
-    }
-
-    fn answer(
-        &mut self,
-        ticket: RequestId,
-        result: Result<(), String>,
-        body: Option<&Body>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn answer(&mut self, ticket: Ticket, result: Result<(), String>, body: Option<&Body>, cx: &mut Cx<'_>) {
         if let Some(session) = self.sessions.get_mut(&ticket.conn) {
             session.answer_waiting(ticket.seq, result, body, cx);
             self.run(ticket.conn, cx);

@@ -11,7 +11,8 @@ use super::access::User;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use crate::config::Config;
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, RequestId};
+use crate::cx::effect::Effect;
+use crate::cx::request::RequestId;
 use crate::io::{Caller, Conn, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
@@ -170,7 +171,7 @@ impl Session {
     /// Marks the request as waiting for the node.
     pub(super) fn wait(&mut self, seq: u64) -> RequestId {
         self.waiting = true;
-        RequestId { conn: self.conn, seq }
+        RequestId { conn: Conn::Rpc(self.conn), seq }
     }
 
     /// Answers the waiting request.
@@ -219,7 +220,7 @@ impl Session {
             self.write(&bytes, cx);
         }
         if self.has_room() {
-            self.held_calls.drain(..).for_each(|call| cx.emit(Effect::GoOnExec(call)));
+            self.held_calls.drain(..).for_each(|call| cx.emit(Effect::ResumeOutput(call)));
         }
         self.pump_monitor(cx);
     }
@@ -237,7 +238,7 @@ impl Session {
             self.write(&encoded(seq, &Record::Exec(record.clone())), cx);
         }
         if let Some(call) = more {
-            if self.has_room() { cx.emit(Effect::GoOnExec(call)) } else { self.held_calls.push(call) }
+            if self.has_room() { cx.emit(Effect::ResumeOutput(call)) } else { self.held_calls.push(call) }
         }
     }
 

@@ -2,9 +2,10 @@
 
 use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
-use crate::cx::counters::HandlerCounts;
+use crate::features::handlers::HandlerCounts;
+use crate::ops::View;
+use crate::ops::status::details;
 use crate::text::escape;
-use std::collections::BTreeMap;
 use villein_core::member::Status;
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
@@ -41,7 +42,7 @@ const REFUSALS: [(&str, &[&str]); 4] = [
 const HIDDEN: &str = "for root and the group villein";
 
 /// All sections of the answer, with or without the commands of handlers.
-pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
+pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stats {
     let local = cx.node.local_member();
     let machine = &cx.config.machine;
     let cpus = machine.cpu_count.to_string();
@@ -60,7 +61,7 @@ pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
         ("dialects".into(), dialects(cx)),
         ("dropped".into(), dropped(cx)),
         ("event_handlers".into(), event_handlers(with_commands, cx)),
-        ("handlers".into(), handlers(with_commands, cx)),
+        ("handlers".into(), handlers(with_commands, view, cx)),
         ("runtime".into(), runtime),
         ("serf".into(), serf(cx)),
         ("tags".into(), local.tags),
@@ -70,15 +71,14 @@ pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
     if !strangers.is_empty() {
         stats.insert("encryption".into(), strangers);
     }
-    if let Some((_, why)) = cx.stale {
-        stats.insert("doubt".into(), section([("reason", why.into())]));
+    if let Some(reason) = cx.stale {
+        stats.insert("doubt".into(), section([("reason", reason.text().into())]));
     }
-    let duties = duties(cx);
     let lists = [
-        ("checks", &cx.counters.checks),
-        ("duties", &duties),
-        ("files", &cx.counters.files),
-        ("services", &cx.counters.services),
+        ("checks", details::checks(view)),
+        ("duties", details::duties(view)),
+        ("files", details::files(view)),
+        ("services", details::services(view)),
     ];
     for (name, lines) in lists {
         if !lines.is_empty() {
@@ -87,17 +87,6 @@ pub(crate) fn of_agent(with_commands: bool, cx: &Cx<'_>) -> Stats {
         }
     }
     stats
-}
-
-/// Duties and locks that this host holds, waits for, or cannot do.
-pub(crate) fn duties(cx: &Cx<'_>) -> BTreeMap<String, String> {
-    let mut lines = cx.counters.duties.clone();
-    for (name, why) in &cx.counters.hindered {
-        let line = lines.entry(name.clone()).or_default();
-        let gap = if line.is_empty() { "" } else { "; " };
-        line.extend([gap, why]);
-    }
-    lines
 }
 
 fn serf(cx: &Cx<'_>) -> TextMap {
@@ -199,10 +188,10 @@ fn event_handlers(with_commands: bool, cx: &Cx<'_>) -> TextMap {
 
 /// One line about each handler. Keys begin with the number of the handler, padded to equal length, so that they sort in
 /// the order of the configuration. The command comes last, because it may contain anything.
-fn handlers(with_commands: bool, cx: &Cx<'_>) -> TextMap {
+fn handlers(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> TextMap {
     let handlers = &cx.config.handlers;
     let digits = handlers.len().to_string().len();
-    let counts = cx.counters.handlers.iter().copied().chain(std::iter::repeat_with(HandlerCounts::default));
+    let counts = view.features.handlers.report().counts();
     let entry = |((number, handler), counts): ((usize, &Handler), HandlerCounts)| {
         let words: Vec<Vec<u8>> = handler.filter.words().collect();
         let key = format!("{number:0digits$} {}", escape::line(&words.join(&b','))).into();

@@ -3,13 +3,7 @@
 //! The driver only carries a [`Probe`] out; what is sent, and what the answer means, is decided here.
 
 use crate::config::table::CheckSpec;
-use crate::cx::Cx;
-use crate::cx::child::Command;
-use crate::cx::ids::ChildOwner;
-use crate::features::health::probe::Run;
-use crate::io::{ChildStatus, Probe};
 use crate::limits::CHECK_PAUSE;
-use crate::model::problem::kind;
 use crate::text::escape;
 use std::net::IpAddr;
 use villein_core::text::Text;
@@ -79,35 +73,6 @@ impl CheckKind {
         })
     }
 
-    pub(crate) fn start(&self, longest: Duration, cx: &mut Cx<'_>) -> Run {
-        let probe = match self.clone() {
-            CheckKind::Command(line) => {
-                return Run::Command(Command::start(ChildOwner::Health, &line, longest, cx));
-            }
-            CheckKind::Connect { host, port, request } => Probe::Connect { host, port, request, longest },
-            CheckKind::Listens(port) => Probe::Listeners { port },
-        };
-        let id = cx.ids.new_child(ChildOwner::Health);
-        cx.out.probe(id, probe);
-        Run::Probe { id, until: cx.clock.now + longest, longest }
-    }
-
-    /// Judges the end of a run on the host that others know by the address `own`.
-    pub(crate) fn judge(
-        &self,
-        run: &Run,
-        status: &ChildStatus,
-        output: &[u8],
-        own: IpAddr,
-    ) -> Result<(), String> {
-        match (run, status) {
-            (Run::Command(command), _) => command.ended(status, output),
-            (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
-            (_, ChildStatus::Exited(0)) => self.judge_finding(output, own),
-            _ => Err(escape::line(output).into_owned()),
-        }
-    }
-
     /// Judges what a probe has found. `Err` is one line.
     pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
@@ -167,19 +132,36 @@ pub(crate) fn rule(spec: &CheckSpec) -> Result<CheckRule, (&'static str, String)
     let given = |key, text: &Option<Text>| {
         text.clone().filter(|text| !text.is_empty()).ok_or((key, "is missing".to_owned()))
     };
-    let what = (
-        kind::CHECK,
-        given("name", &spec.name)?.to_string(),
-        CheckKind::Command(given("command", &spec.command)?),
-    );
-    CheckRule::new(what, [spec.every_ns, spec.timeout_ns, spec.failures])
+    let (name, command) = (given("name", &spec.name)?.to_string(), given("command", &spec.command)?);
+    CheckRule::new(
+        CheckTarget::Host,
+        name,
+        CheckKind::Command(command),
+        [spec.every_ns, spec.timeout_ns, spec.failures],
+    )
+}
+
+/// What a check takes out of service when it fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckTarget {
+    Host,
+    Service,
+}
+
+impl CheckTarget {
+    /// The word before the name of such a check.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            CheckTarget::Host => "check",
+            CheckTarget::Service => "service",
+        }
+    }
 }
 
 /// A check, with defaults for what was not given.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CheckRule {
-    /// Kind of its findings: [`crate::model::problem::kind::CHECK`] or [`crate::model::problem::kind::SERVICE`].
-    pub(crate) kind: &'static str,
+    pub(crate) target: CheckTarget,
     pub(crate) name: String,
     pub(crate) method: CheckKind,
     pub(crate) every: Duration,
@@ -190,7 +172,9 @@ pub(crate) struct CheckRule {
 impl CheckRule {
     /// Takes the keys `every`, `timeout` and `failures`. `Err` names the one that is wrong.
     pub(crate) fn new(
-        (kind, name, test): (&'static str, String, CheckKind),
+        target: CheckTarget,
+        name: String,
+        method: CheckKind,
         [every_ns, timeout_ns, failures]: [Option<i64>; 3],
     ) -> Result<CheckRule, (&'static str, String)> {
         let time = |key, nanos: Option<i64>| {
@@ -202,7 +186,7 @@ impl CheckRule {
             ..1 => return Err(("failures", "must be at least 1".to_owned())),
             failures => u32::try_from(failures).unwrap_or(u32::MAX),
         };
-        Ok(CheckRule { kind, name, method: test, every, timeout, failures })
+        Ok(CheckRule { target, name, method, every, timeout, failures })
     }
 }
 

@@ -1,8 +1,7 @@
 //! Parses the entries of `services`.
 
-use crate::config::entry::check::{CheckKind, CheckRule};
+use crate::config::entry::check::{CheckKind, CheckRule, CheckTarget};
 use crate::config::table::ServiceSpec;
-use crate::model::problem::kind;
 use crate::model::service::{Service, State, is_name};
 use std::collections::BTreeSet;
 
@@ -46,7 +45,9 @@ pub(crate) fn read(spec: &ServiceSpec) -> Result<(Service, CheckRule), (&'static
     let test = CheckKind::of_service(spec.check.as_deref().unwrap_or_default(), port)
         .map_err(|why| ("check", why))?;
     let rule = CheckRule::new(
-        (kind::SERVICE, name.to_string(), test),
+        CheckTarget::Service,
+        name.to_string(),
+        test,
         [spec.every_ns, spec.timeout_ns, spec.failures],
     )?;
     let tags = spec.tags.iter().cloned().collect();

@@ -15,7 +15,7 @@
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
-use crate::model::contact::{Contact, Readiness, StaleReason};
+use crate::model::contact::StaleReason;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
@@ -45,11 +45,13 @@ pub(crate) struct Connectivity {
     began: Option<Instant>,
     /// Number of live others when this agent last heard of any.
     others: usize,
-    is_cut_off: bool,
+    is_partitioned: bool,
     /// Whether only a minority of the others is heard.
     hears_few: bool,
-    /// Whether handlers know that the agent is cut off.
-    is_told: bool,
+    /// Start of the current partition. It lasts until the member list can be trusted again.
+    pub(super) partitioned_since: Option<Instant>,
+    /// End of the patience with the current silence, until it has passed.
+    pub(super) silence_limit: Option<Instant>,
     /// Whether nothing can be sent from this host.
     is_mute: bool,
     /// End of the time in which the members of a cluster that was cut off find each other again.
@@ -73,9 +75,10 @@ impl Connectivity {
             patience: config.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
             began: None,
             others: 0,
-            is_cut_off: false,
+            is_partitioned: false,
             hears_few: false,
-            is_told: false,
+            partitioned_since: None,
+            silence_limit: None,
             is_mute: false,
             reunion: None,
         }
@@ -93,26 +96,21 @@ impl Connectivity {
         }
     }
 
-    /// Looks at the members. Call this with every input. `is_mute` says that nothing can be sent from this host. Returns
-    /// the event if the agent has just been cut off, or knows its cluster again; the log is told here.
-    pub(crate) fn poll(&mut self, is_mute: bool, cx: &mut Cx<'_>) -> Option<Contact> {
+    /// Evaluates the node's state after its inputs, and logs the start and the end of a partition. `is_mute` says that
+    /// nothing can be sent from this host.
+    pub(crate) fn poll(&mut self, is_mute: bool, cx: &mut Cx<'_>) {
         self.evaluate(is_mute, cx);
-        if !self.is_told
-            && (self.is_cut_off || self.hears_few)
-            && let Some((level, why)) = self.stale_reason()
-        {
-            self.is_told = true;
-            cx.counters.cut_off_since = Some(cx.clock.now);
-            cx.log(level, "agent", why);
-            return Some(Contact::Partitioned);
+        match (self.partitioned_since, self.stale_reason()) {
+            (None, Some(reason)) if self.is_partitioned || self.hears_few => {
+                self.partitioned_since = Some(cx.clock.now);
+                cx.log(reason.level(), "agent", reason.text());
+            }
+            (Some(_), None) => {
+                self.partitioned_since = None;
+                cx.log(Level::Info, "agent", "this agent knows its cluster again");
+            }
+            _ => {}
         }
-        if self.is_told && self.stale_reason().is_none() {
-            self.is_told = false;
-            cx.counters.cut_off_since = None;
-            cx.log(Level::Info, "agent", "this agent knows its cluster again");
-            return Some(Contact::Reconnected);
-        }
-        None
     }
 
     fn evaluate(&mut self, is_mute: bool, cx: &Cx<'_>) {
@@ -131,48 +129,40 @@ impl Connectivity {
             self.seeks = false;
         }
         self.reunion.take_if(|end| *end <= now);
-        let silence = cx.node.last_heard().map(|heard| now.since(heard));
+        let limit = cx.node.last_heard().map(|heard| heard + self.patience);
+        self.silence_limit = limit.filter(|limit| now < *limit);
         // An operator may have said of all others that they left.
         let misses_any = cx.node.live_nodes() > 1 || cx.node.stats().failed > 0;
-        if silence.is_some_and(|silence| silence >= self.patience) {
-            self.is_cut_off = self.others > 1 && misses_any;
+        if limit.is_some_and(|limit| limit <= now) {
+            self.is_partitioned = self.others > 1 && misses_any;
             return;
         }
         let hears_few = cx.node.hears_few();
         let hears_more = std::mem::replace(&mut self.hears_few, hears_few) && !hears_few;
-        if std::mem::take(&mut self.is_cut_off) || hears_more || self.is_mute && !is_mute {
+        if std::mem::take(&mut self.is_partitioned) || hears_more || self.is_mute && !is_mute {
             self.reunion = Some(now + REUNION);
         }
         self.is_mute = is_mute && misses_any;
         self.others = cx.node.live_nodes().saturating_sub(1);
     }
 
-    /// Reason why the members that this agent knows are not all, and how much it matters; `None` if they are.
+    /// Why the member list may be wrong; `None` if it can be trusted.
     pub(crate) fn stale_reason(&self) -> Option<StaleReason> {
-        if self.seeks {
-            Some((Level::Info, "this agent has not reached its cluster yet"))
-        } else if self.is_cut_off {
-            Some((Level::Warn, "this agent seems to be cut off: all other members fell silent at once"))
-        } else if self.hears_few {
-            Some((
-                Level::Warn,
-                "this agent seems to be cut off from most members: less than half of them answer",
-            ))
-        } else if self.is_mute {
-            Some((Level::Warn, "this agent cannot send anything, so others may seem to have failed"))
-        } else if self.awaits {
-            Some((Level::Info, "members that were there before the restart have not answered yet"))
-        } else if self.reunion.is_some() {
-            Some((Level::Info, "this agent was cut off, and finds its cluster again"))
-        } else {
-            None
-        }
+        let reasons = [
+            (self.seeks, StaleReason::NotJoined),
+            (self.is_partitioned, StaleReason::Partitioned),
+            (self.hears_few, StaleReason::Minority),
+            (self.is_mute, StaleReason::CannotSend),
+            (self.awaits, StaleReason::AwaitingMembers),
+            (self.reunion.is_some(), StaleReason::Rejoining),
+        ];
+        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
     }
 
     /// Whether no member is missing. Those of before the restart count until they fail, so one that has died meanwhile does
     /// not take the names of all others away.
     pub(crate) fn misses_nobody(&self) -> bool {
-        let is_in_contact = !(self.seeks || self.is_cut_off || self.hears_few || self.is_mute);
+        let is_in_contact = !(self.seeks || self.is_partitioned || self.hears_few || self.is_mute);
         is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
     }
 
@@ -192,8 +182,8 @@ impl Connectivity {
         self.has_to_try = false;
     }
 
-    pub(crate) fn readiness(&self) -> Readiness {
-        Readiness { is_ready: self.is_running && !self.has_to_try, stale: self.stale_reason() }
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_running && !self.has_to_try
     }
 
     /// Time at which a doubt ends by itself.

@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use crate::io::{Lookup, ResolveId};
 use crate::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
+use crate::model::contact::ConnectFailure;
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::Peekable;
@@ -28,6 +29,27 @@ pub(crate) struct Joins {
     next_join: u64,
     lookups: BTreeMap<ResolveId, (u64, usize)>,
     next_lookup: u64,
+    /// Why the last attempt of `retry_join` reached no node.
+    pub(super) last_failure: Option<JoinFailure>,
+    /// Address at which a node answered the last join, if no member advertises it.
+    pub(super) unadvertised_seed: Option<SocketAddr>,
+}
+
+/// Why one address of a join was not reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct JoinFailure {
+    pub(crate) kind: JoinFailureKind,
+    /// The error as Serf prints it.
+    pub(crate) message: String,
+}
+
+/// The step of a join that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinFailureKind {
+    Resolve,
+    Connect(SocketAddr, ConnectFailure),
+    /// The connection was made, but the exchange has failed.
+    Exchange,
 }
 
 #[derive(Debug)]
@@ -156,7 +178,10 @@ impl Joins {
                 // An agent that leaves strangers alone has a cluster, and needs no other.
                 let met_stranger =
                     failures.iter().any(|(_, error)| matches!(error, ExchangeError::Stranger(_)));
-                join.observe(failures, bullets.first().filter(|_| *contacted == 0), cx);
+                if matches!(join.purpose, JoinPurpose::Retry | JoinPurpose::Early) {
+                    self.last_failure = bullets.first().filter(|_| *contacted == 0).cloned();
+                }
+                join.find_unadvertised(failures, &mut self.unadvertised_seed, cx);
                 ended.result = if *contacted > 0 || bullets.is_empty() || met_stranger {
                     join.log_failures(failures, cx);
                     Ok(*contacted)
@@ -229,11 +254,13 @@ impl Join {
         }
     }
 
-    /// Keeps for `doctor` why no node answered, or at which address one answered that announces another.
-    fn observe(&self, failures: &[(SocketAddr, ExchangeError)], failure: Option<&String>, cx: &mut Cx<'_>) {
-        if matches!(self.purpose, JoinPurpose::Retry | JoinPurpose::Early) {
-            cx.counters.join_failure = failure.cloned();
-        }
+    /// If any other host has answered, sets `found` to an address of one that no member advertises.
+    fn find_unadvertised(
+        &self,
+        failures: &[(SocketAddr, ExchangeError)],
+        found: &mut Option<SocketAddr>,
+        cx: &Cx<'_>,
+    ) {
         let tried = self.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten();
         let mut answered: BTreeSet<SocketAddr> =
             tried.copied().filter(|addr| !addr.ip().is_loopback()).collect();
@@ -244,7 +271,7 @@ impl Join {
             for member in cx.node.members() {
                 answered.remove(&member.socket_addr());
             }
-            cx.counters.joined_astray = answered.pop_first();
+            *found = answered.pop_first();
         }
     }
 
@@ -254,18 +281,18 @@ impl Join {
         let level = if self.purpose.is_quiet() { Level::Debug } else { Level::Warn };
         for target in &self.targets {
             if let Err(why) = &target.found {
-                let text = failed_lookup(&target.text, why);
+                let text = failed_lookup(&target.text, why).message;
                 cx.log_sparingly("seeds not resolved", (level, "memberlist"), &text);
             }
         }
         for (addr, error) in failures {
-            let text = failed_join(*addr, error);
+            let text = failed_join(*addr, error).message;
             cx.log_sparingly("seeds not reached", (Level::Debug, "memberlist"), &text);
         }
     }
 
     /// Returns the texts that led to a node, and the failures in the order of the texts and their addresses.
-    fn outcome(&self, failures: &[(SocketAddr, ExchangeError)]) -> (Vec<Text>, Vec<String>) {
+    fn outcome(&self, failures: &[(SocketAddr, ExchangeError)]) -> (Vec<Text>, Vec<JoinFailure>) {
         let mut failures = failures.iter().peekable();
         let (mut reached, mut bullets) = (Vec::new(), Vec::new());
         for target in &self.targets {
@@ -295,7 +322,7 @@ fn shown(texts: &[Text]) -> String {
 fn take_failures<'a>(
     addrs: &[SocketAddr],
     failures: &mut Peekable<impl Iterator<Item = &'a (SocketAddr, ExchangeError)>>,
-    bullets: &mut Vec<String>,
+    bullets: &mut Vec<JoinFailure>,
 ) {
     for addr in addrs {
         if let Some((_, error)) = failures.next_if(|(failed, _)| failed == addr) {
@@ -304,11 +331,12 @@ fn take_failures<'a>(
     }
 }
 
-fn failed_lookup(text: &[u8], why: &str) -> String {
-    format!("Failed to resolve {}: {}", escape::line(text), escape::line(why.as_bytes()))
+fn failed_lookup(text: &[u8], why: &str) -> JoinFailure {
+    let message = format!("Failed to resolve {}: {}", escape::line(text), escape::line(why.as_bytes()));
+    JoinFailure { kind: JoinFailureKind::Resolve, message }
 }
 
-fn failed_join(addr: SocketAddr, error: &ExchangeError) -> String {
+fn failed_join(addr: SocketAddr, error: &ExchangeError) -> JoinFailure {
     let why = match error {
         ExchangeError::Connect(why) => format!("dial tcp {addr}: connect: {}", escape::line(why.as_bytes())),
         ExchangeError::Broken(why) => format!("read tcp {addr}: {}", escape::line(why.as_bytes())),
@@ -316,16 +344,18 @@ fn failed_join(addr: SocketAddr, error: &ExchangeError) -> String {
         ExchangeError::TimedOut => format!("read tcp {addr}: i/o timeout"),
         other => escape::line(other.to_string().as_bytes()).into_owned(),
     };
-    format!("Failed to join {}: {why}", addr.ip())
+    let kind = ConnectFailure::of(error)
+        .map_or(JoinFailureKind::Exchange, |how| JoinFailureKind::Connect(addr, how));
+    JoinFailure { kind, message: format!("Failed to join {}: {why}", addr.ip()) }
 }
 
 /// Formats errors as `2 errors occurred:` and a bullet for each (cli.md 5.5).
-fn error_list(bullets: &[String]) -> String {
+fn error_list(bullets: &[JoinFailure]) -> String {
     let noun = if bullets.len() == 1 { "error" } else { "errors" };
     let mut text = format!("{} {noun} occurred:\n", bullets.len());
     for bullet in bullets {
         text.push_str("\t* ");
-        text.push_str(bullet);
+        text.push_str(&bullet.message);
         text.push('\n');
     }
     text.push('\n');
@@ -391,6 +421,9 @@ mod tests {
 
     #[test]
     fn one_error_is_singular() {
-        assert_eq!(error_list(&["x".to_owned()]), "1 error occurred:\n\t* x\n\n");
+        assert_eq!(
+            error_list(&[JoinFailure { kind: JoinFailureKind::Exchange, message: "x".to_owned() }]),
+            "1 error occurred:\n\t* x\n\n"
+        );
     }
 }

@@ -6,8 +6,9 @@
 
 use crate::config::entry::join;
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, EndErrand, JoinPurpose, ReplyTo, RequestId};
+use crate::cx::effect::{Effect, JoinPurpose, ReplyTo, Transition};
 use crate::cx::ids::ChildOwner;
+use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::banner;
 use crate::io::{ChildId, Kill, Printed, Signal};
 use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE};
@@ -58,6 +59,24 @@ enum Phase {
     Done,
 }
 
+/// How far an agent is between its start and its exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LifecycleState {
+    /// The start join is not over.
+    Starting,
+    Running,
+    /// A shutdown has begun, and is in one of its short steps.
+    Stopping,
+    /// A shutdown waits for the duties of this host.
+    StoppingDuties,
+    /// The node leaves its cluster, and gives that up at this time.
+    Leaving {
+        until: Instant,
+    },
+    /// The process exits with the actions that were already emitted.
+    Done,
+}
+
 /// The life of one agent.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
@@ -69,14 +88,15 @@ impl Lifecycle {
         Lifecycle { phase: Phase::Starting }
     }
 
-    /// Whether the process ends with the actions that were already returned.
-    pub(crate) fn is_done(&self) -> bool {
-        matches!(self.phase, Phase::Done)
-    }
-
-    /// Whether the start is over, and the end has not begun.
-    pub(crate) fn is_running(&self) -> bool {
-        matches!(self.phase, Phase::Running)
+    pub(crate) fn state(&self) -> LifecycleState {
+        match self.phase {
+            Phase::Starting => LifecycleState::Starting,
+            Phase::Running => LifecycleState::Running,
+            Phase::Asking { .. } | Phase::Announcing { .. } => LifecycleState::Stopping,
+            Phase::Clearing { .. } => LifecycleState::StoppingDuties,
+            Phase::Leaving { until, .. } => LifecycleState::Leaving { until },
+            Phase::Done => LifecycleState::Done,
+        }
     }
 
     /// Prints the banner and logs remarks about the settings.
@@ -132,7 +152,7 @@ impl Lifecycle {
         self.phase = Phase::Running;
         cx.print("\n==> Log data will now stream in as it occurs:\n\n");
         cx.log.open_console(cx.out);
-        cx.emit(Effect::Running);
+        cx.emit(Effect::Transition(Transition::Running));
     }
 
     /// Acts on a signal (agent.md 10). When the end has begun, SIGHUP is ignored; the others end the process at once.
@@ -150,7 +170,7 @@ impl Lifecycle {
             Signal::Hangup => {
                 cx.announce("Caught signal: hangup");
                 cx.announce("Reloading configuration...");
-                cx.emit(Effect::Reload);
+                cx.emit(Effect::Transition(Transition::Reload));
                 return;
             }
         };
@@ -158,7 +178,7 @@ impl Lifecycle {
         if graceful {
             cx.announce("Gracefully shutting down agent...");
         }
-        cx.emit(Effect::End(EndErrand::Extend));
+        cx.emit(Effect::Transition(Transition::Signaled));
         let Some(service) = &cx.config.surroundings.service else {
             return self.decide(signal, graceful, "", cx);
         };
@@ -191,12 +211,7 @@ impl Lifecycle {
             Ending::Shutdown | Ending::Stop => None,
         };
         self.phase = Phase::Clearing { outage, leaves, clients: client.into_iter().collect() };
-        cx.emit(Effect::End(EndErrand::Depart(departure)));
-    }
-
-    /// Whether the agent waits for the end of its duties.
-    pub(crate) fn is_clearing(&self) -> bool {
-        matches!(self.phase, Phase::Clearing { .. })
+        cx.emit(Effect::Transition(Transition::Depart(departure)));
     }
 
     /// Goes on when the duties of this host have ended, or are left to the next agent.
@@ -204,7 +219,7 @@ impl Lifecycle {
         let Phase::Clearing { outage, leaves, clients } = &mut self.phase else { return };
         let outage = *outage;
         self.phase = Phase::Announcing { leaves: *leaves, clients: std::mem::take(clients) };
-        cx.emit(Effect::End(EndErrand::Withdraw));
+        cx.emit(Effect::Transition(Transition::Stop));
         match outage {
             Some(outage) => cx.command(ReplyTo::Absence, Command::AnnounceAbsence(outage)),
             None => self.on_announced(cx),
@@ -277,7 +292,7 @@ impl Lifecycle {
         {
             let why = "timeout while waiting for graceful leave";
             for client in clients.drain(..) {
-                cx.emit(Effect::End(EndErrand::Left(client, Err(why.to_owned()))));
+                cx.respond(client, Response::Done(Err(why.to_owned())));
             }
             self.shut_down(1, false, cx);
         }
@@ -286,21 +301,13 @@ impl Lifecycle {
     /// Time at which a question or a leave is given up.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Asking { until, .. } => Some(until),
-            _ => self.leaves_until(),
-        }
-    }
-
-    /// Time at which a leave that has begun is given up.
-    pub(crate) fn leaves_until(&self) -> Option<Instant> {
-        match self.phase {
-            Phase::Leaving { until, .. } => Some(until),
+            Phase::Asking { until, .. } | Phase::Leaving { until, .. } => Some(until),
             _ => None,
         }
     }
 
     /// Ends the agent without a leave, because another node has the same name and won the cluster's vote.
-    pub(crate) fn on_name_lost(&mut self, (matching, responses): (usize, usize), cx: &mut Cx<'_>) {
+    pub(crate) fn on_name_lost(&mut self, matching: usize, responses: usize, cx: &mut Cx<'_>) {
         cx.log.open_console(cx.out);
         cx.log(Level::Warn, "serf", WITHOUT_LEAVE);
         cx.log(Level::Warn, "agent", "Serf shutdown detected, quitting");
@@ -322,7 +329,7 @@ impl Lifecycle {
         let Phase::Leaving { clients, .. } = &mut self.phase else { return };
         let from_signal = clients.is_empty();
         for client in clients.drain(..) {
-            cx.emit(Effect::End(EndErrand::Left(client, result.clone())));
+            cx.respond(client, Response::Done(result.clone()));
         }
         match result {
             Ok(()) => self.shut_down(0, true, cx),
@@ -348,7 +355,7 @@ impl Lifecycle {
     /// Ends the process, after the node has written its last records to the snapshot.
     fn end(&mut self, status: u8, cx: &mut Cx<'_>) {
         self.phase = Phase::Done;
-        cx.emit(Effect::End(EndErrand::Close(status)));
+        cx.emit(Effect::Transition(Transition::Close(status)));
     }
 }
 

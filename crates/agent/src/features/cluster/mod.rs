@@ -1,13 +1,276 @@
-//! The agent's part in its cluster: which addresses it joins and when, which nodes it discovers, whether it is cut off,
-//! and how it starts and ends.
+//! This agent's membership in its cluster: how it joins, whether it is connected, its tags and keys, and how it leaves.
+//!
+//! This file only dispatches. The node does the gossip; the parts here decide what an operator sees of it.
 
-pub(crate) mod banner;
-pub(crate) mod connectivity;
-pub(crate) mod discovery;
-pub(crate) mod join;
-pub(crate) mod lifecycle;
-pub(crate) mod persist;
-pub(crate) mod runtime_tags;
-pub(crate) mod sd_notify;
-pub(crate) mod seeds;
-pub(crate) mod send_failures;
+mod banner;
+mod connectivity;
+mod discovery;
+mod join;
+mod lifecycle;
+mod persist;
+mod runtime_tags;
+mod seeds;
+mod send_failures;
+
+pub(crate) use self::banner::settings as banner;
+pub(crate) use self::join::{JoinFailure, JoinFailureKind};
+pub use self::lifecycle::EXIT_MISCONFIGURED;
+pub(crate) use self::lifecycle::LifecycleState;
+pub(crate) use self::runtime_tags::RuntimeTags;
+
+use self::connectivity::Connectivity;
+use self::discovery::Discovery;
+use self::join::Joins;
+use self::lifecycle::Lifecycle;
+use self::persist::Persistence;
+use self::seeds::Seeds;
+use self::send_failures::SendFailures;
+use crate::config::Config;
+use crate::cx::Cx;
+use crate::cx::effect::{JoinOutcome, JoinPurpose, ReplyTo};
+use crate::cx::request::{RequestId, Response};
+use crate::io::{ChildId, Printed, ResolveId, SaveId, Signal};
+use crate::model::contact::StaleReason;
+use crate::model::tags::TagChange;
+use std::net::{IpAddr, SocketAddr};
+use villein_core::command::Reply;
+use villein_core::crypto::Key;
+use villein_core::mdns;
+use villein_core::member::Tags;
+use villein_core::snapshot::Restored;
+use villein_core::text::Text;
+use villein_core::time::Instant;
+
+/// The cluster feature.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    lifecycle: Lifecycle,
+    joins: Joins,
+    seeds: Seeds,
+    discovery: Option<Discovery>,
+    connectivity: Connectivity,
+    send_failures: SendFailures,
+    persistence: Persistence,
+    runtime_tags: RuntimeTags,
+    lost_address: Option<IpAddr>,
+}
+
+/// Inputs of [`Cluster`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    /// The process has started; the node has had no input yet.
+    ProcessStarted,
+    /// The node runs, so the start join can begin.
+    NodeStarted,
+    Signal(Signal),
+    /// The program that asks systemd about a signal has exited.
+    Child(ChildId, &'a Printed<'a>),
+    /// A client asks the agent to leave.
+    Leave(RequestId),
+    /// The duties of this host have stopped, or are left to the next agent.
+    DutiesStopped,
+    /// The members know that this agent will come back.
+    AbsenceAnnounced,
+    LeaveReply(&'a Reply),
+    /// Another node has won the vote on this node's name.
+    NameLost {
+        matching: usize,
+        responses: usize,
+    },
+    Join {
+        purpose: JoinPurpose,
+        texts: &'a [Text],
+        replay: bool,
+    },
+    Resolved(ResolveId, Result<&'a [SocketAddr], &'a str>),
+    JoinReply(u64, &'a Reply),
+    JoinEnded(JoinOutcome),
+    Mdns(mdns::Input<'a>),
+    /// The node is about to handle an input. All failures of earlier packets are known by now.
+    Gossip,
+    /// A gossip packet was handed to the driver.
+    Sent(SocketAddr),
+    SendFailed(SocketAddr, &'a str),
+    /// The host has lost the advertised address, and may have another one `now`.
+    AddressLost {
+        lost: IpAddr,
+        now: Option<IpAddr>,
+    },
+    AddressBack,
+    ChangeTags(ReplyTo, TagChange),
+    /// The node has been given new tags.
+    TagsChanged,
+    /// A reload has found these tags in the configuration.
+    ConfiguredTags(Tags),
+    KeyringChanged {
+        token: u64,
+        keys: &'a [Key],
+    },
+    Saved(SaveId, Result<(), &'a str>),
+    PersistNext,
+}
+
+/// State of the cluster feature.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a> {
+    pub(crate) state: LifecycleState,
+    /// Whether the agent runs and has tried to join, successfully or not.
+    pub(crate) is_ready: bool,
+    /// Why the member list may be wrong.
+    pub(crate) stale: Option<StaleReason>,
+    /// Why generated files must not be written from it.
+    pub(crate) stale_for_files: Option<StaleReason>,
+    /// Whether no member is missing from it.
+    pub(crate) is_complete: bool,
+    pub(crate) partitioned_since: Option<Instant>,
+    /// Time from which hearing nobody means a partition. Probes wake the agent often enough, so it is no deadline.
+    pub(crate) silence_limit: Option<Instant>,
+    /// Why the last attempt of `retry_join` reached no node.
+    pub(crate) join_failure: Option<&'a JoinFailure>,
+    /// Address at which a node answered the last join, if no member advertises it. That points to NAT.
+    pub(crate) unadvertised_seed: Option<SocketAddr>,
+    /// Advertised address that this host no longer has.
+    pub(crate) lost_address: Option<IpAddr>,
+}
+
+impl Cluster {
+    pub(crate) fn new(
+        config: &Config,
+        restored: &Restored,
+        runtime_tags: RuntimeTags,
+        [discovery_seed, healing_seed]: [[u8; 32]; 2],
+        now: Instant,
+    ) -> Cluster {
+        let discovery = |discover| Discovery::new(discover, &config.node, discovery_seed, now);
+        Cluster {
+            lifecycle: Lifecycle::new(),
+            joins: Joins::default(),
+            seeds: Seeds::new(&restored.seeds, healing_seed),
+            discovery: config.discover.as_ref().map(discovery),
+            connectivity: Connectivity::new(config, restored),
+            send_failures: SendFailures::new(config),
+            persistence: Persistence::default(),
+            runtime_tags,
+            lost_address: None,
+        }
+    }
+
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => {
+                self.connectivity.begin();
+                self.seeds.begin(cx);
+            }
+            Input::Reload => {}
+            Input::Stop => self.seeds.stop(),
+            Input::Tick => self.on_tick(cx),
+            Input::ProcessStarted => Lifecycle::start(cx),
+            Input::NodeStarted => {
+                self.runtime_tags.persist(cx);
+                self.lifecycle.begin_start_join(cx);
+            }
+            Input::Signal(signal) => self.lifecycle.on_signal(signal, cx),
+            Input::Child(id, output) => self.lifecycle.on_program(id, output, cx),
+            Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
+            Input::DutiesStopped => self.lifecycle.on_cleared(cx),
+            Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
+            Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
+            Input::NameLost { matching, responses } => self.lifecycle.on_name_lost(matching, responses, cx),
+            Input::Join { purpose, texts, replay } => self.joins.begin(purpose, texts, replay, cx),
+            Input::Resolved(id, result) => self.joins.on_resolved(id, result, cx),
+            Input::JoinReply(number, reply) => self.joins.on_reply(number, reply, cx),
+            Input::JoinEnded(outcome) => self.on_join_ended(outcome, cx),
+            Input::Mdns(input) => {
+                if let Some(discovery) = &mut self.discovery {
+                    discovery.handle(input, cx);
+                }
+            }
+            Input::Gossip => self.send_failures.poll(cx),
+            Input::Sent(to) => self.send_failures.on_sent(cx.clock.now, to),
+            Input::SendFailed(to, why) => self.send_failures.on_failed(to, why, cx),
+            Input::AddressLost { lost, now } => self.on_address_lost(lost, now, cx),
+            Input::AddressBack => self.lost_address = None,
+            Input::ChangeTags(reply_to, change) => {
+                if matches!(reply_to, ReplyTo::Client(..)) {
+                    self.runtime_tags.on_command(&change);
+                }
+                self.persistence.change_tags(reply_to, change, cx);
+            }
+            Input::TagsChanged => self.runtime_tags.persist(cx),
+            Input::ConfiguredTags(tags) => self.runtime_tags.on_reload(tags, cx),
+            Input::KeyringChanged { token, keys } => self.persistence.save_keyring(token, keys, cx),
+            Input::Saved(id, result) => self.persistence.on_saved(id, result, cx),
+            Input::PersistNext => self.persistence.advance(cx),
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let discovery = self.discovery.as_ref().map(Discovery::deadline);
+        let all = [discovery, self.lifecycle.deadline(), self.seeds.deadline(), self.connectivity.deadline()];
+        all.into_iter().flatten().min()
+    }
+
+    #[inline]
+    pub(crate) fn report(&self) -> Report<'_> {
+        Report {
+            state: self.lifecycle.state(),
+            is_ready: self.connectivity.is_ready(),
+            stale: self.connectivity.stale_reason(),
+            stale_for_files: self.connectivity.stale_reason_for_files(),
+            is_complete: self.connectivity.misses_nobody(),
+            partitioned_since: self.connectivity.partitioned_since,
+            silence_limit: self.connectivity.silence_limit,
+            join_failure: self.joins.last_failure.as_ref(),
+            unadvertised_seed: self.joins.unadvertised_seed,
+            lost_address: self.lost_address,
+        }
+    }
+
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if let Some(discovery) = self.discovery.as_mut().filter(|mdns| mdns.deadline() <= cx.clock.now) {
+            discovery.handle(mdns::Input::Tick, cx);
+        }
+        self.lifecycle.on_tick(cx);
+        self.seeds.on_tick(cx);
+        self.connectivity.poll(self.send_failures.is_mute(), cx);
+    }
+
+    fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, cx: &mut Cx<'_>) {
+        self.lost_address = now.is_none().then_some(lost);
+        if let Some((discovery, now)) = self.discovery.as_mut().zip(now) {
+            discovery.relocate(now);
+        }
+        self.send_failures.on_address_lost(lost, now, cx);
+    }
+
+    fn on_join_ended(&mut self, outcome: JoinOutcome, cx: &mut Cx<'_>) {
+        let (purpose, has_joined) = (outcome.purpose, outcome.result.is_ok());
+        if has_joined {
+            self.connectivity.on_joined(outcome.missed);
+        }
+        if purpose == JoinPurpose::Retry || (purpose == JoinPurpose::Early && has_joined) {
+            self.connectivity.on_tried();
+        }
+        // Multicast discovery finds its hosts again by itself, so they are not kept as seeds.
+        if purpose != JoinPurpose::Discovery {
+            self.seeds.on_reached(&outcome.reached, cx);
+        }
+        match purpose {
+            JoinPurpose::Start => self.lifecycle.on_start_join(outcome.result, cx),
+            JoinPurpose::Retry | JoinPurpose::Early => {
+                if self.seeds.on_retried(&outcome, cx) {
+                    self.lifecycle.fail(cx);
+                }
+            }
+            JoinPurpose::Healing { .. } => self.seeds.on_healed(cx),
+            JoinPurpose::Rpc(client) => cx.respond(client, Response::Joined(outcome.result)),
+            JoinPurpose::Discovery => Discovery::on_joined(outcome.result, cx),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -7,6 +7,7 @@
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
+use crate::cx::faults::{Fault, StateFile};
 use crate::io::SaveId;
 use crate::limits::KEPT_CHANGES;
 use crate::model::tags::TagChange;
@@ -44,17 +45,17 @@ enum Saving {
 
 impl Persistence {
     /// Changes the tags, after writing them to the tags file if there is one.
-    pub(crate) fn change_tags(&mut self, waiter: ReplyTo, change: TagChange, cx: &mut Cx<'_>) {
+    pub(crate) fn change_tags(&mut self, reply_to: ReplyTo, change: TagChange, cx: &mut Cx<'_>) {
         let Some(path) = cx.config.tags_file.clone() else {
             let tags = change.applied_to(cx.node.local_member().tags);
-            cx.command_now(waiter, Command::SetTags(tags));
+            cx.command_now(reply_to, Command::SetTags(tags));
             return;
         };
         if self.changes.len() >= KEPT_CHANGES {
-            cx.emit(Effect::Reply(waiter, Reply::Failed(CommandError::Busy)));
+            cx.emit(Effect::Reply(reply_to, Reply::Failed(CommandError::Busy)));
             return;
         }
-        self.changes.push_back((path, Change::Tags(waiter, change)));
+        self.changes.push_back((path, Change::Tags(reply_to, change)));
         self.advance(cx);
     }
 
@@ -79,13 +80,18 @@ impl Persistence {
             && let Some((path, change)) = self.changes.pop_front()
         {
             match change {
-                Change::Tags(waiter, change) => {
+                Change::Tags(reply_to, change) => {
                     let tags = change.applied_to(cx.node.local_member().tags);
                     match cx.node.check_tags(&tags) {
                         Ok(()) => {
-                            self.save(path, &gojson::pretty(&Object(&tags)), Saving::Tags(waiter, tags), cx);
+                            self.save(
+                                path,
+                                &gojson::pretty(&Object(&tags)),
+                                Saving::Tags(reply_to, tags),
+                                cx,
+                            );
                         }
-                        Err(why) => cx.emit(Effect::Reply(waiter, Reply::Failed(why))),
+                        Err(why) => cx.emit(Effect::Reply(reply_to, Reply::Failed(why))),
                     }
                 }
                 Change::Keys { token, keys } => {
@@ -107,17 +113,17 @@ impl Persistence {
         let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
-        let file = if matches!(saved, Saving::Tags(..)) { "the tags file" } else { "the keyring file" };
+        let file = if matches!(saved, Saving::Tags(..)) { StateFile::Tags } else { StateFile::Keyring };
         match result {
-            Ok(()) => cx.counters.troubles.clear(crate::model::problem::kind::WRITE, file),
-            Err(why) => cx.counters.troubles.not_written(file, why, cx.clock.now),
+            Ok(()) => cx.faults.on_written(file),
+            Err(why) => cx.faults.record(Fault::WriteFailed(file, why.to_owned()), cx.clock.now),
         }
         match (saved, result) {
-            (Saving::Tags(waiter, tags), Ok(())) => cx.command_now(waiter, Command::SetTags(tags)),
-            (Saving::Tags(waiter, _), Err(why)) => {
+            (Saving::Tags(reply_to, tags), Ok(())) => cx.command_now(reply_to, Command::SetTags(tags)),
+            (Saving::Tags(reply_to, _), Err(why)) => {
                 let text = format!("Failed to write tags file: {}", escape::line(why.as_bytes()));
                 cx.log(Level::Err, "agent", &text);
-                cx.emit(Effect::Reply(waiter, Reply::Failed(CommandError::TagsNotKept(text))));
+                cx.emit(Effect::Reply(reply_to, Reply::Failed(CommandError::TagsNotKept(text))));
             }
             (Saving::Keys { token }, Ok(())) => {
                 cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });

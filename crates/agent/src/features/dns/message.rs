@@ -7,7 +7,7 @@
 //!
 //! Invariant: an answer is never longer than its limit.
 
-use crate::model::domain::Domain;
+use crate::model::domain::{Domain, LABEL};
 
 /// Types of records and questions.
 pub(super) mod kind {
@@ -30,8 +30,7 @@ pub(super) const IN: u16 = 1;
 /// Length of a header.
 const HEADER: usize = 12;
 
-/// Longest label, and longest name with the lengths of its labels.
-pub(crate) const LABEL: usize = 63;
+/// Longest name, with the lengths of its labels.
 const NAME: usize = 255;
 
 /// Flags of a header.

@@ -38,6 +38,34 @@ pub(crate) struct Dns {
     streams: BTreeMap<u64, Stream>,
 }
 
+/// Inputs of [`Dns`]. Questions come with `is_complete`, which says that no member is missing from the member list.
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    Datagram {
+        from: SocketAddr,
+        bytes: &'a [u8],
+        is_complete: bool,
+    },
+    Conn {
+        conn: u64,
+        event: ConnEvent<'a>,
+        is_complete: bool,
+    },
+    SendFailed(SocketAddr, &'a str),
+    /// Answer from the current member list from now on, however new the index is.
+    Refresh,
+}
+
+/// State of the DNS feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// Open TCP connections of resolvers.
+    pub(crate) connections: usize,
+}
+
 impl Dns {
     pub(crate) fn new(config: &Config) -> Dns {
         let domain = config.dns_domain.as_deref().and_then(|domain| Domain::parse(domain).ok());
@@ -45,23 +73,38 @@ impl Dns {
         Dns { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
     }
 
-    /// Answers a question that came as a datagram. `is_sure` says whether the agent knows its members.
-    pub(crate) fn on_datagram(&mut self, (from, bytes): (SocketAddr, &[u8]), is_sure: bool, cx: &mut Cx<'_>) {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload | Input::Stop => {}
+            Input::Tick => self.on_tick(cx),
+            Input::Datagram { from, bytes, is_complete } => self.on_datagram(from, bytes, is_complete, cx),
+            Input::Conn { conn, event, is_complete } => self.on_conn(conn, event, is_complete, cx),
+            Input::SendFailed(to, why) => Dns::on_send_failed(to, why, cx),
+            Input::Refresh => self.renew(cx),
+        }
+    }
+
+    #[cfg_attr(not(test), expect(dead_code, reason = "neither status nor the metrics show DNS"))]
+    pub(crate) fn report(&self) -> Report {
+        Report { connections: self.streams.len() }
+    }
+
+    fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], is_complete: bool, cx: &mut Cx<'_>) {
         self.refresh(cx.node, cx.clock.now);
-        let index = is_sure.then_some(&self.index);
+        let index = is_complete.then_some(&self.index);
         let Some(zone) = &self.zone else { return };
         if let Some(question) = Question::read(bytes) {
             cx.out.send(Socket::Dns, from, &zone.answer(&question, index, true));
         }
     }
 
-    pub(crate) fn on_send_failed(to: SocketAddr, why: &str, cx: &mut Cx<'_>) {
+    fn on_send_failed(to: SocketAddr, why: &str, cx: &mut Cx<'_>) {
         let text = format!("Failed to answer the DNS question of {to}: {}", escape::line(why.as_bytes()));
         cx.log_sparingly("dns answer", (Level::Warn, "agent.dns"), &text);
     }
 
     /// Handles an event of a connection.
-    pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, is_sure: bool, cx: &mut Cx<'_>) {
+    fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, is_complete: bool, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         if let ConnEvent::Accepted { from } = event {
             self.make_room(cx);
@@ -83,12 +126,12 @@ impl Dns {
             | ConnEvent::Identified { .. }
             | ConnEvent::Connected => return,
         }
-        self.serve(conn, is_sure, cx);
+        self.serve(conn, is_complete, cx);
     }
 
-    fn serve(&mut self, conn: u64, is_sure: bool, cx: &mut Cx<'_>) {
+    fn serve(&mut self, conn: u64, is_complete: bool, cx: &mut Cx<'_>) {
         self.refresh(cx.node, cx.clock.now);
-        let index = is_sure.then_some(&self.index);
+        let index = is_complete.then_some(&self.index);
         let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
         let answer =
             |bytes: &[u8]| Question::read(bytes).map(|question| zone.answer(&question, index, false));
@@ -117,7 +160,7 @@ impl Dns {
     }
 
     /// Closes connections that nobody uses.
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         while let Some((&conn, _)) =
             self.streams.iter().find(|(_, stream)| stream.active_at + DNS_IDLE <= now)
@@ -132,7 +175,7 @@ impl Dns {
     }
 
     /// Answers by the members of now from here on.
-    pub(crate) fn renew(&mut self, cx: &Cx<'_>) {
+    fn renew(&mut self, cx: &Cx<'_>) {
         // Before the first question there is nothing to renew.
         if self.made.is_some() {
             (self.index, self.made) = (Index::of(cx.node), Some((cx.node.changes(), cx.clock.now)));

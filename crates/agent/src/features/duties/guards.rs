@@ -4,7 +4,8 @@
 
 use super::Duties;
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, LeaseErrand, RequestId};
+use crate::cx::request::{RequestId, Response};
+use crate::io::Conn;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::note::Level;
@@ -14,7 +15,7 @@ use villein_rpc::response::LeaseRecord;
 
 /// Last words of each guard, by its connection.
 #[derive(Debug, Default)]
-pub(super) struct Guards(BTreeMap<u64, (RequestId, LockState)>);
+pub(super) struct Guards(BTreeMap<Conn, (RequestId, LockState)>);
 
 impl Guards {
     fn hear(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
@@ -31,22 +32,15 @@ impl Guards {
             cx.log(level, "agent", &text);
         }
         self.0.insert(client.conn, (client, told));
-        self.show(cx);
     }
 
-    pub(super) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
-        if self.0.remove(&conn).is_some() {
-            self.show(cx);
-        }
+    pub(super) fn forget(&mut self, conn: Conn) {
+        self.0.remove(&conn);
     }
 
-    /// Has `info` show what hinders this host.
-    fn show(&self, cx: &mut Cx<'_>) {
-        let hindered = self.0.values().filter(|(_, told)| told.state != Ability::Able);
-        let line =
-            |(_, told): &(RequestId, LockState)| (told.name.to_string(), escape::line(&told.why).into());
-        cx.counters.hindered = hindered.map(line).collect();
-        cx.counters.stuck = self.stuck().map(ToString::to_string).collect();
+    /// The last report of each guard.
+    pub(super) fn states(&self) -> impl Iterator<Item = &LockState> {
+        self.0.values().map(|(_, state)| state)
     }
 
     /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
@@ -69,7 +63,7 @@ impl Guards {
 
 impl Duties {
     /// Takes note of what a guard says of itself.
-    pub(crate) fn on_state(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
+    pub(super) fn on_state(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
         if told.duty != 0 {
             self.supervisor.on_asked(client, (&told.name, told.duty), cx);
         }
@@ -78,7 +72,7 @@ impl Duties {
 
     /// Tells the guards of this lease that nothing runs any more: an operator has said so. `Err` says that no guard waits
     /// for that.
-    pub(crate) fn on_all_ended(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
+    pub(super) fn on_all_ended(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
         let is_meant = |(_, told): &&(RequestId, LockState)| {
             told.name == *name && matches!(told.state, Ability::Idle | Ability::Stuck)
         };
@@ -90,7 +84,7 @@ impl Duties {
         }
         cx.log(Level::Warn, "agent", &format!("an operator says that nothing of {shown} runs here any more"));
         for client in guards {
-            cx.emit(Effect::Lease(LeaseErrand::Tell(client, LeaseRecord::Ended)));
+            cx.respond(client, Response::Lease(LeaseRecord::Ended));
         }
         Ok(())
     }

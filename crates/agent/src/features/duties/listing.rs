@@ -1,15 +1,14 @@
 //! Knowledge of the voters about all leases, gathered for a client.
 
-use super::summary::{OfferTable, merged};
+use super::summary::{OfferTable, Summary, merged};
 use crate::cx::Cx;
-use crate::cx::fanout::{Answers, NO_ANSWER};
+use crate::cx::fanout::{Answers, NoAnswer};
 use crate::limits::LEASES_LISTED;
 use crate::model::peer::{KnownLease, KnownLeases, Offer, PeerMessage};
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::response::Duties;
 
 /// Knowledge of this host as a voter; `None` if it is none.
 pub(super) fn own(leases: &Leases, now: Instant) -> Option<KnownLeases> {
@@ -59,7 +58,7 @@ impl Listing {
                         PeerMessage::ListLeases
                     };
                     asked.push((member, question));
-                    Err(NO_ANSWER.to_owned())
+                    Err(NoAnswer::TimedOut.to_string())
                 }
                 Some(member) => Err(format!("it has the status '{}'", member.status.name())),
             };
@@ -69,10 +68,10 @@ impl Listing {
     }
 
     /// Makes one list of their answers.
-    pub(crate) fn merged(mut self, answers: &Answers, cx: &Cx<'_>) -> Duties {
+    pub(crate) fn merged(mut self, answers: &Answers, cx: &Cx<'_>) -> Summary {
         for (name, known) in &mut self.voters {
             let Some(answer) = answers.get(name) else { continue };
-            *known = answer.clone().and_then(|body| {
+            *known = answer.clone().map_err(|why| why.to_string()).and_then(|body| {
                 let told = match PeerMessage::decode(&body) {
                     Some(PeerMessage::Leases(known)) => known.map(|known| (known, Vec::new())),
                     Some(PeerMessage::Duties(known, offers)) => Some((known, offers)),

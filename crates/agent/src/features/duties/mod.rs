@@ -11,10 +11,12 @@
 mod broadcast;
 pub(crate) mod guard;
 mod guards;
+mod input;
 mod listing;
 mod missing_voters;
 mod offers;
 mod reasons;
+mod report;
 mod routes;
 mod shutdown;
 mod storage;
@@ -23,18 +25,22 @@ pub(crate) mod supervisor;
 
 use self::broadcast::Broadcast;
 use self::guards::Guards;
+pub(crate) use self::input::Input;
 pub(crate) use self::listing::Listing;
 use self::missing_voters::MissingVoters;
 use self::offers::Offers;
+pub(crate) use self::report::{Blocked, Cause, LeaseState, Report};
 use self::routes::Routes;
 use self::shutdown::Shutdown;
 use self::storage::{Found, News, Storage};
-pub(crate) use self::summary::{ENDED, SOON, STARTED};
+pub(crate) use self::summary::Summary;
 use self::supervisor::Supervisor;
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, LeaseErrand, ReplyTo, RequestId};
+use crate::cx::effect::ReplyTo;
+use crate::cx::request::{RequestId, Response};
+use crate::io::Conn;
 use crate::io::{FileContents, FileId};
-use crate::model::peer::{KnownLeases, Offer, PeerMessage};
+use crate::model::peer::{KnownLeases, PeerMessage};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -50,9 +56,6 @@ use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
 pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
-
-/// First word about a lease that this host holds, in `info`.
-pub(crate) const HELD: &str = "held";
 
 /// Reason why a client must end what it does.
 const STOPS: &str = "the agent of this host stops";
@@ -73,7 +76,15 @@ pub(crate) struct Duties {
     /// Requests from before the file was read.
     early: Vec<(RequestId, Lock)>,
     storage: Storage,
-    pub(crate) supervisor: Supervisor,
+    supervisor: Supervisor,
+    /// What the clients were last told, by the name of the lease.
+    states: BTreeMap<Text, LeaseState>,
+    /// Voters that have been asked about leases and have not answered, each with the time since then.
+    silent_voters: BTreeMap<Text, Instant>,
+    /// Requests for the list of leases, by the number of their fan-out.
+    listings: BTreeMap<u64, (RequestId, Listing)>,
+    /// Whether this host is in service, and so may run duties.
+    is_in_service: bool,
     offers: Offers,
     missing_voters: MissingVoters,
     guards: Guards,
@@ -106,6 +117,10 @@ impl Duties {
             early: Vec::new(),
             storage: Storage::default(),
             supervisor: Supervisor::default(),
+            states: BTreeMap::new(),
+            silent_voters: BTreeMap::new(),
+            listings: BTreeMap::new(),
+            is_in_service: false,
             offers: Offers::default(),
             missing_voters: MissingVoters::default(),
             guards: Guards::default(),
@@ -115,9 +130,13 @@ impl Duties {
         }
     }
 
+    pub(crate) fn report(&self) -> Report<'_> {
+        Report(self)
+    }
+
     /// Begins to vote and to take requests. Guards of an earlier agent may be in a hurry, so this does not wait for the
     /// cluster.
-    pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
+    fn begin(&mut self, cx: &mut Cx<'_>) {
         if cx.config.lease_voters.is_empty() {
             return;
         }
@@ -131,15 +150,8 @@ impl Duties {
         self.start(cx);
     }
 
-    /// Begins to offer the duties of the configuration: the agent runs.
-    pub(crate) fn offer(&mut self, cx: &mut Cx<'_>) {
-        if !cx.config.lease_voters.is_empty() {
-            self.supervisor.begin(cx);
-        }
-    }
-
     /// Takes up the duties of the configuration after it was read.
-    pub(crate) fn reload(&mut self, cx: &mut Cx<'_>) {
+    fn reload(&mut self, cx: &mut Cx<'_>) {
         self.supervisor.reload(cx);
         for name in self.guards.idle() {
             self.supervisor.renew(name, cx);
@@ -168,14 +180,14 @@ impl Duties {
     }
 
     /// Takes note of the other clock. The machine may have slept since the last time.
-    pub(crate) fn on_clock(&mut self, ahead: Duration, cx: &mut Cx<'_>) {
+    fn on_clock(&mut self, ahead: Duration, cx: &mut Cx<'_>) {
         self.ahead = self.ahead.max(Some(ahead));
         self.start(cx);
         self.drive(lease::Input::Tick, cx);
     }
 
     /// Begins to ask for a lease for this client.
-    pub(crate) fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
+    fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
         if self.leases.is_none() && !cx.config.lease_voters.is_empty() {
             return self.early.push((ticket, lock));
         }
@@ -199,8 +211,13 @@ impl Duties {
                 None => lease::Input::Want { id, want },
                 Some(lease) if !has_voters(&lease, cx) => {
                     let client = &self.clients[&id];
-                    notify(client, LeaseRecord::Refused("the voters have changed".into()), cx);
-                    self.remove(id, cx);
+                    notify(
+                        &mut self.states,
+                        client,
+                        LeaseRecord::Refused("the voters have changed".into()),
+                        cx,
+                    );
+                    self.remove(id);
                     return;
                 }
                 Some(Resume { number, life, place, ballot, until, .. }) => {
@@ -215,10 +232,10 @@ impl Duties {
     }
 
     /// Gives a lease back: its client does nothing under it any more.
-    pub(crate) fn give_back(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
+    fn give_back(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| *early != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
-            if let Some((name, held)) = self.remove(id, cx) {
+            if let Some((name, held)) = self.remove(id) {
                 cx.log(Level::Info, "agent", &format!("gave back {name} (lease {})", held.number));
             }
             self.drive(lease::Input::GiveBack { id }, cx);
@@ -226,12 +243,12 @@ impl Duties {
     }
 
     /// Lets the leases of a client run out that is gone without a word.
-    pub(crate) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+    fn forget(&mut self, conn: Conn, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| early.conn != conn);
         self.supervisor.on_gone(conn, cx);
-        self.guards.forget(conn, cx);
+        self.guards.forget(conn);
         for id in self.wants_of(|client| client.request.conn == conn) {
-            if let Some((name, held)) = self.remove(id, cx) {
+            if let Some((name, held)) = self.remove(id) {
                 let text = format!("whoever held {name} is gone: its lease {} runs out", held.number);
                 cx.log(Level::Warn, "agent", &text);
             }
@@ -240,10 +257,10 @@ impl Duties {
     }
 
     /// Forgets a client. Returns the name of the lease for people, and the lease if the client has held it.
-    fn remove(&mut self, id: WantId, cx: &mut Cx<'_>) -> Option<(String, Held)> {
+    fn remove(&mut self, id: WantId) -> Option<(String, Held)> {
         let Client { name, held, .. } = self.clients.remove(&id)?;
         if !self.clients.values().any(|client| client.name == name) {
-            cx.counters.duties.remove(&name.to_string());
+            self.states.remove(&name);
         }
         Some((escape::line(&name).into_owned(), held?))
     }
@@ -261,7 +278,7 @@ impl Duties {
         let silent = |(voter, since): (&Text, Instant)| {
             (voter.clone(), Instant::from_nanos(since.as_nanos().saturating_sub(ahead.as_nanos() as u64)))
         };
-        cx.counters.silent_voters = leases.silent().map(silent).collect();
+        self.silent_voters = leases.silent().map(silent).collect();
         for action in actions {
             match action {
                 lease::Action::Send { to, bytes } => {
@@ -285,21 +302,22 @@ impl Duties {
         let Some(client) = self.clients.get_mut(&id) else { return };
         client.blocker = match &event {
             lease::Event::Waiting(why @ (lease::Why::OtherList(_) | lease::Why::TwoLists(_))) => {
-                Some(reasons::describe(why, cx).into())
+                Some(reasons::describe(why, &self.silent_voters, cx).into())
             }
             _ => None,
         };
         let record = match event {
             lease::Event::Held { .. } => return self.hold(id, event, cx),
-            lease::Event::Waiting(why) => refusal(&why, true, cx),
+            lease::Event::Waiting(why) => refusal(&why, true, &self.silent_voters, cx),
             lease::Event::Refused(why) => {
-                let record = refusal(&why, false, cx);
-                notify(client, record, cx);
-                self.remove(id, cx);
+                let record = refusal(&why, false, &self.silent_voters, cx);
+                notify(&mut self.states, client, record, cx);
+                self.remove(id);
                 return;
             }
             lease::Event::Stop { .. } => {
-                let why = format!("too few voters answer: {}", reasons::silent_voters(cx));
+                let why =
+                    format!("too few voters answer: {}", reasons::silent_voters(&self.silent_voters, cx));
                 let text = format!("gives {} up: {why}", escape::line(&client.name));
                 cx.log(Level::Warn, "agent", &text);
                 LeaseRecord::End(why.into())
@@ -307,7 +325,7 @@ impl Duties {
             lease::Event::GiveWay => LeaseRecord::End("a host with a higher priority takes it back".into()),
             lease::Event::Lost => LeaseRecord::End("the lease has ended".into()),
         };
-        notify(client, record, cx);
+        notify(&mut self.states, client, record, cx);
     }
 
     /// Has the packet made that gives the lease back. The client is told of the lease with it.
@@ -326,7 +344,7 @@ impl Duties {
     }
 
     /// Tells the client of its lease.
-    pub(crate) fn on_sealed(&self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
+    fn on_sealed(&mut self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
         let (Reply::Sealed(packet), Some(client)) = (reply, self.clients.get(&id)) else { return };
         let Some(held) = &client.held else { return };
         let others = cx.config.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
@@ -341,11 +359,11 @@ impl Duties {
         let (boot, folder) =
             (cx.config.surroundings.boot.as_str().into(), cx.config.surroundings.run_files.clone());
         let held = Held { farewell, voters, clock, boot, folder, ..held.clone() };
-        notify(client, LeaseRecord::Held(held), cx);
+        notify(&mut self.states, client, LeaseRecord::Held(held), cx);
     }
 
     /// Takes note of members that have come or gone. Voters tell them which list they have.
-    pub(crate) fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
+    fn on_members(&mut self, kind: MemberEventKind, members: &[Member], cx: &mut Cx<'_>) {
         self.missing_voters.poll(cx);
         for member in members {
             match kind {
@@ -360,13 +378,13 @@ impl Duties {
     }
 
     /// Tells a new agent what it cannot know: that of a new member, or the next one after a restart.
-    pub(crate) fn on_joined(&mut self, name: &Text, cx: &mut Cx<'_>) {
+    fn on_joined(&mut self, name: &Text, cx: &mut Cx<'_>) {
         self.drive(lease::Input::Joined(name), cx);
         self.offers.repeat(name, cx);
     }
 
     /// Takes a message about leases.
-    pub(crate) fn on_datagram(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
+    fn on_datagram(&mut self, sender: SocketAddr, words: &[u8], cx: &mut Cx<'_>) {
         match PeerMessage::decode(words) {
             Some(PeerMessage::Lease { from, message }) => {
                 if let Some(lease::Message::Tells(_)) = lease::Message::decode(message) {
@@ -387,18 +405,8 @@ impl Duties {
         listing::own(self.leases.as_ref()?, self.now(cx))
     }
 
-    /// The same, with the offers of hosts.
-    pub(crate) fn knowledge(&self, cx: &Cx<'_>) -> Option<(KnownLeases, Vec<(Text, Offer)>)> {
-        Some((self.known(cx)?, self.offers.known(cx)))
-    }
-
-    /// Begins a list of all leases. Returns it with the questions to the voters.
-    pub(crate) fn listing(&self, cx: &Cx<'_>) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
-        Listing::new(self.known(cx), self.offers.known(cx), cx)
-    }
-
     /// Answers another agent that lists the leases.
-    pub(crate) fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    fn on_call(&self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         let answer = match self.known(cx) {
             Some(known) if PeerMessage::decode(body) == Some(PeerMessage::ListDuties) => {
@@ -406,27 +414,21 @@ impl Duties {
             }
             known => PeerMessage::Leases(known),
         };
-        cx.command(ReplyTo::Nobody, Command::Say { call, body: answer.encode() });
+        cx.send(call, &answer);
     }
 
-    /// Does what is due. `takes_work` says whether an operator or a check has taken this host out.
-    pub(crate) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = self.now(cx);
         if self.leases.as_ref().is_some_and(|leases| leases.deadline() <= now) {
             self.drive(lease::Input::Tick, cx);
         }
-        self.supervisor.on_tick(takes_work, cx);
-        self.tell_offers(takes_work, cx);
+        self.supervisor.on_tick(self.is_in_service, cx);
+        self.tell_offers(self.is_in_service, cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);
         }
         self.poll_shutdown(cx);
         self.broadcast.on_tick(cx);
-    }
-
-    /// Names of the duties that may still run here.
-    pub(crate) fn running(&self) -> impl Iterator<Item = String> {
-        self.supervisor.left().map(|name| escape::line(name).into_owned())
     }
 
     /// Time at which something is due.
@@ -445,12 +447,7 @@ impl Duties {
     }
 
     /// Handles the end of an operation on a file of this voter.
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: &Result<Option<FileContents>, &str>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         match self.storage.on_file(id, result, cx) {
             None => {}
             Some(News::Read(found)) => {
@@ -476,8 +473,8 @@ fn has_voters(lease: &Resume, cx: &Cx<'_>) -> bool {
 }
 
 /// Record about a lease that cannot be had now. `waits` says whether it is still wanted.
-fn refusal(why: &lease::Why, waits: bool, cx: &Cx<'_>) -> LeaseRecord {
-    let told = reasons::describe(why, cx).into();
+fn refusal(why: &lease::Why, waits: bool, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> LeaseRecord {
+    let told = reasons::describe(why, silent, cx).into();
     match (why, waits) {
         (lease::Why::Held(_) | lease::Why::Turn, _) => LeaseRecord::Taken { waits, why: told },
         (_, true) => LeaseRecord::Waiting(told),
@@ -485,17 +482,17 @@ fn refusal(why: &lease::Why, waits: bool, cx: &Cx<'_>) -> LeaseRecord {
     }
 }
 
-fn notify(client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
+fn notify(states: &mut BTreeMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
     let state = match &record {
-        LeaseRecord::Held(held) => format!("{HELD}, lease {}", held.number),
+        LeaseRecord::Held(held) => LeaseState::Held(held.number),
         LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {
-            format!("waits: {}", escape::line(why))
+            LeaseState::Waiting(why.clone())
         }
-        LeaseRecord::End(why) | LeaseRecord::Quit(why) => format!("ends: {}", escape::line(why)),
-        LeaseRecord::Ended => "ends".to_owned(),
+        LeaseRecord::End(why) | LeaseRecord::Quit(why) => LeaseState::Stopping(Some(why.clone())),
+        LeaseRecord::Ended => LeaseState::Stopping(None),
     };
-    cx.counters.duties.insert(client.name.to_string(), state);
-    cx.emit(Effect::Lease(LeaseErrand::Tell(client.request, record)));
+    states.insert(client.name.clone(), state);
+    cx.respond(client.request, Response::Lease(record));
 }
 
 /// A message about leases from this agent.
@@ -506,3 +503,6 @@ fn packed(own: &[u8], message: &[u8]) -> Box<[u8]> {
 fn address(member: &Member) -> SocketAddr {
     SocketAddr::new(member.addr.ip(), member.port)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,23 +1,20 @@
 //! Reasons why a lease cannot be had, in words for people.
 
-use super::STARTED;
 use crate::cx::Cx;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use villein_core::gotext::duration;
 use villein_core::lease::Why;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 /// The reason, with a remedy if the reader may be able to do something.
-pub(super) fn describe(why: &Why, cx: &Cx<'_>) -> String {
+pub(super) fn describe(why: &Why, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {
     match why {
-        Why::Unreachable => format!("too few voters answer: {}", silent_voters(cx)),
+        Why::Unreachable => format!("too few voters answer: {}", silent_voters(silent, cx)),
         Why::Turn => "other hosts come first".to_owned(),
         Why::Full => "the voters know too many leases".to_owned(),
-        Why::Abstaining => {
-            let seconds = (cx.config.lease_time * 11 / 10).as_secs() + 1;
-            format!("{STARTED}, and do not vote before {seconds} s are over")
-        }
+        Why::Abstaining => abstaining(cx),
         Why::Held(by) if **by == *cx.node.name() => "this host holds it already".to_owned(),
         Why::Held(by) => format!("{} holds it", escape::line(by)),
         Why::OtherList(voter) => format!(
@@ -49,7 +46,7 @@ pub(super) fn describe(why: &Why, cx: &Cx<'_>) -> String {
 }
 
 /// The voters that have not answered, since when, and what this agent knows of them as members.
-pub(super) fn silent_voters(cx: &Cx<'_>) -> String {
+pub(super) fn silent_voters(voters: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {
     let silent = |(name, since): (&Text, &Instant)| {
         let what = match cx.node.member(name) {
             None => "no member of that name is known",
@@ -59,6 +56,12 @@ pub(super) fn silent_voters(cx: &Cx<'_>) -> String {
         let time = duration(Duration::from_secs(cx.clock.now.since(*since).as_secs().max(1)));
         format!("{} has been silent for {time} ({what})", escape::line(name))
     };
-    let silent: Vec<String> = cx.counters.silent_voters.iter().map(silent).collect();
+    let silent: Vec<String> = voters.iter().map(silent).collect();
     if silent.is_empty() { "their answers come late".to_owned() } else { silent.join(", ") }
+}
+
+/// Why a voter that has just started does not vote.
+pub(super) fn abstaining(cx: &Cx<'_>) -> String {
+    let seconds = (cx.config.lease_time * 11 / 10).as_secs() + 1;
+    format!("voters have just started, and do not vote before {seconds} s are over")
 }

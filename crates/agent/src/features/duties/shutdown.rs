@@ -31,12 +31,12 @@ pub(super) struct Shutdown {
 
 impl Duties {
     /// Asks for more time for all leases: the agent may end soon.
-    pub(crate) fn extend(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn extend(&mut self, cx: &mut Cx<'_>) {
         self.drive(lease::Input::Extend, cx);
     }
 
     /// Ends all that is done under leases, or leaves it to the next agent: this one is about to end.
-    pub(crate) fn depart(&mut self, Departure { ending, spares_others }: Departure, cx: &mut Cx<'_>) {
+    pub(super) fn depart(&mut self, Departure { ending, spares_others }: Departure, cx: &mut Cx<'_>) {
         // Without a run folder the next agent would not find the guards.
         let goes_on =
             ending == Ending::Restart && spares_others && !cx.config.surroundings.run_files.is_empty();
@@ -47,14 +47,14 @@ impl Duties {
         }
         self.supervisor.stop(cx);
         for client in self.clients.values() {
-            super::notify(client, LeaseRecord::End(super::STOPS.into()), cx);
+            super::notify(&mut self.states, client, LeaseRecord::End(super::STOPS.into()), cx);
         }
         self.poll_shutdown(cx);
     }
 
     /// Does the last things before the agent ends. From now on this voter answers nobody, so that what it writes down is
     /// all that it has granted.
-    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         self.extend(cx);
         if let Some(memory) = self.leases.take().and_then(lease::Leases::memory) {
             self.storage.leave(&memory, cx);
@@ -62,7 +62,7 @@ impl Duties {
     }
 
     /// Whether the agent has been told to end, and need not wait for anything here.
-    pub(crate) fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         self.shutdown.as_ref().is_some_and(|clearing| clearing.is_over)
     }
 

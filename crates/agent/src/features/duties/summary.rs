@@ -7,17 +7,20 @@ use crate::cx::Cx;
 use crate::limits::FINDING_NAMES;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use villein_core::text::Text;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 
-/// Reason why nobody has a duty with which nothing is wrong.
-pub(crate) const SOON: &str = "the next host is about to take it";
-
-/// Beginning of the reason for a lease that has just ended.
-pub(crate) const ENDED: &str = "only a minority of the voters still knows";
-
-/// Beginning of the reason of a voter that will vote within moments.
-pub(crate) const STARTED: &str = "voters have just started";
+/// All leases of the cluster, as the voters know them.
+#[derive(Debug, Default)]
+pub(crate) struct Summary {
+    /// The list as clients get it.
+    pub(crate) duties: Duties,
+    /// Voters that have just started, and will vote within moments.
+    pub(crate) starting_voters: BTreeSet<Text>,
+    /// Duties without a holder that are in the middle of a normal failover.
+    pub(crate) failing_over: BTreeSet<Text>,
+}
 
 /// Offers by duty and host.
 pub(super) type OfferTable = BTreeMap<Text, BTreeMap<Text, Offer>>;
@@ -27,12 +30,12 @@ pub(super) fn merged(
     voters: Vec<(Text, Result<KnownLeases, String>)>,
     offers: &OfferTable,
     cx: &Cx<'_>,
-) -> Duties {
+) -> Summary {
     let majority = voters.len() / 2 + 1;
     let lists = || voters.iter().filter_map(|(_, known)| Some(known.as_ref().ok()?.list));
     // The list that most voters have is the one that counts.
     let list = lists().max_by_key(|list| lists().filter(|other| other == list).count());
-    let mut told = Duties::default();
+    let mut summary = Summary::default();
     let mut leases: BTreeMap<Text, Vec<KnownLease>> =
         offers.keys().map(|name| (name.clone(), Vec::new())).collect();
     for (node, answer) in voters {
@@ -46,26 +49,41 @@ pub(super) fn merged(
                 for lease in known.leases {
                     leases.entry(lease.name.clone()).or_default().push(lease);
                 }
-                if known.abstains { reasons::describe(&villein_core::lease::Why::Abstaining, cx) } else { String::new() }
+                if known.abstains {
+summary.starting_voters.insert(node.clone());
+reasons::abstaining(cx)
+} else {
+String::new()
+}
             }
         };
-        told.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });
+        summary.duties.voters.push(VoterState { node, votes: why.is_empty(), why: why.into() });
     }
-    let votes = told.voters.iter().filter(|voter| voter.votes).count();
-    told.leases = leases.into_iter().map(|(name, known)| duty(name, &known, (votes, majority))).collect();
-    for duty in &mut told.leases {
+    let votes = summary.duties.voters.iter().filter(|voter| voter.votes).count();
+    for (name, known) in leases {
+        let mut duty = duty(name, &known, (votes, majority));
+        let is_vacant = duty.holders.is_empty() && votes >= majority;
         if let Some(offers) = offers.get(&duty.name) {
-            explain(duty, offers, votes >= majority);
+            explain(&mut duty, offers, is_vacant);
         }
+        if is_vacant && offers.get(&duty.name).is_none_or(has_candidate) {
+            summary.failing_over.insert(duty.name.clone());
+        }
+        summary.duties.leases.push(duty);
     }
-    told
+    summary
 }
 
-/// Adds what the hosts say of a duty. Their reasons matter only if the voters `can_grant` it.
-fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, can_grant: bool) {
+/// Whether any of the hosts that offer a duty can run it.
+fn has_candidate(offers: &BTreeMap<Text, Offer>) -> bool {
+    offers.values().any(|offer| offer.why.is_empty())
+}
+
+/// Adds what the hosts say of a duty. Their reasons matter only if it `is_vacant`: the voters could grant it.
+fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
     let stuck = offers.iter().filter(|(_, offer)| offer.is_stuck);
     duty.stuck = stuck.map(|(node, offer)| Stuck { node: node.clone(), why: offer.why.clone() }).collect();
-    if !duty.holders.is_empty() || !can_grant || offers.values().any(|offer| offer.why.is_empty()) {
+    if !is_vacant || has_candidate(offers) {
         return;
     }
     let mut hosts = BTreeMap::<&Text, Vec<String>>::new();
@@ -99,8 +117,8 @@ fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> 
     let why = match grants.keys().next() {
         _ if !holders.is_empty() => String::new(),
         _ if votes < majority => format!("too few voters vote: {votes}, and it takes {majority}"),
-        Some((node, _)) => format!("{ENDED} {node} as its holder"),
-        None => SOON.to_owned(),
+        Some((node, _)) => format!("only a minority of the voters still knows {node} as its holder"),
+        None => "the next host is about to take it".to_owned(),
     };
     Duty { name, holders, waiting, why: why.into(), stuck: Vec::new() }
 }

@@ -12,10 +12,10 @@ use crate::config::table::{Record, Slot};
 use crate::config::{Config, DutySpec};
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
-use crate::cx::effect::{Effect, LeaseErrand, RequestId};
 use crate::cx::ids::{ChildOwner, FileOwner};
+use crate::cx::request::{RequestId, Response};
 use crate::features::duties::guard;
-use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Kill, Printed, Program};
+use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, FileOp, Kill, Printed, Program};
 use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
 use crate::text::escape;
 use crc32fast::Hasher;
@@ -109,7 +109,7 @@ impl Duty {
                     () if !self.is_offered => "the duty has changed",
                     () => "this host takes no work",
                 };
-                cx.emit(Effect::Lease(LeaseErrand::Tell(*client, LeaseRecord::Quit(why.into()))));
+                cx.respond(*client, Response::Lease(LeaseRecord::Quit(why.into())));
             }
             _ => {}
         }
@@ -219,7 +219,7 @@ impl Supervisor {
     }
 
     /// Handles the end of a connection, which may be that of a guard.
-    pub(super) fn on_gone(&mut self, conn: u64, cx: &Cx<'_>) {
+    pub(super) fn on_gone(&mut self, conn: Conn, cx: &Cx<'_>) {
         let is_its =
             |guard: &mut Guard| matches!(guard, Guard::Inherited { client, .. } if client.conn == conn);
         for duty in &mut self.duties {

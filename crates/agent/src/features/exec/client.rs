@@ -4,8 +4,9 @@
 //! client gets for a request is its end, and it gets exactly one.
 
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId};
-use crate::io::ChildStatus;
+use crate::cx::effect::ReplyTo;
+use crate::cx::request::{RequestId, Response};
+use crate::io::{ChildStatus, Conn};
 use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
 use crate::model::peer::{PeerMessage, Piece, Request};
 use crate::text::escape;
@@ -73,6 +74,10 @@ impl Requests {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.calls.len() + self.postponed.len()
+    }
+
     pub(crate) fn on_calling(&mut self, client: RequestId, reply: &Reply, cx: &mut Cx<'_>) {
         if let Reply::Calling { call } = reply {
             self.calls.insert(*call, client);
@@ -88,11 +93,11 @@ impl Requests {
         }
         let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
         if !cx.node.is_ringing(call) {
-            return say(call, &PeerMessage::Stop, cx);
+            return cx.send(call, &PeerMessage::Stop);
         }
         // The request has not left yet. A stop behind it would reach the host when the command has begun.
         self.calls.remove(&call);
-        cx.command(ReplyTo::Nobody, Command::HangUp(call));
+        cx.hang_up(call);
         send_end(
             client,
             ExecEnd::Lost("its agent has not answered in time; the command will not begin".into()),
@@ -100,12 +105,12 @@ impl Requests {
         );
     }
 
-    pub(crate) fn forget(&mut self, conn: u64, cx: &mut Cx<'_>) {
+    pub(crate) fn forget(&mut self, conn: Conn, cx: &mut Cx<'_>) {
         self.postponed.retain(|client, _| client.conn != conn);
         self.calls.retain(|call, client| {
             let stays = client.conn != conn;
             if !stays {
-                cx.command(ReplyTo::Nobody, Command::HangUp(*call));
+                cx.hang_up(*call);
             }
             stays
         });
@@ -123,7 +128,7 @@ impl Requests {
                         bytes: piece.bytes.to_vec(),
                     };
                     let records = pieces.into_iter().map(record).collect();
-                    cx.emit(Effect::TellExec(client, records, end.is_none().then_some(call)));
+                    cx.respond(client, Response::Exec { records, more: end.is_none().then_some(call) });
                     end.map(|end| match end {
                         ChildStatus::Exited(status) => ExecEnd::Exited(status),
                         ChildStatus::Signaled(signal) => ExecEnd::Signaled(signal),
@@ -141,15 +146,15 @@ impl Requests {
         };
         if let Some(end) = end {
             self.calls.remove(&call);
-            cx.command(ReplyTo::Nobody, Command::HangUp(call));
+            cx.hang_up(call);
             send_end(client, end, cx);
         }
     }
 }
 
 /// Asks for the next part of an output, because the client has room for it.
-pub(crate) fn go_on(call: StreamId, cx: &mut Cx<'_>) {
-    say(call, &PeerMessage::Continue, cx);
+pub(crate) fn resume(call: StreamId, cx: &mut Cx<'_>) {
+    cx.send(call, &PeerMessage::Continue);
 }
 
 fn is_restarting(asked: &request::Exec, cx: &Cx<'_>) -> bool {
@@ -168,9 +173,5 @@ fn lost(why: &ExchangeError) -> String {
 }
 
 fn send_end(client: RequestId, end: ExecEnd, cx: &mut Cx<'_>) {
-    cx.emit(Effect::TellExec(client, vec![ExecRecord::Ended(end)], None));
-}
-
-fn say(call: StreamId, words: &PeerMessage<'_>, cx: &mut Cx<'_>) {
-    cx.command(ReplyTo::Nobody, Command::Say { call, body: words.encode() });
+    cx.respond(client, Response::Exec { records: vec![ExecRecord::Ended(end)], more: None });
 }

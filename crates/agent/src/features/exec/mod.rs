@@ -1,19 +1,95 @@
 //! Commands on other hosts: `villein exec`.
 //!
-//! A client asks its agent to have a command run by the agent of another host. The two agents talk in a call
-//! ([`Command::Call`](villein_core::command::Command::Call)): [`Words`](crate::model::peer::Words) are their messages. `asking` is the side of the
-//! client, `running` that of the host on which the command runs; `allowed` says which commands that may be. How many
-//! hosts run it at a time is decided by the client.
+//! A client asks its agent to have a command run by the agent of another host. The two agents exchange
+//! [`PeerMessage`](crate::model::peer::PeerMessage)s in a call. [`client`] is the side that asks, [`runner`] the side that
+//! runs the command if the configuration allows it. The client decides how many hosts run it at a time.
 
 mod client;
 mod output;
 mod runner;
 
-pub(crate) use self::client::go_on;
+use self::client::Requests;
+use self::runner::Runner;
+use crate::cx::Cx;
+use crate::cx::request::RequestId;
+use crate::io::{ChildId, ChildStatus, Conn, Printed};
+use villein_core::command::Reply;
+use villein_core::io::StreamId;
+use villein_core::member::CallNews;
+use villein_core::time::Instant;
+use villein_rpc::request;
 
-/// Both sides of the commands of this agent.
+/// The exec feature.
 #[derive(Debug, Default)]
 pub(crate) struct Exec {
-    pub(crate) requests: client::Requests,
-    pub(crate) runner: runner::Runner,
+    requests: Requests,
+    runner: Runner,
 }
+
+/// Inputs of [`Exec`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    /// A client asks for a command on another host.
+    Request(RequestId, request::Exec),
+    /// The client stops that command.
+    Cancel(RequestId),
+    Disconnected(Conn),
+    /// The client has room for more output from this call.
+    ResumeOutput(StreamId),
+    /// The node's reply to the command that opens the call for this request.
+    Calling(RequestId, &'a Reply),
+    Call(StreamId, &'a CallNews),
+    /// A command that ran for another host has exited.
+    Child {
+        id: ChildId,
+        status: ChildStatus,
+        output: &'a Printed<'a>,
+        errors: &'a Printed<'a>,
+    },
+}
+
+/// State of the exec feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// Commands that clients of this agent wait for.
+    pub(crate) requested: usize,
+    /// Commands that run here for other hosts, or whose output has not been sent yet.
+    pub(crate) running: usize,
+}
+
+impl Exec {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload | Input::Stop => {}
+            Input::Tick => {
+                self.requests.on_tick(cx);
+                self.runner.on_tick(cx);
+            }
+            Input::Request(client, request) => self.requests.ask(client, request, cx),
+            Input::Cancel(client) => self.requests.stop(client, cx),
+            Input::Disconnected(conn) => self.requests.forget(conn, cx),
+            Input::ResumeOutput(call) => client::resume(call, cx),
+            Input::Calling(client, reply) => self.requests.on_calling(client, reply, cx),
+            Input::Call(call, news) if call.is_dialed() => self.requests.on_call(call, news, cx),
+            Input::Call(call, news) => self.runner.on_call(call, news, cx),
+            Input::Child { id, status, output, errors } => {
+                self.runner.on_ended((id, status), output, errors, cx)
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.runner.deadline()
+    }
+
+    #[cfg_attr(not(test), expect(dead_code, reason = "neither status nor the metrics show remote commands"))]
+    pub(crate) fn report(&self) -> Report {
+        Report { requested: self.requests.len(), running: self.runner.len() }
+    }
+}
+
+#[cfg(test)]
+mod tests;

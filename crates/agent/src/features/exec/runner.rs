@@ -56,7 +56,7 @@ impl Runner {
             },
             (CallNews::Heard { from, body, is_sealed }, None) => match PeerMessage::decode(body) {
                 Some(PeerMessage::Run(request)) => self.begin(call, *from, &request, *is_sealed, cx),
-                _ => cx.command(ReplyTo::Nobody, Command::HangUp(call)),
+                _ => cx.hang_up(call),
             },
         }
         self.runs.retain(Run::is_needed);
@@ -155,6 +155,10 @@ impl Runner {
         self.runs.retain(Run::is_needed);
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.runs.len()
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.runs.iter().filter(|run| run.child.is_some()).filter_map(|run| run.limit.deadline()).min()
     }
@@ -194,7 +198,7 @@ impl Run {
 
     fn hang_up(&mut self, cx: &mut Cx<'_>) {
         if let Some(call) = self.call.take() {
-            cx.command(ReplyTo::Nobody, Command::HangUp(call));
+            cx.hang_up(call);
         }
     }
 }

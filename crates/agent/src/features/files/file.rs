@@ -1,16 +1,16 @@
 //! One file that follows the cluster: what it holds, and what the operator hears of it.
 
+use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
+use crate::io::Clock;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
-use crate::model::problem::{Problem, Severity, kind};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, prometheus};
 use crate::text::escape;
-use crate::text::time::time_text;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct GeneratedFile {
     /// Whether the template is to be read again before the next round.
     pub(super) is_stale: bool,
     /// Reason why the file stays as it is, if it was logged.
-    held_for: Option<String>,
+    held_for: Option<HoldReason>,
     /// Why the last attempt to write it has failed.
     fault: Option<String>,
     /// Whether the contents that were made last had too few members.
@@ -45,7 +45,8 @@ pub(super) struct GeneratedFile {
     made_of: u64,
     right_for: Option<u64>,
     /// Time at which this agent last changed the file.
-    written: Option<String>,
+    written: Option<Clock>,
+    pub(super) report: FileReport,
 }
 
 impl GeneratedFile {
@@ -65,6 +66,7 @@ impl GeneratedFile {
             made_of: 0,
             right_for: None,
             written: None,
+            report: FileReport::default(),
         }
     }
 
@@ -87,7 +89,7 @@ impl GeneratedFile {
     /// Makes the new contents, and logs which members they cannot hold.
     pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
         self.has_too_few = false;
-        cx.counters.file_remarks.remove(&self.shown());
+        self.report.warnings.clear();
         let form = match (&self.rule.source, &self.template) {
             (Source::Format(form), _) => form.clone(),
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
@@ -117,8 +119,7 @@ impl GeneratedFile {
             // A template that fails at too many members is at fault, and somebody may mend it.
             let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
             self.has_too_few = !(were_enough && matches!(form, Form::Template(_)));
-            let (members, least) = (counted(contents.members), self.rule.at_least);
-            return Err(format!("it would have {members}, and 'at_least' wants {least}"));
+            return Err(self.too_few().to_string());
         }
         self.made = Some(fingerprint(&contents.bytes));
         Ok(contents.bytes)
@@ -164,18 +165,21 @@ impl GeneratedFile {
         for text in some(all.iter().filter(|text| !self.remarks.contains(*text)).collect()) {
             cx.log(Level::Warn, "agent", &format!("file {text}"));
         }
-        cx.counters.file_remarks.insert(name.clone(), some(all.iter().collect()));
+        self.report.warnings = some(all.iter().collect());
         self.remarks = all.into_iter().collect();
     }
 
     /// Leaves the file as it is, and logs why, once.
-    pub(super) fn hold(&mut self, level: Level, why: &str, cx: &mut Cx<'_>) {
-        if self.held_for.as_deref() != Some(why) {
-            let text = format!("file {} stays as it is: {why}", self.shown());
-            cx.log(level, "agent", &text);
-            cx.counters.files.insert(self.shown(), format!("stays as it is: {why}"));
-            self.held_for = Some(why.to_owned());
+    pub(super) fn hold(&mut self, reason: HoldReason, cx: &mut Cx<'_>) {
+        if self.held_for.replace(reason) != Some(reason) {
+            let level = if let HoldReason::Stale(stale) = reason { stale.level() } else { Level::Warn };
+            cx.log(level, "agent", &format!("file {} stays as it is: {reason}", self.shown()));
+            self.report.state = Some(FileState::Held(reason));
         }
+    }
+
+    fn too_few(&self) -> HoldReason {
+        HoldReason::TooFewMembers { members: self.members, at_least: self.rule.at_least }
     }
 
     /// Whether another attempt is worth while after this end. Too few members become more only by a change.
@@ -199,16 +203,14 @@ impl GeneratedFile {
                 (self.held_for, self.fault, self.right_for) = (None, None, Some(self.made_of));
                 if change == Change::Written {
                     cx.log(Level::Info, "agent", &format!("file {name} written with {members}"));
-                    self.written = Some(time_text(cx.clock));
+                    self.written = Some(cx.clock);
                 }
-                let when = self.written.as_ref().map(|time| format!("written {time}"));
-                let when = when.unwrap_or_else(|| "nothing to change".to_owned());
-                cx.counters.troubles.clear(kind::FILE, &name);
-                cx.counters.files.insert(name, format!("{members}, {when}"));
+                self.report.failure = None;
+                self.report.state = Some(FileState::Current { members: self.members, written: self.written });
             }
-            Err(why) if self.has_too_few => {
-                cx.counters.troubles.clear(kind::FILE, &name);
-                self.hold(Level::Warn, &why, cx);
+            Err(_) if self.has_too_few => {
+                self.report.failure = None;
+                self.hold(self.too_few(), cx);
             }
             Err(why) => {
                 // The fault may be in the template, and somebody may mend it.
@@ -217,14 +219,9 @@ impl GeneratedFile {
                 let again = gotext::duration(pause);
                 let text = format!("file {name} not written: {why}; trying again in {again}");
                 cx.log(Level::Warn, "agent", &text);
-                let finding = Problem::new(
-                    Severity::Critical,
-                    kind::FILE,
-                    "not written",
-                    "correct that; the agent tries again by itself",
-                );
-                cx.counters.troubles.raise(finding.of(&name).because(&why), cx.clock.now);
-                cx.counters.files.insert(name, format!("not written {}: {why}", time_text(cx.clock)));
+                let since = self.report.failure.take().map_or(cx.clock.now, |(since, _)| since);
+                self.report.failure = Some((since, why.clone()));
+                self.report.state = Some(FileState::Failed { at: cx.clock, why: why.clone() });
                 (self.held_for, self.fault) = (None, Some(why));
             }
         }
@@ -244,13 +241,13 @@ impl GeneratedFile {
         self.right_for.is_some_and(|state| state >= changes)
     }
 
-    /// Why the file does not follow.
-    pub(super) fn blocker(&self) -> String {
-        let name = self.shown();
-        match (&self.held_for, &self.fault) {
-            (Some(why), _) => format!("{name} stays as it is: {why}"),
-            (None, Some(why)) => format!("{name} is not written: {why}"),
-            (None, None) => format!("{name} is being written"),
+    /// Why the file is not up to date.
+    pub(super) fn blocker(&self) -> Blocker<'_> {
+        let path = self.shown();
+        match (self.held_for, &self.fault) {
+            (Some(reason), _) => Blocker::Held { path, reason },
+            (None, Some(why)) => Blocker::Failed { path, why },
+            (None, None) => Blocker::Writing { path },
         }
     }
 
@@ -258,8 +255,4 @@ impl GeneratedFile {
     pub(super) fn shown(&self) -> String {
         escape::line(self.rule.plan.path.as_os_str().as_encoded_bytes()).into_owned()
     }
-}
-
-fn counted(members: usize) -> String {
-    if members == 1 { "1 member".to_owned() } else { format!("{members} members") }
 }

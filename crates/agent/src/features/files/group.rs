@@ -5,6 +5,7 @@
 
 use super::file::GeneratedFile;
 use super::manifest::Manifest;
+use super::report::HoldReason;
 use super::round::{Answer, Change, End, Round, Step};
 use super::schedule::{Schedule, Urgency};
 use crate::config::entry::file::{FileRule, Plan};
@@ -126,15 +127,15 @@ impl Group {
         }
     }
 
-    /// Begins the round that is due. `doubt` is a reason why the member table cannot be trusted.
-    pub(super) fn begin_due(&mut self, doubt: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
+    /// Begins the round that is due. `stale` is a reason why the member table cannot be trusted.
+    pub(super) fn begin_due(&mut self, stale: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
-        match doubt {
-            Some((level, why)) if is_due => {
+        match stale {
+            Some(reason) if is_due => {
                 self.is_held = true;
-                self.files.iter_mut().for_each(|file| file.hold(level, why, cx));
+                self.files.iter_mut().for_each(|file| file.hold(HoldReason::Stale(reason), cx));
             }
             Some(_) if is_look => self.look = now + FILE_LOOK,
             None if is_due && self.schedule.has_news() => self.begin(Purpose::Follow, record, cx),
@@ -148,7 +149,7 @@ impl Group {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.running {
             Some(OpenRound { awaited: Awaited::Command(command), .. }) => command.deadline(),
-            // The end of a doubt comes with an input.
+            // The end of a stale comes with an input.
             None if !self.is_held => self.schedule.due().into_iter().chain(self.next_look()).min(),
             _ => None,
         }

@@ -12,12 +12,16 @@ mod file;
 mod group;
 mod groups;
 mod manifest;
+mod report;
 pub(crate) mod round;
 mod schedule;
+
+pub(crate) use self::report::{Blocker, FileState, Report, counted};
 
 use self::file::GeneratedFile;
 use self::groups::Groups;
 use self::manifest::Manifest;
+use self::report::FileReport;
 use self::schedule::Urgency;
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
@@ -42,12 +46,29 @@ pub(crate) struct Files {
     record: Manifest,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
+    /// Why no file may be written from the member list.
+    stale: Option<StaleReason>,
     seen: Seen,
     /// Time of the next look at it, if it has changed.
     glance: Option<Instant>,
     /// Time at which the next member that has left is due to be removed from hosts files.
     expiry: Option<Instant>,
     lost: Arc<Lost>,
+}
+
+/// Inputs of [`Files`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    /// The member list can no longer be trusted, or can be trusted again.
+    Stale(Option<StaleReason>),
+    /// Another host waits until the files that route to this member are up to date.
+    Hurry(&'a Member),
+    File(FileId, Result<Option<FileContents>, &'a str>),
+    /// A `check` or `reload` command has exited with this output.
+    Child(ChildId, &'a ChildStatus, &'a [u8]),
 }
 
 /// The member table as this part last saw it.
@@ -77,47 +98,60 @@ impl Files {
         Files { lost: Lost { names, until: Instant::NEVER }.into(), ..Files::default() }
     }
 
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => self.begin(cx),
+            Input::Reload => self.reload(cx),
+            Input::Stop => self.is_running = false,
+            Input::Tick => self.on_tick(cx),
+            Input::Stale(stale) => self.stale = stale,
+            Input::Hurry(member) => self.hurry(member, cx),
+            Input::File(id, result) => self.on_file(id, result, cx),
+            Input::Child(id, status, output) => {
+                self.groups.advance(|group| group.on_child((id, status), output, &mut self.record, cx));
+            }
+        }
+    }
+
+    pub(crate) fn report(&self) -> Report<'_> {
+        Report(self)
+    }
+
     /// Begins to write the files: the agent runs.
-    pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
+    fn begin(&mut self, cx: &mut Cx<'_>) {
         self.is_running = true;
         let names = self.lost.names.clone();
         self.lost = Lost { names, until: cx.clock.now + cx.config.node.reconnect_timeout }.into();
         self.reload(cx);
     }
 
-    /// Begins no more rounds: the agent leaves.
-    pub(crate) fn stop(&mut self) {
-        self.is_running = false;
-    }
-
     /// Takes up the files of the configuration after it was read. Templates are read again.
-    pub(crate) fn reload(&mut self, cx: &mut Cx<'_>) {
+    fn reload(&mut self, cx: &mut Cx<'_>) {
         let mut before: BTreeMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
         for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
-            let same = before.remove(&rule.plan.path).filter(|file| file.rule.spec == rule.spec);
+            let mut old = before.remove(&rule.plan.path);
+            let failure = old.as_mut().and_then(|old| old.report.failure.take());
+            let same = old.filter(|file| file.rule.spec == rule.spec);
             let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule, self.lost.clone()));
+            file.report = FileReport { failure, ..FileReport::default() };
             file.is_stale = true;
             files.push(file);
         }
-        let listed: BTreeSet<String> = files.iter().map(GeneratedFile::shown).collect();
-        cx.counters.troubles.retain(crate::model::problem::kind::FILE, |path| listed.contains(path));
         self.groups.restart(files, cx.clock.now);
-        cx.counters.files.clear();
-        cx.counters.file_remarks.clear();
         if self.has_files() {
             self.record.begin(cx);
         }
     }
 
-    /// Begins the rounds that are due. `doubt` is a reason why the member table cannot be trusted.
-    pub(crate) fn on_tick(&mut self, doubt: Option<StaleReason>, cx: &mut Cx<'_>) {
+    /// Begins the rounds that are due.
+    fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.groups.advance(|group| group.on_tick(&mut self.record, cx));
         if self.may_begin() {
             self.expire(cx);
             self.poll(cx);
-            self.groups.begin_due(doubt, &mut self.record, cx);
+            self.groups.begin_due(self.stale, &mut self.record, cx);
         }
     }
 
@@ -169,7 +203,7 @@ impl Files {
     }
 
     /// Writes the files soon that give work to this member, because another host waits for that.
-    pub(crate) fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
+    fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         let is_behind =
             |file: &GeneratedFile| file.routes_to(member) && !file.is_right_for(cx.node.changes());
         self.groups.change(|group| {
@@ -179,19 +213,7 @@ impl Files {
         });
     }
 
-    /// Why a file that gives work to this member has not followed this state of the member table; `None` if all have.
-    pub(crate) fn blocker(&self, member: &Member, changes: u64, cx: &Cx<'_>) -> Option<String> {
-        if cx.config.files.is_empty() {
-            return None;
-        }
-        if !self.may_begin() {
-            return Some("its agent starts or ends".to_owned());
-        }
-        let mut files = self.groups.files();
-        files.find(|file| file.routes_to(member) && !file.is_right_for(changes)).map(GeneratedFile::blocker)
-    }
-
-    pub(crate) fn has_files(&self) -> bool {
+    fn has_files(&self) -> bool {
         self.groups.files().next().is_some()
     }
 
@@ -203,20 +225,10 @@ impl Files {
     }
 
     /// Handles the end of an operation on a file.
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: Result<Option<FileContents>, &str>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.record.on_file(id, &result, cx);
         self.groups.advance(|group| group.on_file(id, &result, &mut self.record, cx));
-    }
-
-    /// Handles the end of a child, which may be a command of a file.
-    pub(crate) fn on_child(&mut self, child: (ChildId, &ChildStatus), output: &[u8], cx: &mut Cx<'_>) {
-        self.groups.advance(|group| group.on_child(child, output, &mut self.record, cx));
     }
 }
 
@@ -227,21 +239,4 @@ fn healthy_services(tag: &[u8]) -> BTreeSet<(String, u16)> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use crate::model::host::Host;
-    use std::net::IpAddr;
-
-    /// A live member, as formats get it.
-    pub(crate) fn host(name: &str, ip: &str, tags: &[(&str, &str)]) -> Host {
-        let mut host = Host::default();
-        host.member.name = name.into();
-        host.member.addr = match ip.parse().expect("it is an address") {
-            IpAddr::V4(ip) => ip.octets().to_vec(),
-            IpAddr::V6(ip) => ip.octets().to_vec(),
-        };
-        host.member.port = 7946;
-        host.member.status = "alive".into();
-        host.member.tags = tags.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        host
-    }
-}
+mod tests;

@@ -1,7 +1,72 @@
-//! Event handlers: their filters and options, their input, their queues and running scripts, and their answers to
-//! queries.
+//! Event handlers: their input, their queues and running scripts, and their responses to queries.
 
 pub(crate) mod events_file;
-pub(crate) mod invoke;
-pub(crate) mod responses;
-pub(crate) mod script;
+mod invoke;
+mod report;
+mod responses;
+mod script;
+
+pub(crate) use self::invoke::Handlers;
+pub(crate) use self::report::{HandlerCounts, Report};
+
+use crate::cx::Cx;
+use crate::io::{ChildId, ChildStatus, Printed};
+use crate::model::contact::Contact;
+use crate::model::service::instance::Instance;
+use villein_core::command::Reply;
+use villein_core::member::Event;
+use villein_core::text::Text;
+
+/// Inputs of [`Handlers`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    Event(&'a Event),
+    /// This agent is partitioned from its cluster, or has found it again.
+    Contact(Contact),
+    /// These service instances have changed.
+    Services(&'a [Instance]),
+    /// The beginning of a script's output, which may be the response to a query.
+    Output(ChildId, &'a [u8]),
+    Child(ChildId, &'a ChildStatus, &'a Printed<'a>),
+    /// The node's reply to a response of this many bytes.
+    Responded {
+        query: &'a Text,
+        length: u64,
+        reply: &'a Reply,
+    },
+    /// The events file that the previous agent has left.
+    EventsFile(&'a [u8]),
+    /// A write to the events file has failed.
+    EventsFileFailed(&'a str),
+    /// The process is about to exit.
+    Close,
+}
+
+impl Handlers {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Stop => {}
+            Input::Reload => self.replace_handlers(&cx.config.handlers, cx),
+            Input::Tick => self.on_tick(cx),
+            Input::Event(event) => self.on_event(event, cx),
+            Input::Contact(contact) => self.on_contact(contact, cx),
+            Input::Services(changes) => self.on_services(changes, cx),
+            Input::Output(id, beginning) => self.on_output(id, beginning),
+            Input::Child(id, status, output) => self.on_child((id, status), output.last, output.total, cx),
+            Input::Responded { query, length, reply } => responses::on_reply(query, length, reply, cx),
+            Input::EventsFile(file) => self.restore(file, cx),
+            Input::EventsFileFailed(why) => self.on_keep_failed(why, cx),
+            Input::Close => self.close(cx),
+        }
+    }
+
+    pub(crate) fn report(&self) -> Report<'_> {
+        Report(self)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -4,158 +4,164 @@
 //! Before its first success one failure is enough: the service has not started yet. Invariant: one run at a time.
 
 use super::probe::Run;
-use crate::config::entry::check::CheckRule;
+use crate::config::entry::check::{CheckRule, CheckTarget};
 use crate::cx::Cx;
 use crate::cx::child::log_unredacted;
-use crate::io::{ChildId, ChildStatus};
+use crate::io::{ChildId, ChildStatus, Clock};
 use crate::limits::CHECK_AWAITED;
-use crate::model::problem::{Problem, Severity, kind};
 use crate::text::escape;
-use crate::text::time::time_text;
 use villein_core::note::Level;
 use villein_core::time::Instant;
 
 #[derive(Debug)]
-pub(crate) struct Check {
-    pub(crate) rule: CheckRule,
+pub(super) struct Check {
+    pub(super) rule: CheckRule,
     next: Instant,
     running: Option<Run>,
     /// Failures since the last success.
     failures: u32,
     has_succeeded: bool,
-    pub(crate) is_failing: bool,
-    /// Whether no work is taken before the next success.
-    pub(crate) is_awaited: bool,
-    /// Whether the run that is under way has begun too early for that.
+    pub(super) is_failing: bool,
+    /// Whether the host or service stays out of service until the next success.
+    pub(super) is_pending: bool,
+    /// Whether the current run began too early to count for that.
     is_outdated: bool,
+    pub(super) last: Option<CheckResult>,
+}
+
+/// The result of one run of a check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CheckResult {
+    pub(crate) at: Clock,
+    pub(crate) outcome: CheckOutcome,
+}
+
+/// What a run means for its check. `why` is the error, or the last line of the output.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum CheckOutcome {
+    Passing,
+    /// The run has failed, but fewer than `limit` runs in a row have.
+    Tolerated {
+        failures: u32,
+        limit: u32,
+        why: String,
+    },
+    Failing {
+        since: Instant,
+        why: String,
+    },
 }
 
 impl Check {
     /// A check that counts from its first result on.
-    pub(crate) fn new(rule: CheckRule, now: Instant) -> Check {
-        let (has_succeeded, is_failing, is_awaited, is_outdated) = (false, false, false, false);
+    pub(super) fn new(rule: CheckRule, now: Instant) -> Check {
         Check {
             rule,
             next: now,
             running: None,
             failures: 0,
-            has_succeeded,
-            is_failing,
-            is_awaited,
-            is_outdated,
+            has_succeeded: false,
+            is_failing: false,
+            is_pending: false,
+            is_outdated: false,
+            last: None,
         }
     }
 
-    /// A check of an agent that starts. `was_failing` is what the agent before it knew, if that still counts.
-    pub(crate) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
+    /// A check of an agent that starts. `was_failing` is the stored result, if that still holds.
+    pub(super) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
-        Check { has_succeeded, is_failing, is_awaited: was_failing.is_none(), ..Check::new(rule, now) }
+        Check { has_succeeded, is_failing, is_pending: was_failing.is_none(), ..Check::new(rule, now) }
     }
 
-    /// Waits for a success from now on.
-    pub(crate) fn reset(&mut self, now: Instant) {
-        (self.is_awaited, self.has_succeeded, self.failures, self.next) = (true, false, 0, now);
+    /// Takes over what is shown of the check that had this name before a reload, until this one has a result.
+    pub(super) fn replacing(self, old: Option<Check>) -> Check {
+        Check { last: old.and_then(|old| old.last), ..self }
+    }
+
+    /// Discards earlier results, and waits for a success.
+    pub(super) fn reset(&mut self, now: Instant) {
+        (self.is_pending, self.has_succeeded, self.failures, self.next) = (true, false, 0, now);
         self.is_outdated = self.running.is_some();
     }
 
-    /// Begins a run that is due, or ends one that takes too long. Returns whether the check has changed. While somebody waits
-    /// for work, a check that has not succeeded runs more often.
-    pub(crate) fn on_tick(&mut self, (may_run, is_awaited): (bool, bool), cx: &mut Cx<'_>) -> bool {
-        if let Some(running) = &mut self.running {
-            return running.on_tick(cx).is_some_and(|result| self.end(result, cx));
-        }
-        if is_awaited && (self.is_awaited || self.is_failing) {
+    /// Starts a run that is due, or gives up one that takes too long. Returns whether the state has changed. While a client
+    /// waits for it, a check that has not passed runs more often.
+    pub(super) fn on_tick(&mut self, may_run: bool, is_awaited: bool, cx: &mut Cx<'_>) -> bool {
+        let was_running = self.running.is_some();
+        let timeout = self.running.as_mut().and_then(|running| running.on_tick(cx));
+        let has_changed = timeout.is_some_and(|result| self.end(result, cx));
+        if is_awaited && self.running.is_none() && (self.is_pending || self.is_failing) {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
-        if may_run && self.next <= cx.clock.now {
+        if may_run && !was_running && self.next <= cx.clock.now {
             self.next = cx.clock.now + self.rule.every;
-            self.running = Some(self.rule.method.start(self.rule.timeout, cx));
+            self.running = Some(Run::start(&self.rule.method, self.rule.timeout, cx));
         }
-        false
+        has_changed
     }
 
-    pub(crate) fn deadline(&self, may_run: bool) -> Option<Instant> {
+    pub(super) fn deadline(&self, may_run: bool) -> Option<Instant> {
         self.running.as_ref().map_or(may_run.then_some(self.next), Run::deadline)
     }
 
-    /// Handles the end of a child, which may be its run. Returns whether the check has changed.
-    pub(crate) fn on_child(
+    /// Handles the exit of a child, which may be its run. Returns whether the state has changed.
+    pub(super) fn on_child(
         &mut self,
-        (id, status): (ChildId, &ChildStatus),
+        id: ChildId,
+        status: &ChildStatus,
         output: &[u8],
         cx: &mut Cx<'_>,
     ) -> bool {
         let Some(running) = self.running.take_if(|running| running.id() == id) else { return false };
         let was_failing = self.is_failing;
         let has_changed =
-            self.end(self.rule.method.judge(&running, status, output, cx.config.node.addr.ip()), cx);
+            self.end(running.result(&self.rule.method, status, output, cx.config.node.addr.ip()), cx);
         if self.is_failing && !was_failing {
-            log_unredacted(&escape::line(self.subject().as_bytes()), status, output, cx);
+            let subject = format!("{} {}", self.rule.target.word(), self.rule.name);
+            log_unredacted(&escape::line(subject.as_bytes()), status, output, cx);
         }
         has_changed
     }
 
-    /// `check NAME` or `service NAME`.
-    pub(crate) fn subject(&self) -> String {
-        format!("{} {}", self.rule.kind, self.rule.name)
-    }
-
-    pub(crate) fn failure(&self) -> String {
-        format!("{} fails", self.subject())
-    }
-
-    /// Takes the result of a run. Returns whether work may come by this check, and could not before, or the other way round.
+    /// Takes the result of a run. Returns whether that puts the host or service in or out of service.
     fn end(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) -> bool {
         self.running = None;
         if std::mem::take(&mut self.is_outdated) {
             self.next = cx.clock.now;
             return false;
         }
-        let before = self.is_failing;
-        let was_awaited = std::mem::take(&mut self.is_awaited);
+        let was_failing = self.is_failing;
+        let was_pending = std::mem::take(&mut self.is_pending);
         if result.is_ok() {
             (self.failures, self.has_succeeded, self.is_failing) = (0, true, false);
         } else {
             self.failures = self.failures.saturating_add(1);
             self.is_failing |= !self.has_succeeded || self.failures >= self.rule.failures;
         }
-        self.report(result, before, cx);
-        self.is_failing != before || was_awaited
+        if self.is_failing != was_failing {
+            self.log(&result, cx);
+        }
+        let outcome = match (result, self.last.take().map(|last| last.outcome)) {
+            (Ok(()), _) => CheckOutcome::Passing,
+            (Err(why), _) if !self.is_failing => {
+                CheckOutcome::Tolerated { failures: self.failures, limit: self.rule.failures, why }
+            }
+            (Err(why), Some(CheckOutcome::Failing { since, .. })) => CheckOutcome::Failing { since, why },
+            (Err(why), _) => CheckOutcome::Failing { since: cx.clock.now, why },
+        };
+        self.last = Some(CheckResult { at: cx.clock, outcome });
+        self.is_failing != was_failing || was_pending
     }
 
-    /// Tells the log, `status` and `info`.
-    fn report(&self, result: Result<(), String>, was_failing: bool, cx: &mut Cx<'_>) {
-        let CheckRule { kind, name, .. } = &self.rule;
-        let (who, remedy, lines) = if *kind == kind::CHECK {
-            (
-                "this host",
-                "look at what it checks; the host takes work again after one success",
-                &mut cx.counters.checks,
-            )
-        } else {
-            ("it", "look at the service; it gets work again after one success", &mut cx.counters.services)
+    fn log(&self, result: &Result<(), String>, cx: &mut Cx<'_>) {
+        let (kind, who) =
+            (self.rule.target.word(), if self.rule.target == CheckTarget::Host { "this host" } else { "it" });
+        let name = escape::line(self.rule.name.as_bytes());
+        let (level, text) = match result {
+            Err(why) => (Level::Warn, format!("{kind} '{name}' fails, so {who} takes no work: {why}")),
+            Ok(()) => (Level::Info, format!("{kind} '{name}' succeeds again")),
         };
-        let time = time_text(cx.clock);
-        let told = match &result {
-            Ok(()) => format!("succeeds, last {time}"),
-            Err(why) if self.is_failing => format!("fails, last {time}: {why}"),
-            Err(why) => format!("{} of {} failures, last {time}: {why}", self.failures, self.rule.failures),
-        };
-        lines.insert(name.clone(), told);
-        if self.is_failing != was_failing {
-            let shown = escape::line(name.as_bytes());
-            let (level, text) = match &result {
-                Err(why) => (Level::Warn, format!("{kind} '{shown}' fails, so {who} takes no work: {why}")),
-                Ok(()) => (Level::Info, format!("{kind} '{shown}' succeeds again")),
-            };
-            cx.log(level, "agent", &text);
-        }
-        match result {
-            Err(why) if self.is_failing => {
-                let finding = Problem::new(Severity::Warning, kind, "fails", remedy).of(self.subject());
-                cx.counters.troubles.raise(finding.because(&why), cx.clock.now);
-            }
-            _ => cx.counters.troubles.clear(kind, &self.subject()),
-        }
+        cx.log(level, "agent", &text);
     }
 }

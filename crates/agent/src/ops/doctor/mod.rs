@@ -18,10 +18,12 @@ use self::probe::{Test, Visit};
 use self::problems::{Finding, Hosts};
 use self::watch::Watch;
 use crate::cx::Cx;
-use crate::cx::effect::{DoctorCall, Effect, ReplyTo, RequestId};
+use crate::cx::effect::{DoctorCall, ReplyTo};
+use crate::cx::request::{RequestId, Response};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
 use crate::model::problem::{Placed, Severity, folded, kind};
+use crate::ops::View;
 use crate::ops::why::absence;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -101,7 +103,8 @@ impl Doctor {
     pub(crate) fn begin(
         &mut self,
         Examination { client, names, may_change }: &Examination,
-        (known, reported): (Vec<Placed>, Vec<Text>),
+        known: Vec<Placed>,
+        reported: Vec<Text>,
         cx: &mut Cx<'_>,
     ) {
         let own = cx.node.name().to_vec();
@@ -182,7 +185,7 @@ impl Doctor {
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Finding::told).collect();
-                cx.emit(Effect::TellFound(client, Body::Findings(found)));
+                cx.respond(client, Response::Body(Body::Findings(found)));
             }
             Asker::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
@@ -212,7 +215,7 @@ impl Doctor {
     }
 
     /// Takes a packet of a test. If no connection can be made, it holds the question or the answer.
-    pub(crate) fn on_told(&mut self, from: SocketAddr, body: &[u8], cx: &mut Cx<'_>) {
+    pub(crate) fn on_datagram(&mut self, from: SocketAddr, body: &[u8], cx: &mut Cx<'_>) {
         let Some((number, padding)) = body.split_first_chunk() else { return };
         match PeerMessage::decode(padding) {
             Some(PeerMessage::Examine(question)) => return self.visit(None, &question, cx),
@@ -262,9 +265,9 @@ impl Doctor {
         if let Some(&asking) = self.passed.get(&call) {
             if let CallNews::Heard { body, .. } = news {
                 cx.command(ReplyTo::Nobody, Command::Say { call: asking, body: body.clone() });
-                cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                cx.hang_up(call);
             } else {
-                cx.command(ReplyTo::Nobody, Command::HangUp(asking));
+                cx.hang_up(asking);
             }
             self.passed.remove(&call);
             return;
@@ -283,7 +286,7 @@ impl Doctor {
                 if let Some(test) = self.tests.get_mut(&number) {
                     test.is_greeted = true;
                 }
-                cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                cx.hang_up(call);
             }
             _ => {}
         }
@@ -301,22 +304,22 @@ impl Doctor {
             }
             None => {
                 if let Some(call) = call {
-                    cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                    cx.hang_up(call);
                 }
             }
         }
     }
 
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
         self.settings.on_tick(cx);
         let got = |number: &u64| self.got.get(number).map(|(_, got)| got.clone()).unwrap_or_default();
-        self.visits.retain(|number, visit| !visit.on_tick(|| got(number), cx));
+        self.visits.retain(|number, visit| !visit.on_tick(|| got(number), view, cx));
         let mut rounds = Vec::new();
         let taken = std::mem::take(&mut self.tests);
         for (number, mut test) in taken {
             if test.on_tick(&mut self.rng, cx) {
                 if let Some(round) = self.rounds.get_mut(&test.round) {
-                    round.findings.extend(problems::of_test(&test, &got(&number), &round.hosts, cx));
+                    round.findings.extend(problems::of_test(&test, &got(&number), &round.hosts, view, cx));
                     round.left -= 1;
                 }
                 rounds.push(test.round);
@@ -347,7 +350,7 @@ fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>
             let call = Command::Call { to, body: PeerMessage::Examine(question).encode() };
             cx.command(ReplyTo::Doctor(DoctorCall::PassOn(asking)), call);
         }
-        None => cx.command(ReplyTo::Nobody, Command::HangUp(asking)),
+        None => cx.hang_up(asking),
     }
 }
 

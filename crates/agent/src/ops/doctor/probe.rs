@@ -8,6 +8,8 @@ use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
 use crate::model::peer::{Examine, Examined, Got, PeerMessage};
 use crate::model::problem::Problem;
+use crate::ops::View;
+use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::exchange_error::ExchangeError;
@@ -79,7 +81,7 @@ pub(super) struct Test {
     /// Whether the other agent could connect to this one.
     pub(super) is_greeted: bool,
     /// Why no connection to the other agent could be made.
-    pub(super) unconnected: Option<String>,
+    pub(super) unconnected: Option<Unconnected>,
     pub(super) answer: Option<Examined>,
 }
 
@@ -110,10 +112,10 @@ impl Test {
                 if let Some(PeerMessage::Examined(answer)) = PeerMessage::decode(body) {
                     self.answer.get_or_insert(answer);
                 }
-                cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                cx.hang_up(call);
             }
             CallNews::Lost(why) if self.calls.first() == Some(&call) => {
-                self.unconnected = Some(why.to_string());
+                self.unconnected = Some(Unconnected(Some(why.clone())));
             }
             CallNews::Lost(_) => {}
         }
@@ -126,11 +128,11 @@ impl Test {
         let is_over = self.answer.is_some() || age >= EXAM_TIME;
         if is_over {
             for call in &self.calls {
-                cx.command(ReplyTo::Nobody, Command::HangUp(*call));
+                cx.hang_up(*call);
             }
         } else if age >= EXAM_DETOUR && !self.has_detour {
             self.has_detour = true;
-            self.unconnected.get_or_insert_with(|| "no answer".to_owned());
+            self.unconnected.get_or_insert(Unconnected(None));
             self.take_detour(rng, cx);
         }
         is_over
@@ -196,12 +198,12 @@ impl Visit {
     }
 
     /// Does what is due. Returns whether the answer was given.
-    pub(super) fn on_tick(&mut self, got: impl FnOnce() -> Got, cx: &mut Cx<'_>) -> bool {
+    pub(super) fn on_tick(&mut self, got: impl FnOnce() -> Got, view: View<'_>, cx: &mut Cx<'_>) -> bool {
         self.packets.on_tick(cx);
         let is_over = cx.clock.now.since(self.began) >= EXAM_ANSWER;
         if is_over {
             let unconnected = self.unconnected.take().or_else(|| Some("no answer".to_owned()));
-            let own = crate::ops::status::local::problems(cx)
+            let own = crate::ops::status::local::problems(view, cx)
                 .into_iter()
                 .filter(Problem::is_fault)
                 .map(|finding| (finding.sentence(), finding.remedy));
@@ -220,7 +222,7 @@ impl Visit {
                 None => self.packets.tell(&PeerMessage::Examined(Examined { own: Vec::new(), ..answer }), cx),
             }
             if let Some(greeting) = self.greeting {
-                cx.command(ReplyTo::Nobody, Command::HangUp(greeting));
+                cx.hang_up(greeting);
             }
         }
         is_over
@@ -228,5 +230,18 @@ impl Visit {
 
     pub(super) fn deadline(&self) -> Instant {
         self.packets.deadline().min(self.began + EXAM_ANSWER)
+    }
+}
+
+/// The error of a call to another agent; `None` if it has neither failed nor been answered.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unconnected(pub(super) Option<ExchangeError>);
+
+impl fmt::Display for Unconnected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Some(error) => error.fmt(f),
+            None => f.write_str("no answer"),
+        }
     }
 }

@@ -7,12 +7,15 @@ use super::fault::{Ends, Fault, Kind, Way};
 use super::probe::Test;
 use crate::cx::Cx;
 use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
+use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
 use crate::model::problem::{self, Severity, listed};
+use crate::ops::View;
 use crate::ops::status::GONE_FOR_GOOD;
 use crate::ops::status::local::NO_KEY;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
+use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
@@ -85,14 +88,14 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
 }
 
 /// Findings of a test. `got` are the packets that arrived at this agent.
-pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, cx: &Cx<'_>) -> Vec<Finding> {
-    if cx.counters.lost_address.is_some() {
+pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
+    if view.features.cluster.report().lost_address.is_some() {
         // That explains every fault, and is a finding of its own.
         return Vec::new();
     }
     let Some(answer) = &test.answer else {
         // An agent that is cut off reaches nobody, and has said so.
-        return if cx.stale.is_some() { Vec::new() } else { vec![unanswered(test, cx)] };
+        return if cx.stale.is_some() { Vec::new() } else { vec![unanswered(test, view, cx)] };
     };
     let own = String::from_utf8_lossy(cx.node.name());
     let here = cx.config.advertised();
@@ -127,7 +130,8 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
     let loses = |got: &Got| got.small > 0 && got.last.saturating_sub(got.small) >= 2;
     let is_lossy = loses(&answer.got) || loses(got);
     let sure = |kind: &Kind| !(is_lossy && matches!(kind, Kind::Tcp(_)));
-    let out = Kind::of(&answer.got, test.unconnected.as_deref()).filter(sure);
+    let unconnected = test.unconnected.as_ref().map(ToString::to_string);
+    let out = Kind::of(&answer.got, unconnected.as_deref()).filter(sure);
     let back = Kind::of(got, answer.unconnected.as_deref().filter(|_| !test.is_greeted)).filter(sure);
     let is_closed = |kind: &Option<Kind>| *kind == Some(Kind::Closed);
     // The other agent may see this one at another address than the one that is announced.
@@ -153,26 +157,29 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
     between.into_iter().flatten().chain(address).collect()
 }
 
-fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
+fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Finding {
     let bad = |what: String, remedy: String| Finding::new(Severity::Critical, &test.name, &what, &remedy);
-    let why = test.unconnected.as_deref().unwrap_or("no answer");
+    let why = test.unconnected.clone().unwrap_or_default();
+    let connect = why.0.as_ref().and_then(ConnectFailure::of);
     let (addr, ip) = (test.addr, test.addr.ip());
-    if let Some(seen) = cx.journal.other_port(addr, cx.clock.now) {
+    if let Some(seen) = view.journal.other_port(addr, cx.clock.now) {
         let what = format!("is announced at {addr}, where no agent answers, but sends packets from {seen}");
         return bad(what, format!("set the address that others reach: -advertise={seen} on {}", test.name));
     }
-    if why.contains("refused") {
+    if connect == Some(ConnectFailure::Refused) {
         let what = format!("no agent listens at {addr}: the connection is refused");
         return bad(what, "start the agent there, or look why it has ended".to_owned());
     }
-    if why.ends_with("network is unreachable") {
+    if connect == Some(ConnectFailure::NoRoute) {
         let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
         let what = format!(
             "is announced at {addr}, and this host has no {family} address or route that leads there"
         );
         return bad(what, "give this host one, or let all hosts announce addresses of one family".to_owned());
     }
-    if why.contains("decrypt") || cx.node.strangers().any(|host| host == ip.to_canonical()) {
+    // A peer reports a wrong key in Serf's words, and the protocol has no code for it.
+    let has_other_key = matches!(&why.0, Some(ExchangeError::Remote(text) | ExchangeError::Malformed(text)) if text.contains("decrypt"));
+    if has_other_key || cx.node.strangers().any(|host| host == ip.to_canonical()) {
         return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
     }
     if let Some(failure) = absence::failure(&test.name, cx) {
@@ -182,13 +189,13 @@ fn unanswered(test: &Test, cx: &Cx<'_>) -> Finding {
         );
         return bad(what, remedy);
     }
-    if why.contains("label or key") {
+    if why.0 == Some(ExchangeError::Closed) {
         let what = format!("does not understand this agent at {addr}");
         return bad(what, "compare 'encrypt_key' and 'label' of both".to_owned());
     }
     let what = format!("counts as alive, but gives no answer at {addr} ({why}), nor over other members");
     let remedy = "look at the load and the log of its agent, and at its firewall";
-    match cx.counters.joined_astray {
+    match view.features.cluster.report().unadvertised_seed {
         Some(joined) => bad(
             what,
             format!(

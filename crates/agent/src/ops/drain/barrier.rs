@@ -5,12 +5,14 @@
 
 use super::{Announcement, HealthTags};
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId};
-use crate::features::dns::Dns;
-use crate::features::files::Files;
-use crate::features::health::Health;
+use crate::cx::effect::ReplyTo;
+use crate::cx::request::{RequestId, Response};
+use crate::features::Features;
+use crate::features::health;
+use crate::io::Conn;
 use crate::limits::{HEED_CALLS, HEED_LAG, HEED_MUTE, HEED_NAMED, HEED_RETRY};
 use crate::model::peer::PeerMessage;
+use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -34,7 +36,7 @@ struct Client {
     /// The service that it means; empty for the host.
     service: Text,
     /// Whether it waits until this host takes work, or until it takes none.
-    wants_work: bool,
+    wants_in_service: bool,
     /// Whether it also waits for the end of duties.
     wants_duties: bool,
 }
@@ -73,22 +75,22 @@ enum Step {
 }
 
 impl Barrier {
-    pub(crate) fn begin(&mut self, client: RequestId, wanted: &request::Heed, cx: &Cx<'_>) {
-        let until = cx.clock.now + Duration::from_nanos(wanted.timeout);
+    pub(crate) fn begin(&mut self, client: RequestId, wanted: &request::Heed, now: Instant) {
+        let until = now + Duration::from_nanos(wanted.timeout);
         let client_of = Client {
             until,
             service: wanted.service.clone(),
-            wants_work: wanted.work,
+            wants_in_service: wanted.work,
             wants_duties: wanted.duties,
         };
         self.clients.insert(client, client_of);
     }
 
     pub(crate) fn awaits_service(&self) -> bool {
-        self.clients.values().any(|client| client.wants_work)
+        self.clients.values().any(|client| client.wants_in_service)
     }
 
-    pub(crate) fn forget(&mut self, conn: u64) {
+    pub(crate) fn forget(&mut self, conn: Conn) {
         self.clients.retain(|client, _| client.conn != conn);
     }
 
@@ -98,7 +100,7 @@ impl Barrier {
             (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
             (Some(other), _) => other.step = Step::Waiting(cx.clock.now + HEED_RETRY),
             // What this host says has changed meanwhile.
-            (None, Reply::Calling { call }) => cx.command(ReplyTo::Nobody, Command::HangUp(*call)),
+            (None, Reply::Calling { call }) => cx.hang_up(*call),
             (None, _) => {}
         }
     }
@@ -110,14 +112,14 @@ impl Barrier {
         };
         let answer = match news {
             CallNews::Heard { body, .. } => match PeerMessage::decode(body) {
-                Some(PeerMessage::DrainProgress(obstacle)) => Some(obstacle.map(str::to_owned)),
+                Some(PeerMessage::DrainProgress(blocker)) => Some(blocker.map(str::to_owned)),
                 _ => None,
             },
             CallNews::Lost(_) => None,
         };
         match answer {
-            Some(Some(obstacle)) => {
-                other.why = obstacle;
+            Some(Some(blocker)) => {
+                other.why = blocker;
                 return;
             }
             Some(None) => other.step = Step::Applied,
@@ -126,45 +128,34 @@ impl Barrier {
                 other.step = Step::Waiting(cx.clock.now + HEED_RETRY);
             }
         }
-        cx.command(ReplyTo::Nobody, Command::HangUp(call));
+        cx.hang_up(call);
     }
 
-    pub(crate) fn on_tick(
-        &mut self,
-        (follower, names): (&mut Files, &mut Dns),
-        (work, duties): (&Health, &crate::features::duties::Duties),
-        cx: &mut Cx<'_>,
-    ) {
+    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
         if self.clients.is_empty() {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
             return;
         }
-        let said = super::health_tags(&cx.node.local_member());
-        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.announcement.tags != said) {
+        let tags = super::health_tags(&cx.node.local_member());
+        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.announcement.tags != tags) {
             self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
-            self.inquiry = Some(Inquiry::new(said, cx));
+            self.inquiry = Some(Inquiry::new(tags, cx));
         }
         let Some(inquiry) = &mut self.inquiry else { return };
         let now = cx.clock.now;
-        let obstacles = inquiry.blockers((follower, names), cx);
+        let blockers = inquiry.blockers(features, cx);
         inquiry.next = inquiry.next_poll(now);
-        let own = |client: &Client| {
-            let running = duties
-                .running()
-                .filter(|_| client.wants_duties)
-                .map(|duty| format!("the duty {duty} still runs here"));
-            work.blockers(&client.service, client.wants_work).into_iter().chain(running).collect::<Vec<_>>()
-        };
+        let own = |client: &Client| client.local_blockers(features);
         let is_over = |_: &RequestId, client: &mut Client| {
-            obstacles.is_empty() && own(client).is_empty() || client.until <= now
+            blockers.is_empty() && own(client).is_empty() || client.until <= now
         };
         for (client, wanted) in self.clients.extract_if(.., is_over) {
-            let mut left = obstacles.clone();
+            let mut left = blockers.clone();
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let left = left.into_iter().map(finding).take(HEED_NAMED).collect();
-            cx.emit(Effect::TellFound(client, Body::Findings(left)));
+            cx.respond(client, Response::Body(Body::Findings(left)));
         }
     }
 
@@ -175,8 +166,28 @@ impl Barrier {
     }
 }
 
+impl Client {
+    /// Why this host itself has not reached the state that the client waits for.
+    fn local_blockers(&self, features: &Features) -> Vec<String> {
+        let describe = |blocker| match blocker {
+            health::Blocker::Host(reason) => reason.to_string(),
+            health::Blocker::Service(name, state) => {
+                format!("service {name} {}", state.reason().unwrap_or_default())
+            }
+            health::Blocker::Publishing => "tells the cluster".to_owned(),
+            health::Blocker::BackInService => "takes work again".to_owned(),
+        };
+        let of_health =
+            features.health.report().blockers(&self.service, self.wants_in_service).into_iter().map(describe);
+        let duties = features.duties.report().running().filter(|_| self.wants_duties);
+        of_health
+            .chain(duties.map(|duty| format!("the duty {} still runs here", escape::line(duty))))
+            .collect()
+    }
+}
+
 impl Inquiry {
-    fn new(said: HealthTags, cx: &Cx<'_>) -> Inquiry {
+    fn new(tags: HealthTags, cx: &Cx<'_>) -> Inquiry {
         let now = cx.clock.now;
         let name = Text::from(cx.node.name());
         let live = cx.node.members().filter(|member| member.status == Status::Alive && member.name != name);
@@ -186,9 +197,9 @@ impl Inquiry {
             (member.name, Other { to, step, why: "has not answered yet".to_owned() })
         };
         let others = live.map(other).collect();
-        let saying = Announcement::new(name, said);
+        let announcement = Announcement::new(name, tags);
         Inquiry {
-            announcement: saying,
+            announcement: announcement,
             began: now,
             changes: cx.node.changes(),
             others,
@@ -199,11 +210,7 @@ impl Inquiry {
 
     /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
     /// services have followed as well.
-    fn blockers(
-        &mut self,
-        (follower, names): (&mut Files, &mut Dns),
-        cx: &mut Cx<'_>,
-    ) -> Vec<(Text, String)> {
+    fn blockers(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Vec<(Text, String)> {
         let now = cx.clock.now;
         if self.changes != cx.node.changes() {
             self.changes = cx.node.changes();
@@ -220,15 +227,15 @@ impl Inquiry {
         let behind = self.others.iter().filter(|(_, other)| is_behind(other));
         let mut behind: Vec<(Text, String)> =
             behind.map(|(name, other)| (name.clone(), other.why.clone())).collect();
-        let own = self.announcement.blocker(follower, names, cx);
+        let own = self.announcement.blocker(features, cx);
         behind.extend(own.map(|why| (self.announcement.node.clone(), why)));
         if !behind.is_empty() {
             self.applied_at = None;
             return behind;
         }
-        let heeded = *self.applied_at.get_or_insert(now);
-        let is_alone = self.others.is_empty() && !follower.has_files();
-        if is_alone || heeded + HEED_LAG <= now {
+        let applied_at = *self.applied_at.get_or_insert(now);
+        let is_alone = self.others.is_empty() && !features.files.report().has_files();
+        if is_alone || applied_at + HEED_LAG <= now {
             return Vec::new();
         }
         vec![(self.announcement.node.clone(), "services and resolvers may still follow".to_owned())]
@@ -250,7 +257,7 @@ impl Inquiry {
     fn hang_up(&self, cx: &mut Cx<'_>) {
         for other in self.others.values() {
             if let Step::Asked(call) = other.step {
-                cx.command(ReplyTo::Nobody, Command::HangUp(call));
+                cx.hang_up(call);
             }
         }
     }
@@ -264,6 +271,6 @@ impl Inquiry {
         };
         // A member that waits for a free call gets it when another one has ended.
         let others = self.others.values().filter_map(due);
-        others.chain(self.applied_at.map(|heeded| heeded + HEED_LAG)).filter(|at| *at > now).min()
+        others.chain(self.applied_at.map(|applied_at| applied_at + HEED_LAG)).filter(|at| *at > now).min()
     }
 }

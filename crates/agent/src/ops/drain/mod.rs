@@ -12,18 +12,63 @@ mod responder;
 use self::barrier::Barrier;
 use self::responder::Responder;
 use crate::cx::Cx;
-use crate::features::dns::Dns;
-use crate::features::files::Files;
+use crate::cx::request::RequestId;
+use crate::features::Features;
+use crate::features::dns;
+use crate::features::files;
+use crate::io::Conn;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
-use villein_core::member::Member;
+use villein_core::command::Reply;
+use villein_core::io::StreamId;
+use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_rpc::request;
 
 /// Both sides of this agent.
 #[derive(Debug, Default)]
 pub(crate) struct DrainBarrier {
-    pub(crate) barrier: Barrier,
-    pub(crate) responder: Responder,
+    barrier: Barrier,
+    responder: Responder,
+}
+
+impl DrainBarrier {
+    /// Makes a client wait until all members have applied the health of this host.
+    pub(crate) fn begin(&mut self, client: RequestId, request: &request::Heed, now: Instant) {
+        self.barrier.begin(client, request, now);
+    }
+
+    /// Whether a client waits for this host to be back in service.
+    pub(crate) fn awaits_service(&self) -> bool {
+        self.barrier.awaits_service()
+    }
+
+    pub(crate) fn on_disconnected(&mut self, conn: Conn) {
+        self.barrier.forget(conn);
+    }
+
+    /// Handles the node's reply to the command that opens a call to this member.
+    pub(crate) fn on_calling(&mut self, member: &Text, reply: &Reply, cx: &mut Cx<'_>) {
+        self.barrier.on_calling(member, reply, cx);
+    }
+
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        if call.is_dialed() {
+            self.barrier.on_call(call, news, cx)
+        } else {
+            self.responder.on_call(call, news)
+        }
+    }
+
+    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
+        self.responder.on_tick(features, cx);
+        self.barrier.on_tick(features, cx);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.barrier.deadline()
+    }
 }
 
 /// The tags [`UNAVAILABLE_TAG`] and [`SERVICES`] of a host.
@@ -43,22 +88,29 @@ struct Announcement {
 }
 
 impl Announcement {
-    fn new(node: Text, said: HealthTags) -> Announcement {
-        Announcement { node, tags: said, known: None }
+    fn new(node: Text, tags: HealthTags) -> Announcement {
+        Announcement { node, tags, known: None }
     }
 
     /// Why this agent has not followed yet; `None` if it has.
-    fn blocker(&mut self, follower: &mut Files, names: &mut Dns, cx: &Cx<'_>) -> Option<String> {
+    fn blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
         let Some(member) = member.filter(|member| health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not heard of it yet".to_owned());
         };
         let known = *self.known.get_or_insert_with(|| {
-            names.renew(cx);
-            follower.hurry(&member, cx);
+            features.handle(dns::Input::Refresh, cx);
+            features.handle(files::Input::Hurry(&member), cx);
             cx.node.changes()
         });
-        follower.blocker(&member, known, cx)
+        let blocker =
+            features.files.report().blocker(&member, known).filter(|_| !cx.config.files.is_empty())?;
+        Some(match blocker {
+            files::Blocker::NotRunning => "its agent starts or ends".to_owned(),
+            files::Blocker::Held { path, reason } => format!("{path} stays as it is: {reason}"),
+            files::Blocker::Failed { path, why } => format!("{path} is not written: {why}"),
+            files::Blocker::Writing { path } => format!("{path} is being written"),
+        })
     }
 }

@@ -2,11 +2,8 @@
 
 use super::Announcement;
 use crate::cx::Cx;
-use crate::cx::effect::ReplyTo;
-use crate::features::dns::Dns;
-use crate::features::files::Files;
+use crate::features::Features;
 use crate::model::peer::PeerMessage;
-use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 
@@ -35,16 +32,15 @@ impl Responder {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, (follower, names): (&mut Files, &mut Dns), cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
         self.questions.retain_mut(|question| {
-            let obstacle = question.announcement.blocker(follower, names, cx);
-            if obstacle.as_ref() != Some(&question.sent) {
-                let body = PeerMessage::DrainProgress(obstacle.as_deref()).encode();
-                cx.command(ReplyTo::Nobody, Command::Say { call: question.call, body });
-                question.sent = obstacle.clone().unwrap_or_default();
+            let blocker = question.announcement.blocker(features, cx);
+            if blocker.as_ref() != Some(&question.sent) {
+                cx.send(question.call, &PeerMessage::DrainProgress(blocker.as_deref()));
+                question.sent = blocker.clone().unwrap_or_default();
             }
             // The other side hangs up.
-            obstacle.is_some()
+            blocker.is_some()
         });
     }
 }

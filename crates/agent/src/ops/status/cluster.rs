@@ -5,9 +5,10 @@
 use super::report::{Gathered, is_there};
 use super::{duties, local};
 use crate::cx::Cx;
-use crate::cx::fanout::NO_ANSWER;
+use crate::cx::fanout::NoAnswer;
 use crate::limits::{CLOCK_DIFFERENCE, FLAPPING};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind};
+use crate::ops::View;
 use crate::ops::why::absence;
 use crate::text::time::span;
 use std::collections::BTreeSet;
@@ -19,10 +20,10 @@ use villein_core::time::Duration;
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
 
 /// All findings. An agent that cannot know its members knows only its own host.
-pub(super) fn problems(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> {
+pub(super) fn problems(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let own: Text = cx.node.name().into();
     let mut found: Vec<Placed> =
-        local::problems(cx).into_iter().map(|finding| (own.clone(), finding)).collect();
+        local::problems(view, cx).into_iter().map(|finding| (own.clone(), finding)).collect();
     let Some(gathered) = gathered.filter(|_| cx.stale.is_none()) else { return found };
     for member in cx.node.members() {
         let reported = match gathered.reports.get(&member.name).filter(|_| is_there(&member, cx)) {
@@ -36,11 +37,11 @@ pub(super) fn problems(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> 
         };
         let is_overloaded = reported.iter().any(|finding| finding.kind == kind::OVERLOAD);
         let seen =
-            of_member(&member, cx).filter(|finding| !(is_overloaded && finding.kind == kind::FLAPPING));
+            of_member(&member, view, cx).filter(|finding| !(is_overloaded && finding.kind == kind::FLAPPING));
         found.extend(reported.into_iter().chain(seen).map(|finding| (member.name.clone(), finding)));
     }
     found.extend(of_clocks(gathered, &own));
-    let of_duties = duties::problems(&gathered.duties, cx);
+    let of_duties = duties::problems(&gathered.summary, cx);
     // The line of a duty on nobody has the reasons of its hosts, and that of a voter says whether it answers.
     let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
         of_duties
@@ -63,11 +64,11 @@ pub(super) fn problems(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Placed> 
 }
 
 /// The finding of this agent about a member: it has failed, or does so again and again.
-pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Problem> {
+pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let name = &member.name;
     if member.status == Status::Failed {
         let why = cx.node.absence(name).map_or_else(
-            || cx.journal.evidence(name),
+            || view.journal.evidence(name),
             |absence| format!("it {}", absence::describe(absence).1),
         );
         let finding = Problem::new(
@@ -84,7 +85,7 @@ pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Problem> {
     }
     let (times, within) = FLAPPING;
     let recent: Vec<Duration> =
-        cx.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
+        view.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
     let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;
     let what = format!("failed and came back {} times within {}, last", recent.len(), span(within));
     Some(
@@ -99,15 +100,19 @@ pub(super) fn of_member(member: &Member, cx: &Cx<'_>) -> Option<Problem> {
 }
 
 /// A member counts as alive, and has given no report.
-pub(super) fn silent(why: &str) -> Problem {
-    let why = why.strip_prefix(NO_ANSWER).map_or(why, |rest| rest.trim_start_matches([':', ' ']));
+pub(super) fn silent(why: &NoAnswer) -> Problem {
+    let why = match why {
+        NoAnswer::TimedOut => String::new(),
+        NoAnswer::Lost(error) => error.to_string(),
+        NoAnswer::Busy | NoAnswer::Unknown => why.to_string(),
+    };
     Problem::new(
         Severity::Warning,
         kind::SILENT,
         "counts as alive, but gives no answer",
         "'villein doctor' tests the network to it",
     )
-    .because(why)
+    .because(&why)
 }
 
 /// Hosts whose clocks differ from those of most. Of two hosts this one is believed.

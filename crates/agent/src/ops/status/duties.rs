@@ -1,23 +1,26 @@
 //! Findings about duties and their voters, from what the voters have told.
 
 use crate::cx::Cx;
-use crate::features::duties::{ENDED, SOON, STARTED};
+use crate::features::duties::Summary;
 use crate::model::problem::{Placed, Problem, Severity, kind};
 use crate::ops::why::absence::is_expected;
 use villein_core::member::{Absence, Status};
-use villein_rpc::response::{Duties, Duty, VoterState};
+use villein_rpc::response::{Duty, VoterState};
 
-pub(super) fn problems(duties: &Duties, cx: &Cx<'_>) -> Vec<Placed> {
+pub(super) fn problems(
+    Summary { duties, starting_voters, failing_over }: &Summary,
+    cx: &Cx<'_>,
+) -> Vec<Placed> {
     let mut found = Vec::new();
     let is_starting = |voter: &VoterState| {
-        voter.why.starts_with(STARTED.as_bytes()) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
+        starting_voters.contains(&voter.node) || cx.node.absence(&voter.node) == Some(Absence::Restarting)
     };
     let votes = duties.voters.iter().filter(|voter| voter.votes).count();
     let starting = duties.voters.iter().filter(|voter| !voter.votes && is_starting(voter)).count();
     // Work goes on while voters are restarted, though they cannot say so.
     let is_passing = (votes..votes + starting).contains(&(duties.voters.len() / 2));
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
-        if holders.is_empty() && *why != SOON && !why.starts_with(ENDED.as_bytes()) && !is_passing {
+        if holders.is_empty() && !failing_over.contains(name) && !is_passing {
             let finding = Problem::new(
                 Severity::Critical,
                 kind::NOBODY,

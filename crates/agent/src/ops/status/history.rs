@@ -15,7 +15,7 @@ use villein_core::time::Instant;
 pub(crate) struct History {
     changes: VecDeque<Change>,
     /// The last user event.
-    pub(super) event: Option<Change>,
+    pub(super) event: Option<(Instant, Text)>,
     /// Why members take no work, as last seen.
     out: BTreeMap<Text, Text>,
     /// The tags with the services of members, as last seen.
@@ -28,24 +28,71 @@ pub(crate) struct History {
 pub(super) struct Change {
     pub(super) at: Instant,
     pub(super) name: Text,
-    pub(super) what: String,
+    pub(super) what: ChangeKind,
+}
+
+/// What has happened to a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ChangeKind {
+    Started,
+    Restarted,
+    Joined,
+    ShutDown,
+    Left,
+    Failed,
+    Reaped,
+    Tags,
+    /// Its services have changed in this way.
+    Services(String),
+    InService,
+    /// It is out of service, with this value of its tag.
+    OutOfService(Text),
+}
+
+impl ChangeKind {
+    /// The predicate of a sentence about one member, or about several.
+    pub(super) fn describe(&self, is_plural: bool) -> String {
+        let (was, its, takes) = if is_plural { ("were", "their", "take") } else { ("was", "its", "takes") };
+        match self {
+            ChangeKind::Started => "started its agent".to_owned(),
+            ChangeKind::Restarted => "restarted".to_owned(),
+            ChangeKind::Joined => "joined".to_owned(),
+            ChangeKind::ShutDown => format!("{was} shut down"),
+            ChangeKind::Left => "left".to_owned(),
+            ChangeKind::Failed => "failed".to_owned(),
+            ChangeKind::Reaped => format!("{was} forgotten"),
+            ChangeKind::Tags => format!("changed {its} tags"),
+            ChangeKind::Services(changes) => format!("(service {changes})"),
+            ChangeKind::InService => format!("{takes} work again"),
+            ChangeKind::OutOfService(why) => format!("{takes} no work: {why}"),
+        }
+    }
 }
 
 impl History {
-    pub(crate) fn add(&mut self, name: &[u8], what: &str, now: Instant) {
-        self.changes.push_back(Change { at: now, name: name.into(), what: what.to_owned() });
+    /// Records the start of this agent.
+    pub(crate) fn on_started(&mut self, name: &[u8], now: Instant) {
+        self.add(name, ChangeKind::Started, now);
+    }
+
+    pub(crate) fn on_restarted(&mut self, name: &[u8], now: Instant) {
+        self.add(name, ChangeKind::Restarted, now);
+    }
+
+    fn add(&mut self, name: &[u8], what: ChangeKind, now: Instant) {
+        self.changes.push_back(Change { at: now, name: name.into(), what });
         self.changes.drain(..self.changes.len().saturating_sub(HISTORY));
     }
 
     pub(crate) fn on_event(&mut self, event: &Event, cx: &Cx<'_>) {
         match event {
             Event::User { name, .. } => {
-                self.event = Some(Change { at: cx.clock.now, name: name.clone(), what: String::new() });
+                self.event = Some((cx.clock.now, name.clone()));
             }
             Event::Members { kind, members } => {
                 for member in members {
                     if let Some(what) = self.change(*kind, member, cx) {
-                        self.add(&member.name, &what, cx.clock.now);
+                        self.add(&member.name, what, cx.clock.now);
                     }
                 }
             }
@@ -53,7 +100,7 @@ impl History {
         }
     }
 
-    fn change(&mut self, kind: MemberEventKind, member: &Member, cx: &Cx<'_>) -> Option<String> {
+    fn change(&mut self, kind: MemberEventKind, member: &Member, cx: &Cx<'_>) -> Option<ChangeKind> {
         let out = member.tags.get(UNAVAILABLE_TAG.as_bytes()).filter(|_| kind != MemberEventKind::Reap);
         let before = match out {
             Some(why) => self.out.insert(member.name.clone(), why.clone()),
@@ -66,19 +113,17 @@ impl History {
             MemberEventKind::Join if now.since(*self.met.get_or_insert(now)) < HISTORY_TOGETHER => {
                 return None;
             }
-            MemberEventKind::Join => "joined".to_owned(),
+            MemberEventKind::Join => ChangeKind::Joined,
             MemberEventKind::Leave if cx.node.absence(&member.name) == Some(Absence::Away) => {
-                "was shut down".to_owned()
+                ChangeKind::ShutDown
             }
-            MemberEventKind::Leave => "left".to_owned(),
-            MemberEventKind::Failed => "failed".to_owned(),
-            MemberEventKind::Reap => "was forgotten".to_owned(),
+            MemberEventKind::Leave => ChangeKind::Left,
+            MemberEventKind::Failed => ChangeKind::Failed,
+            MemberEventKind::Reap => ChangeKind::Reaped,
             MemberEventKind::Update if before.as_ref() == out => {
-                services.unwrap_or_else(|| "changed its tags".to_owned())
+                services.map_or(ChangeKind::Tags, ChangeKind::Services)
             }
-            MemberEventKind::Update => {
-                out.map_or_else(|| "takes work again".to_owned(), |why| format!("takes no work: {why}"))
-            }
+            MemberEventKind::Update => out.cloned().map_or(ChangeKind::InService, ChangeKind::OutOfService),
         })
     }
 
@@ -94,7 +139,7 @@ impl History {
         let changed = changed.map(|new| format!("{} {}", new.name, new.state.reason().unwrap_or("is well")));
         let gone = before.iter().filter(|old| !now.iter().any(|new| new.name == old.name));
         let all: Vec<String> = changed.chain(gone.map(|old| format!("{} is removed", old.name))).collect();
-        (!all.is_empty()).then(|| format!("(service {})", all.join(", ")))
+        (!all.is_empty()).then(|| all.join(", "))
     }
 
     /// The changes of the last day, the newest first.

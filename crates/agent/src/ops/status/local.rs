@@ -1,97 +1,163 @@
-//! Findings of the agent about its own host. Its metrics count them, and other agents ask for them.
+//! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
-use crate::config::lint::command::program_name;
+use super::{connectivity, duties};
 use crate::cx::Cx;
-use crate::features::duties::forgetful;
-use crate::limits::{FAULT_MEMORY, FINDING_NAMES, HANDLER_STILL_RUNNING, STANDSTILL};
+use crate::cx::faults::{Fault, StateFile};
+use crate::features::duties::{Blocked, Cause, forgetful};
+use crate::features::health::{CheckOutcome, CheckResult};
+use crate::limits::{FINDING_NAMES, HANDLER_STILL_RUNNING};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
+use crate::model::tags::TAGS_TOO_LONG_REMEDY;
+use crate::ops::View;
+use crate::text::escape;
+use std::collections::BTreeMap;
+use villein_core::crypto::Key;
 use villein_core::member::Status;
-use villein_core::note::{Level, Note};
+use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
 
 /// Remedy for hosts without a common key.
 pub(crate) const NO_KEY: &str = "on the host that was away when the key was changed: stop the agent, copy the keyring file of a member to it, and start it";
 
-/// Remedy for a host that does not keep up.
-pub(crate) const LOAD: &str = "look what else keeps the processors, the memory or the disk of this host busy";
+const OVERLOAD_REMEDY: &str = "look what else keeps the processors, the memory or the disk of this host busy";
+const OLD_KEY: &str = "the key in the configuration is not the one in use, so a new host would not get in";
+const OLD_KEY_REMEDY: &str = "write the key that 'villein keys -list' shows into encrypt_key, or take encrypt_key out where there is a keyring file; then reload";
 
-pub(crate) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
-    let mut found: Vec<Problem> = cx.counters.troubles.problems(cx.clock.now).collect();
-    found.extend(super::connectivity::problems(cx));
-    found.extend(of_keys(cx));
-    found.extend(of_duties(cx));
-    let remedy = "correct the member, or the file or its template and then reload the agent";
-    let remarks = cx.counters.file_remarks.values().flatten();
-    found.extend(remarks.map(|what| Problem::new(Severity::Warning, kind::FILE, what, remedy)));
-    if let Some((since, command)) = &cx.counters.oldest_script
-        && let time = cx.clock.now.since(*since)
-        && time >= HANDLER_STILL_RUNNING[0]
-    {
-        let remedy = "end it if it hangs, and give it a 'timeout'";
-        let finding = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
-        found.push(finding.of(handler(command)).aged(Age::For(time.as_secs())));
-    }
-    found
+/// Facts about this host that belong to no feature.
+#[derive(Debug, Default)]
+pub(crate) struct LocalState {
+    /// The driver's error for each HTTP or DNS address that it could not bind.
+    pub(crate) bind_errors: BTreeMap<String, String>,
+    /// Encryption key of the configuration that was read last.
+    pub(crate) configured_key: Option<Key>,
+    /// Whether the log has said that the cluster uses another one.
+    has_logged_old_key: bool,
 }
 
-/// Takes note of what the node says about this host.
-pub(crate) fn on_note(note: &Note, cx: &mut Cx<'_>) {
-    match note {
-        Note::SnapshotFailed { why } => cx.counters.troubles.not_written("the snapshot", why, cx.clock.now),
-        Note::Overslept { late } if *late >= STANDSTILL => {
-            let what = format!("stood still for {} s, last", late.as_secs());
-            cx.counters.troubles.remember(
-                Problem::new(Severity::Warning, kind::OVERLOAD, what, LOAD),
-                cx.clock.now,
-                FAULT_MEMORY,
-            );
+impl LocalState {
+    /// Warns when the configured key goes out of use.
+    pub(crate) fn on_keyring_changed(&mut self, cx: &mut Cx<'_>) {
+        let is_old = self.has_old_key(cx);
+        if !std::mem::replace(&mut self.has_logged_old_key, is_old) && is_old {
+            cx.log(Level::Warn, "agent", &format!("{OLD_KEY}. Remedy: {OLD_KEY_REMEDY}"));
         }
-        _ => {}
+    }
+
+    fn has_old_key(&self, cx: &Cx<'_>) -> bool {
+        self.configured_key.as_ref().zip(cx.node.keyring()).is_some_and(|(key, keys)| key != keys.primary())
     }
 }
 
-/// Names a handler by its program alone: the rest of a command may be secret, and more people may see a finding.
-pub(crate) fn handler(command: &[u8]) -> String {
-    format!("handler {}", program_name(command))
+/// All problems of this host.
+pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let now = cx.clock.now;
+    let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age)).collect();
+    all.extend(of_health(view, now));
+    all.extend(of_files(view, now));
+    all.extend(of_handlers(view, now));
+    all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
+    all.extend(connectivity::problems(view, cx));
+    all.extend(of_keys(view, cx));
+    all.extend(of_duties(view, cx));
+    all.extend(file_warnings(view));
+    all.extend(slow_handler(view, now));
+    all
 }
 
-/// Whether the settings have a key, and the cluster uses another one.
-fn has_old_key(cx: &Cx<'_>) -> bool {
-    cx.counters
-        .key_of_settings
-        .as_ref()
-        .zip(cx.node.keyring())
-        .is_some_and(|(key, keys)| key != keys.primary())
+fn lasting(since: Instant, now: Instant) -> Age {
+    Age::For(now.since(since).as_secs())
 }
 
-/// Logs it when the key of the settings goes out of use. Call this when the keys have changed.
-pub(crate) fn tell_old_key(cx: &mut Cx<'_>) {
-    let was_old = cx.counters.has_old_key;
-    cx.counters.has_old_key = has_old_key(cx);
-    if cx.counters.has_old_key && !was_old {
-        cx.log(Level::Warn, "agent", &format!("{}. Remedy: {}", OLD_KEY.0, OLD_KEY.1));
-    }
+fn of_fault(fault: &Fault, age: Duration) -> Problem {
+    let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, OVERLOAD_REMEDY);
+    let problem = match fault {
+        Fault::Stalled(time) => overload(&format!("stood still for {} s, last", time.as_secs())),
+        Fault::Overflow => {
+            overload("dropped packets that came faster than they were handled, last").of("the agent")
+        }
+        Fault::WriteFailed(file, why) => {
+            let file = match file {
+                StateFile::Events => "the events file",
+                StateFile::Keyring => "the keyring file",
+                StateFile::Snapshot => "the snapshot",
+                StateFile::Tags => "the tags file",
+            };
+            let remedy = "make room on its disk, and look at its rights";
+            Problem::new(Severity::Warning, kind::WRITE, "not written, last tried", remedy)
+                .of(file)
+                .because(why)
+        }
+    };
+    problem.aged(Age::Ago(age.as_secs()))
 }
 
-const OLD_KEY: (&str, &str) = (
-    "the key in the configuration is not the one in use, so a new host would not get in",
-    "write the key that 'villein keys -list' shows into encrypt_key, or take encrypt_key out where there is a keyring file; then reload",
-);
+fn of_health(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+    let failing = move |kind: &'static str, remedy: &'static str| {
+        move |(name, result): (&str, &CheckResult)| {
+            let CheckOutcome::Failing { since, why } = &result.outcome else { return None };
+            let problem = Problem::new(Severity::Warning, kind, "fails", remedy);
+            Some(problem.of(format!("{kind} {name}")).because(why).aged(lasting(*since, now)))
+        }
+    };
+    let health = view.features.health.report();
+    let of_check =
+        failing(kind::CHECK, "look at what it checks; the host takes work again after one success");
+    let of_service = failing(kind::SERVICE, "look at the service; it gets work again after one success");
+    let excess = health.excess().map(|excess| {
+        let problem =
+            Problem::new(Severity::Critical, kind::SETTINGS, "are not offered", TAGS_TOO_LONG_REMEDY);
+        problem.of("services").because(&excess.to_string()).aged(lasting(excess.since, now))
+    });
+    health.checks().filter_map(of_check).chain(health.services().filter_map(of_service)).chain(excess)
+}
 
-fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
-    let mut found = Vec::new();
+fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+    view.features.files.report().files().filter_map(move |(path, file)| {
+        let (since, why) = file.failure.as_ref()?;
+        let remedy = "correct that; the agent tries again by itself";
+        let problem = Problem::new(Severity::Critical, kind::FILE, "not written", remedy);
+        Some(problem.of(path).because(why).aged(lasting(*since, now)))
+    })
+}
+
+fn file_warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
+    let remedy = "correct the member, or the file or its template and then reload the agent";
+    let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
+    let warnings = by_path.into_values().flat_map(|file| &file.warnings);
+    warnings.map(move |what| Problem::new(Severity::Warning, kind::FILE, what, remedy))
+}
+
+fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+    view.features.handlers.report().recent_failures(now).map(|(program, age, why)| {
+        let problem =
+            Problem::new(Severity::Warning, kind::HANDLER, "failed", "correct it; the log has its output");
+        problem.of(format!("handler {program}")).because(why).aged(Age::Ago(age.as_secs()))
+    })
+}
+
+fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
+    let (since, program) = view.features.handlers.report().oldest_script()?;
+    let remedy = "end it if it hangs, and give it a 'timeout'";
+    let problem = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
+    (now.since(since) >= HANDLER_STILL_RUNNING[0])
+        .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
+}
+
+fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
     let strangers: Vec<String> =
         cx.node.strangers().take(FINDING_NAMES).map(|host| host.to_string()).collect();
     if !strangers.is_empty() {
         let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
-        found.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
+        all.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
     }
-    if has_old_key(cx) {
-        found.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY.0, OLD_KEY.1));
+    if view.local.has_old_key(cx) {
+        all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
     }
     if cx.config.exec.is_on() {
-        // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which program a
-        // member has.
+        // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
+        // member runs.
         let is_met = |name: &[u8]| !cx.node.awaits(name) && cx.node.absence(name).is_none();
         let open = cx.node.members().filter(|member| {
             member.status == Status::Alive && !member.versions.take_calls() && is_met(&member.name)
@@ -102,35 +168,33 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
                 "{} may let all its users change the keys of the cluster, and so run what this host allows ('exec')",
                 listed(&names)
             );
-            found.push(Problem::new(
-                Severity::Warning,
-                kind::KEY,
-                what,
-                "run this version of Villein there, or set rpc_auth on it",
-            ));
+            let remedy = "run this version of Villein there, or set rpc_auth on it";
+            all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy));
         }
     }
-    found
+    all
 }
 
-fn of_duties(cx: &Cx<'_>) -> Vec<Problem> {
-    let odd = |what: &str, remedy: &str| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
-    let mut found: Vec<Problem> = forgetful(cx).map(|(what, remedy)| odd(what, remedy)).into_iter().collect();
+fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let warning = |what: &str, remedy: &str| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
+    let mut all: Vec<Problem> =
+        forgetful(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
     let old: Vec<Text> = cx.config.lease_voters.iter().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.config.duties.iter().any(|spec| spec.ends_in_ns.is_some_and(|time| time > 0)) {
         let what = format!("ends_in has no effect while a majority needs an older voter: {}", listed(&old));
-        found.push(odd(&what, "run this version of Villein there"));
+        all.push(warning(&what, "run this version of Villein there"));
     }
-    found.extend(cx.counters.hindered.iter().map(|(name, why)| {
-        if cx.counters.stuck.contains(name) {
-            return super::duties::stuck(name, why);
-        }
-        // The check of a duty may well choose among hosts. If none is left, that is a fault of the duty.
-        let weight = if why.starts_with("its check ") { Severity::Info } else { Severity::Warning };
-        Problem::new(weight, kind::DUTY, "cannot run", "correct that; the host tries again by itself")
-            .of(name)
-            .because(why)
+    all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
+        let (name, why) = (name.to_string(), escape::line(why));
+        let severity = match cause {
+            Cause::Stuck => return duties::stuck(&name, &why),
+            // The check of a duty may be meant to choose among hosts. If none is left, the duty has a problem of its own.
+            Cause::CheckFails => Severity::Info,
+            Cause::CommandFails => Severity::Warning,
+        };
+        let remedy = "correct that; the host tries again by itself";
+        Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
-    found
+    all
 }

@@ -3,27 +3,31 @@
 use super::cluster::{of_member, silent};
 use super::history::History;
 use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
+use super::title;
 use crate::cx::Cx;
+use crate::cx::fanout::NoAnswer;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::host::Host;
 use crate::model::peer::HostReport;
 use crate::model::problem::Problem;
 use crate::model::service::instance::{self, Instance};
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::ops::View;
 use crate::ops::why::absence;
 use villein_core::member::Member;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
 
 /// `report` is `None` for a member that was not asked.
-pub(super) fn view(
+pub(super) fn describe(
     member: &Member,
-    report: Option<&Result<HostReport, String>>,
+    report: Option<&Result<HostReport, NoAnswer>>,
     account: Account,
     history: &History,
+    view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
     let (name, known) = (&member.name, report.and_then(|report| report.as_ref().ok()));
-    let mut findings: Vec<Problem> = of_member(member, cx).into_iter().collect();
+    let mut findings: Vec<Problem> = of_member(member, view, cx).into_iter().collect();
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![silent(why)], |report| report.problems.clone())
     }));
@@ -34,7 +38,7 @@ pub(super) fn view(
         None => format!("is {}", member.status.name()),
     };
     let (verdict, headline) = match (cx.stale, faults.len()) {
-        (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
+        (Some(stale), _) => (verdict::UNSURE, unsure(stale, view, cx)),
         (None, 0) => (verdict::WELL, format!("Nothing is wrong. {name} {state}.")),
         (None, 1) => (verdict::FAULTS, format!("1 fault. {name} {state}.")),
         (None, faults) => (verdict::FAULTS, format!("{faults} faults. {name} {state}.")),
@@ -45,18 +49,20 @@ pub(super) fn view(
     };
     let changes = history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
     let seen = account.traces.into_iter().filter(|trace| account.failures > 0 || trace.kind != "heard");
-    let (_, checks): (_, Vec<StatusItem>) = details("Services");
+    let (_, checks): (_, Vec<StatusItem>) = details(title::SERVICES);
     let lists = [
-        ("About", about(member, known, cx)),
-        ("Services", services(member, &checks)),
-        details("Checks"),
-        details("Files"),
-        details("Duties"),
+        ("About", about(member, known, view, cx)),
+        (title::SERVICES, services(member, &checks)),
+        details(title::CHECKS),
+        details(title::FILES),
+        details(title::DUTIES),
         ("Notes", notes.iter().map(|note| item(name.clone(), note.sentence())).collect()),
         (
-            "Changes",
+            title::CHANGES,
             changes
-                .map(|change| timed(cx.clock.now.since(change.at), name.clone(), change.what.as_str(), cx))
+                .map(|change| {
+                    timed(cx.clock.now.since(change.at), name.clone(), change.what.describe(false), cx)
+                })
                 .collect(),
         ),
         (
@@ -85,7 +91,7 @@ fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
     instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
 }
 
-fn about(member: &Member, report: Option<&HostReport>, cx: &Cx<'_>) -> Vec<StatusItem> {
+fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let release = match report {
         Some(report) => Some(report.version.as_str()),
         None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not asked"),
@@ -94,7 +100,7 @@ fn about(member: &Member, report: Option<&HostReport>, cx: &Cx<'_>) -> Vec<Statu
     };
     let out = match (member.tags.get(UNAVAILABLE_TAG.as_bytes()), report) {
         (Some(reasons), Some(report)) => Some(with_age(&reasons.to_string(), report.drained)),
-        _ => out_of_service(member, None, cx).map(|item| item.text.to_string()),
+        _ => out_of_service(member, None, view, cx).map(|item| item.text.to_string()),
     };
     let tags = member
         .tags

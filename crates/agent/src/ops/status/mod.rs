@@ -1,15 +1,16 @@
-//! Whether the cluster is well: one list of findings for `status`, `doctor`, `GET /v1/status` and the page.
+//! Cluster health: one list of problems for `status`, `doctor`, `GET /v1/status` and the web UI.
 //!
-//! Each agent knows what is wrong on its own host (`own`, `troubles`). When somebody looks, this agent asks all others for
-//! their `report`, and adds what only others can see (`cluster`). `overview` and `member` put it into words.
+//! Each agent knows the problems of its own host ([`local`]). When a client asks, this agent collects the [`report`]s of all
+//! others, and adds what only others can see ([`cluster`]). [`overview`] and [`member`] make the text.
 //!
-//! Invariants: everybody who asks is answered once. Others are asked at most once in [`STATUS_PAUSE`]; what this agent sees
-//! itself is always of the moment.
+//! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
+//! itself is always current.
 
 mod cluster;
 mod connectivity;
+pub(crate) mod details;
 mod duties;
-mod history;
+pub(crate) mod history;
 mod json;
 pub(crate) mod local;
 mod member;
@@ -18,22 +19,23 @@ mod report;
 
 pub(crate) use self::cluster::GONE_FOR_GOOD;
 pub use self::json::json;
-pub use crate::text::time::span;
+pub(crate) use self::local::LocalState;
 
 use self::history::History;
 use self::report::{Gathered, can_report, is_there};
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId};
-use crate::cx::fanout::{Answers, FanOut, Topic};
-use crate::features::duties::{Duties, Listing};
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::cx::request::{RequestId, Response};
+use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
 use crate::model::peer::{HostReport, PeerMessage};
-use crate::model::problem::Placed;
-use crate::ops::doctor::Examination;
+use crate::ops::View;
+use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
@@ -41,183 +43,204 @@ use villein_core::time::Instant;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
-/// Somebody who looks.
-#[derive(Debug)]
-pub(crate) enum Viewer {
-    Client(RequestId),
-    /// An HTTP client, by its connection.
-    Http(u64),
+/// Titles that identify lists, in a [`Status`] and in the reports of other agents. Programs match them.
+pub mod title {
+    /// Drained hosts and services, and hosts that are expected back.
+    pub const OUT_OF_SERVICE: &str = "Out of service";
+    /// Changes of members during the last day.
+    pub const CHANGES: &str = "Changes";
+    pub(crate) const CHECKS: &str = "Checks";
+    pub(crate) const SERVICES: &str = "Services";
+    pub(crate) const FILES: &str = "Files";
+    pub(crate) const DUTIES: &str = "Duties";
 }
 
-/// Work about the status.
-#[derive(Debug)]
-pub(crate) enum StatusErrand {
-    /// Tell the state of the cluster.
-    Cluster(Viewer),
-    /// Tell the state of this member.
-    Member(Viewer, Text),
-    /// Tell since when members are gone, and ask nobody.
-    Gone(Viewer),
-    /// Find what is wrong, and then have the doctor test the network to these members.
-    Doctor(Examination),
-    /// Give the doctor the findings, and the names of the hosts whose own findings are among them.
-    Examine(Examination, Vec<Placed>, Vec<Text>),
-    /// Answer, or say why that is not possible.
-    Tell(Viewer, Result<Arc<Status>, String>),
-}
-
-impl StatusErrand {
-    /// The work that a request asks for.
-    pub(crate) fn of(viewer: Viewer, request: StatusOf) -> StatusErrand {
-        match request {
-            StatusOf { gone: true, .. } => StatusErrand::Gone(viewer),
-            StatusOf { node, .. } if node.is_empty() => StatusErrand::Cluster(viewer),
-            StatusOf { node, .. } => StatusErrand::Member(viewer, node),
-        }
-    }
-}
-
-/// State of the cluster, as far as it was asked for.
+/// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]
 pub(crate) struct StatusCollector {
     pub(crate) history: History,
     gathered: Option<Gathered>,
-    /// Time of the last survey's beginning.
+    /// Time at which the other agents were last asked.
     asked: Option<Instant>,
-    /// Those who wait for the survey that is under way, if there is one.
-    waiting: Option<Vec<StatusErrand>>,
-    /// The last overview, with the second and the state of the member table for which it was made.
-    made: Option<((i64, u64, bool), Arc<Status>)>,
+    round: Option<Round>,
+    /// Requests about single members, by the number of their fan-out.
+    members: BTreeMap<u64, (RequestId, Question)>,
+    /// The last overview, with the second and the version of the member list for which it was made.
+    cached: Option<((i64, u64, bool), Arc<Status>)>,
+}
+
+/// A fan-out to all agents that is in progress.
+#[derive(Debug)]
+struct Round {
+    /// Time of day at which it began.
+    began: i64,
+    listing: Listing,
+    /// Clients that want the overview, or with an [`Examination`] the problems for `doctor`.
+    waiting: Vec<Waiting>,
+}
+
+#[derive(Debug)]
+enum Waiting {
+    Status(RequestId),
+    Doctor(Examination),
 }
 
 impl StatusCollector {
-    /// Answers a wish for [`Cluster`](StatusErrand::Cluster) or [`Doctor`](StatusErrand::Doctor), when the others have.
-    pub(crate) fn ask(&mut self, wish: StatusErrand, duties: &Duties, cx: &mut Cx<'_>) {
+    /// Serves `status`.
+    pub(crate) fn on_status(
+        &mut self,
+        client: RequestId,
+        request: &StatusOf,
+        why: &mut Why,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if request.gone {
+            let status = gone(cx);
+            cx.respond(client, Response::Status(Arc::new(status)));
+        } else if !request.node.is_empty() {
+            self.ask_member(client, &request.node, why, view, cx);
+        } else if let Some(waiting) = self.refresh(view, cx) {
+            waiting.push(Waiting::Status(client));
+        } else {
+            self.respond(client, view, cx);
+        }
+    }
+
+    /// Finds the problems that the hosts know of, and then has `doctor` test the network.
+    pub(crate) fn on_doctor(
+        &mut self,
+        request: Examination,
+        doctor: &mut Doctor,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        match self.refresh(view, cx) {
+            Some(waiting) => waiting.push(Waiting::Doctor(request)),
+            None => self.examine(&request, doctor, view, cx),
+        }
+    }
+
+    /// Asks all other agents, unless that is pointless or was just done. Returns the queue for their answers, if any are due.
+    fn refresh(&mut self, view: View<'_>, cx: &mut Cx<'_>) -> Option<&mut Vec<Waiting>> {
         if cx.stale.is_some() {
-            return self.answer(wish, cx);
+            return None;
         }
-        if let Some(waiting) = &mut self.waiting {
-            return waiting.push(wish);
+        if self.round.is_none() && self.asked.is_none_or(|asked| cx.clock.now.since(asked) >= STATUS_PAUSE) {
+            let (listing, mut asked) = view.features.duties.report().listing(cx);
+            asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
+            let mut others: Vec<_> = cx.node.members().filter(|member| can_report(member, cx)).collect();
+            // The voters come first, because a large cluster may not be through in time.
+            others.sort_by_key(|member| !cx.config.lease_voters.contains(&member.name));
+            asked.extend(
+                others.into_iter().map(|member| (member, PeerMessage::Report { has_details: false })),
+            );
+            cx.fan_out(FanOutOwner::Status, asked);
+            self.asked = Some(cx.clock.now);
+            self.round = Some(Round { began: cx.clock.unix_seconds, listing, waiting: Vec::new() });
         }
-        if self.asked.is_some_and(|asked| cx.clock.now.since(asked) < STATUS_PAUSE) {
-            return self.answer(wish, cx);
-        }
-        (self.asked, self.waiting) = (Some(cx.clock.now), Some(vec![wish]));
-        let (listing, mut asked) = duties.listing(cx);
-        asked.retain(|(voter, _)| is_there(voter, cx) && !voter.versions.can_heed());
-        let mut others: Vec<_> = cx.node.members().filter(|member| can_report(member, cx)).collect();
-        // The voters come first, because a large cluster may not be through in time.
-        others.sort_by_key(|member| !cx.config.lease_voters.contains(&member.name));
-        asked.extend(others.into_iter().map(|member| (member, PeerMessage::Report { has_details: false })));
-        FanOut::begin(Topic::Status(cx.clock.unix_seconds, listing), asked, cx);
+        self.round.as_mut().map(|round| &mut round.waiting)
     }
 
-    /// Takes the reports of the others, who were asked at this time of day.
-    pub(crate) fn on_surveyed(&mut self, began: i64, listing: Listing, answers: &Answers, cx: &mut Cx<'_>) {
-        (self.gathered, self.made) = (Some(Gathered::new(began, listing, answers, cx)), None);
-        for wish in self.waiting.take().unwrap_or_default() {
-            self.answer(wish, cx);
+    /// Takes the answers of a fan-out: about one member, or else of the one round.
+    pub(crate) fn on_answers(
+        &mut self,
+        number: u64,
+        answers: &Answers,
+        doctor: &mut Doctor,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some((client, question)) = self.members.remove(&number) {
+            return self.respond_about_member(client, question, answers, view, cx);
+        }
+        let Some(Round { began, listing, waiting }) = self.round.take() else { return };
+        (self.gathered, self.cached) = (Some(Gathered::new(began, listing, answers, cx)), None);
+        for waiting in waiting {
+            match waiting {
+                Waiting::Status(client) => self.respond(client, view, cx),
+                Waiting::Doctor(request) => self.examine(&request, doctor, view, cx),
+            }
         }
     }
 
-    fn answer(&mut self, wish: StatusErrand, cx: &mut Cx<'_>) {
+    fn respond(&mut self, client: RequestId, view: View<'_>, cx: &mut Cx<'_>) {
+        let (gathered, key) =
+            (self.gathered.as_ref(), (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some()));
+        self.cached.take_if(|(cached_for, _)| *cached_for != key);
+        let (_, status) = self.cached.get_or_insert_with(|| {
+            let problems = cluster::problems(gathered, view, cx);
+            (key, Arc::new(overview::of_cluster(problems, gathered, &self.history, view, cx)))
+        });
+        cx.respond(client, Response::Status(status.clone()));
+    }
+
+    fn examine(&self, request: &Examination, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
         let gathered = self.gathered.as_ref();
-        let errand = match wish {
-            StatusErrand::Cluster(viewer) => {
-                let state = (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some());
-                self.made.take_if(|(made_for, _)| *made_for != state);
-                let make = || {
-                    (
-                        state,
-                        Arc::new(overview::of_cluster(
-                            cluster::problems(gathered, cx),
-                            gathered,
-                            &self.history,
-                            cx,
-                        )),
-                    )
-                };
-                StatusErrand::Tell(viewer, Ok(self.made.get_or_insert_with(make).1.clone()))
-            }
-            StatusErrand::Doctor(request) => {
-                let reports = gathered
-                    .filter(|_| cx.stale.is_none())
-                    .into_iter()
-                    .flat_map(|gathered| &gathered.reports);
-                let reported =
-                    reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
-                let mut findings = cluster::problems(gathered, cx);
-                findings.extend(connectivity::minority(cx).map(|finding| (cx.node.name().into(), finding)));
-                let out = cx
-                    .node
-                    .members()
-                    .filter(|member| is_there(member, cx))
-                    .filter_map(|member| overview::out_of_service(&member, gathered, cx));
-                findings.extend(out.map(|item| (item.name, overview::takes_no_work(&item.text.to_string()))));
-                StatusErrand::Examine(request, findings, reported)
-            }
-            other => other,
-        };
-        cx.emit(Effect::Status(errand));
+        let reports =
+            gathered.filter(|_| cx.stale.is_none()).into_iter().flat_map(|gathered| &gathered.reports);
+        let reported = reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
+        let mut problems = cluster::problems(gathered, view, cx);
+        problems.extend(connectivity::minority(cx).map(|problem| (cx.node.name().into(), problem)));
+        for member in cx.node.members().filter(|member| is_there(member, cx)) {
+            problems.extend(
+                overview::out_of_service_note(&member, gathered, view, cx).map(|note| (member.name, note)),
+            );
+        }
+        doctor.begin(request, problems, reported, cx);
     }
 
     /// Asks a member for its report, and others for what they have seen of it.
-    pub(crate) fn ask_member(viewer: Viewer, name: &Text, why: &mut Why, cx: &mut Cx<'_>) {
-        let Some(member) = cx.node.member(name) else {
-            return cx.emit(Effect::Status(unknown(viewer, name)));
-        };
-        let (question, others) = why.question(name, cx);
+    fn ask_member(&mut self, client: RequestId, name: &Text, why: &mut Why, view: View<'_>, cx: &mut Cx<'_>) {
+        let Some(member) = cx.node.member(name) else { return cx.respond(client, unknown(name)) };
+        let (question, others) = why.question(name, view, cx);
         let mut asked: Vec<_> =
             others.into_iter().map(|other| (other, PeerMessage::Recall { node: name })).collect();
         asked.extend(can_report(&member, cx).then_some((member, PeerMessage::Report { has_details: true })));
         // An agent without its cluster would get no answers.
         asked.retain(|_| cx.stale.is_none());
-        FanOut::begin(Topic::Member(viewer, question), asked, cx);
+        self.members.insert(cx.fan_out(FanOutOwner::Status, asked), (client, question));
     }
 
-    pub(crate) fn on_member_surveyed(
+    fn respond_about_member(
         &self,
-        viewer: Viewer,
+        client: RequestId,
         question: Question,
         answers: &Answers,
+        view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
-        let account = question.account(answers, cx);
+        let account = question.account(answers, view, cx);
         let Some(member) = cx.node.member(&account.node) else {
-            return cx.emit(Effect::Status(unknown(viewer, &account.node)));
+            return cx.respond(client, unknown(&account.node));
         };
-        let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, cx)));
+        let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, view, cx)));
         let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
-        let view = member::view(&member, report.as_ref(), account, &self.history, cx);
-        cx.emit(Effect::Status(StatusErrand::Tell(viewer, Ok(Arc::new(view)))));
+        let status = member::describe(&member, report.as_ref(), account, &self.history, view, cx);
+        cx.respond(client, Response::Status(Arc::new(status)));
     }
 
-    /// Tells another agent what is wrong on this host.
-    pub(crate) fn on_call(call: StreamId, news: &CallNews, duties: &Duties, cx: &mut Cx<'_>) {
+    /// Sends another agent the report of this host.
+    pub(crate) fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         let Some(PeerMessage::Report { has_details }) = PeerMessage::decode(body) else { return };
-        let report = HostReport { voter: duties.knowledge(cx), ..HostReport::new(has_details, cx) };
-        cx.command(
-            ReplyTo::Nobody,
-            Command::Say { call, body: PeerMessage::Reported(Box::new(report)).encode() },
-        );
-    }
-
-    /// The times at which members have failed or left, and a second list of those that have left but may return.
-    pub(crate) fn gone(cx: &Cx<'_>) -> Arc<Status> {
-        let gone = cx.node.members().filter_map(|member| {
-            Some(overview::timed(cx.node.gone_for(&member.name)?, member.name, member.status.name(), cx))
-        });
-        let gone: Vec<_> = gone.collect();
-        // Clients of 0.3.0 merge all lists, so the second one repeats entries of the first.
-        let returning = gone.iter().filter(|item| may_return(&item.name, cx.node)).cloned().collect();
-        Arc::new(overview::status("", "", Vec::new(), [("Gone", gone), ("Returning", returning)], cx))
+        let voter = view.features.duties.report().as_voter(cx);
+        let report = HostReport { voter, ..HostReport::new(has_details, view, cx) };
+        cx.send(call, &PeerMessage::Reported(Box::new(report)));
     }
 }
 
-fn unknown(viewer: Viewer, name: &Text) -> StatusErrand {
-    StatusErrand::Tell(
-        viewer,
-        Err(format!("this agent knows no member named {}", villein_core::gotext::quote(name))),
-    )
+/// The times at which members have failed or left.
+fn gone(cx: &Cx<'_>) -> Status {
+    let gone = cx.node.members().filter_map(|member| {
+        Some(overview::timed(cx.node.gone_for(&member.name)?, member.name, member.status.name(), cx))
+    });
+    let gone: Vec<_> = gone.collect();
+    // Clients of 0.3.0 merge all lists, so the second one repeats entries of the first.
+    let returning = gone.iter().filter(|item| may_return(&item.name, cx.node)).cloned().collect();
+    overview::status("", "", Vec::new(), [("Gone", gone), ("Returning", returning)], cx)
+}
+
+fn unknown(name: &Text) -> Response {
+    Response::Done(Err(format!("this agent knows no member named {}", villein_core::gotext::quote(name))))
 }

@@ -2,14 +2,17 @@
 
 use super::history::History;
 use super::report::{Gathered, is_there};
+use super::title;
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
+use crate::model::contact::StaleReason;
+use crate::model::drain::{DRAINED, is_drain};
 use crate::model::problem::{Age, Placed, Problem, Severity, folded, kind, listed};
 use crate::model::service::{self, instance};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
+use crate::ops::View;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{Absence, Member, Status as State};
-use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
@@ -21,6 +24,7 @@ pub(super) fn of_cluster(
     findings: Vec<Placed>,
     gathered: Option<&Gathered>,
     history: &History,
+    view: View<'_>,
     cx: &Cx<'_>,
 ) -> Status {
     let is_away = |member: &Member| cx.node.absence(&member.name) == Some(Absence::Away);
@@ -43,7 +47,7 @@ pub(super) fn of_cluster(
         (alive, all) => format!("{alive} of {all} hosts are alive."),
     };
     let (verdict, headline) = match (cx.stale, lines.len()) {
-        (Some(doubt), _) => (verdict::UNSURE, unsure(doubt, cx)),
+        (Some(stale), _) => (verdict::UNSURE, unsure(stale, view, cx)),
         (None, 0) => (verdict::WELL, format!("Nothing is wrong. {counted}")),
         (None, 1) => (verdict::FAULTS, format!("1 fault. {counted}")),
         (None, faults) => (verdict::FAULTS, format!("{faults} faults. {counted}")),
@@ -56,23 +60,21 @@ pub(super) fn of_cluster(
     let changes = changes(history, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
-        history
-            .event
-            .iter()
-            .map(|event| timed(cx.clock.now.since(event.at), "event", event.name.to_string(), cx)),
+        history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
     );
     last.sort_by_key(|item| -item.at);
-    let out =
-        |host| out_of_service(host, gathered, cx).into_iter().chain(drained_services(host, gathered, cx));
+    let out = |host| {
+        out_of_service(host, gathered, view, cx).into_iter().chain(drained_services(host, gathered, view, cx))
+    };
     let lists = [
-        ("Out of service", hosts.iter().flat_map(out).collect()),
-        ("Services", offered(&hosts)),
-        ("Duties", gathered.map(held).unwrap_or_default()),
+        (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
+        (title::SERVICES, offered(&hosts)),
+        (title::DUTIES, gathered.map(held).unwrap_or_default()),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
         ("Notes", notes.collect()),
         ("Last", last),
-        ("Changes", changes),
+        (title::CHANGES, changes),
     ];
     Status { alive: alive as u64, hosts: hosts.len() as u64, ..status(verdict, &headline, lines, lists, cx) }
 }
@@ -98,8 +100,9 @@ pub(super) fn status<'a>(
 }
 
 /// Headline of an agent that cannot know its members. It must not blame the others.
-pub(super) fn unsure((level, why): (Level, &str), cx: &Cx<'_>) -> String {
-    match cx.counters.cut_off_since.filter(|_| level == Level::Warn) {
+pub(super) fn unsure(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> String {
+    let why = reason.text();
+    match view.features.cluster.report().partitioned_since.filter(|_| reason.is_fault()) {
         Some(since) => {
             format!(
                 "This agent has been cut off{}.",
@@ -201,7 +204,12 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
 }
 
 /// Why a host takes no work, if that is nobody's fault.
-pub(super) fn out_of_service(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Option<StatusItem> {
+pub(super) fn out_of_service(
+    host: &Member,
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Option<StatusItem> {
     if cx.node.absence(&host.name) == Some(Absence::Away) {
         let ago = Age::Ago(cx.node.gone_for(&host.name)?.as_secs()).describe();
         return Some(item(host.name.clone(), format!("shut down{ago} and expected back")));
@@ -220,15 +228,20 @@ pub(super) fn out_of_service(host: &Member, gathered: Option<&Gathered>, cx: &Cx
                 .saturating_add(cx.clock.now.since(gathered.at).as_secs()),
         )
     };
-    let own = || u64::try_from(cx.clock.unix_seconds.saturating_sub(cx.counters.drained_at?)).ok();
-    let seconds = if *host.name == *cx.node.name() { own() } else { reported() };
+    let seconds =
+        if *host.name == *cx.node.name() { super::report::drained_for(view, cx) } else { reported() };
     Some(item(host.name.clone(), with_age(&reasons, seconds)))
 }
 
-fn drained_services(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<StatusItem> {
+fn drained_services(
+    host: &Member,
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Vec<StatusItem> {
     let age = |name: &str| {
         let (all, later) = if *host.name == *cx.node.name() {
-            (&super::report::drained_services(cx), 0)
+            (&super::report::drained_services(view, cx), 0)
         } else {
             let gathered = gathered?;
             (
@@ -243,7 +256,7 @@ fn drained_services(host: &Member, gathered: Option<&Gathered>, cx: &Cx<'_>) -> 
         .filter(|one| one.state == service::State::Drained && host.status == State::Alive);
     drained
         .map(|one| {
-            item(host.name.clone(), format!("service {} {}", one.name, with_age("drained", age(&one.name))))
+            item(host.name.clone(), format!("service {} {}", one.name, with_age(DRAINED, age(&one.name))))
         })
         .collect()
 }
@@ -268,16 +281,16 @@ fn offered(hosts: &[Member]) -> Vec<StatusItem> {
     instance::of(&hosts).chunk_by(|one, other| one.service == other.service).map(line).collect()
 }
 
-/// Adds to the reasons of a host since when it is drained.
-pub(super) fn with_age(reasons: &str, seconds: Option<u64>) -> String {
-    match (reasons.strip_prefix("drained"), seconds) {
-        (Some(rest), Some(seconds)) => format!("drained{}{rest}", Age::Ago(seconds).describe()),
-        _ => reasons.to_owned(),
+/// Adds the age of a drain to the value of a host's tag, which begins with the drain.
+pub(super) fn with_age(tag: &str, seconds: Option<u64>) -> String {
+    match (tag.strip_prefix(DRAINED), seconds) {
+        (Some(rest), Some(seconds)) => format!("{DRAINED}{}{rest}", Age::Ago(seconds).describe()),
+        _ => tag.to_owned(),
     }
 }
 
 fn held(gathered: &Gathered) -> Vec<StatusItem> {
-    let held = gathered.duties.leases.iter().filter(|duty| !duty.holders.is_empty());
+    let held = gathered.summary.duties.leases.iter().filter(|duty| !duty.holders.is_empty());
     let hosts = |duty: &villein_rpc::response::Duty| {
         listed(&duty.holders.iter().map(|holder| holder.node.clone()).collect::<Vec<_>>())
     };
@@ -322,16 +335,10 @@ fn changes(history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
     });
     let line = |burst: &[&super::history::Change]| {
         let names: BTreeSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
-        let what = if names.len() > 1 { plural(&burst[0].what) } else { burst[0].what.clone() };
+        let what = burst[0].what.describe(names.len() > 1);
         timed(cx.clock.now.since(burst[0].at), listed(&Vec::from_iter(names)), what, cx)
     };
     bursts.take(HISTORY_SHOWN).map(line).collect()
-}
-
-fn plural(what: &str) -> String {
-    let forms = [("was ", "were "), ("takes ", "take "), ("changed its ", "changed their ")];
-    let plural = forms.iter().find_map(|(one, many)| Some([many, what.strip_prefix(one)?].concat()));
-    plural.unwrap_or_else(|| what.to_owned())
 }
 
 pub(super) fn item(name: impl Into<Text>, text: impl Into<Text>) -> StatusItem {
@@ -343,8 +350,15 @@ pub(super) fn timed(ago: Duration, name: impl Into<Text>, text: impl Into<Text>,
     StatusItem { at: cx.clock.unix_seconds.saturating_sub_unsigned(ago.as_secs()), ..item(name, text) }
 }
 
-/// The note of `doctor` about a host that is out of service. A check that fails has a finding of its own.
-pub(super) fn takes_no_work(reasons: &str) -> Problem {
-    let remedy = if reasons.starts_with("drained") { "'villein drain -off' ends a drain" } else { "" };
-    Problem::new(Severity::Info, kind::SETTINGS, "this host takes no work", remedy).because(reasons)
+/// The note of `doctor` about a host that is out of service. A check that fails has a problem of its own.
+pub(super) fn out_of_service_note(
+    host: &Member,
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Option<Problem> {
+    let reasons = out_of_service(host, gathered, view, cx)?.text.to_string();
+    let is_drained = host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|tag| is_drain(&tag.to_string()));
+    let remedy = if is_drained { "'villein drain -off' ends a drain" } else { "" };
+    Some(Problem::new(Severity::Info, kind::SETTINGS, "this host takes no work", remedy).because(&reasons))
 }

@@ -2,51 +2,45 @@
 //!
 //! Invariant: what another agent reports costs a bounded amount of memory here.
 
-use super::local;
-use crate::api::rpc::stats;
+use super::{details, local, title};
 use crate::cx::Cx;
-use crate::cx::fanout::Answers;
-use crate::features::duties::Listing;
+use crate::cx::fanout::{Answers, NoAnswer};
+use crate::features::duties::{Listing, Summary};
 use crate::limits::{FINDING_TEXT, REPORT_FINDINGS};
 use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::kind;
+use crate::ops::View;
 use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
-use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::response::Duties;
 
 impl HostReport {
     /// The report of this host.
-    pub(crate) fn new(has_details: bool, cx: &Cx<'_>) -> HostReport {
-        let mut findings = local::problems(cx);
+    pub(crate) fn new(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
+        let mut findings = local::problems(view, cx);
         // An agent that has just started finds its cluster within moments.
-        let is_starting = cx.stale.is_some_and(|(level, _)| level == Level::Info) && cx.node.others_live();
+        let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
         findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));
         let mut details = Vec::new();
         if has_details {
             for (title, lines) in [
-                ("Checks", &cx.counters.checks),
-                ("Services", &cx.counters.services),
-                ("Files", &cx.counters.files),
-                ("Duties", &stats::duties(cx)),
+                (title::CHECKS, details::checks(view)),
+                (title::SERVICES, details::services(view)),
+                (title::FILES, details::files(view)),
+                (title::DUTIES, details::duties(view)),
             ] {
-                details
-                    .extend(lines.iter().map(|(name, text)| (title.to_owned(), name.clone(), text.clone())));
+                details.extend(lines.into_iter().map(|(name, text)| (title.to_owned(), name, text)));
             }
         }
-        let drained = cx
-            .counters
-            .drained_at
-            .map(|at| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0));
+        let drained = drained_for(view, cx);
         let version = env!("CARGO_PKG_VERSION").to_owned();
         HostReport {
             version,
             unix_seconds: cx.clock.unix_seconds,
             problems: findings,
             drained,
-            drained_services: drained_services(cx),
+            drained_services: drained_services(view, cx),
             voter: None,
             details,
         }
@@ -54,10 +48,10 @@ impl HostReport {
     }
 
     /// Reads the answer of another agent, or says why there is none.
-    pub(super) fn read(answer: &Result<Box<[u8]>, String>) -> Result<HostReport, String> {
-        match PeerMessage::decode(answer.as_ref()?) {
+    pub(super) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
+        match PeerMessage::decode(answer.as_ref().map_err(NoAnswer::clone)?) {
             Some(PeerMessage::Reported(report)) => Ok(HostReport { voter: None, ..*report }.bounded()),
-            _ => Err("its answer is none that this release knows".to_owned()),
+            _ => Err(NoAnswer::Unknown),
         }
     }
 
@@ -79,10 +73,19 @@ impl HostReport {
     }
 }
 
+/// Seconds since this host was drained.
+pub(super) fn drained_for(view: View<'_>, cx: &Cx<'_>) -> Option<u64> {
+    view.features.health.report().drained_at().map(|at| seconds_since(at, cx))
+}
+
 /// The drained services of this host, each with the seconds since then.
-pub(super) fn drained_services(cx: &Cx<'_>) -> Vec<(String, u64)> {
-    let age = |at: i64| u64::try_from(cx.clock.unix_seconds.saturating_sub(at)).unwrap_or(0);
-    cx.counters.drained_services.iter().map(|(name, at)| (name.clone(), age(*at))).collect()
+pub(super) fn drained_services(view: View<'_>, cx: &Cx<'_>) -> Vec<(String, u64)> {
+    let services = view.features.health.report().drained_services();
+    services.map(|(name, at)| (name.to_owned(), seconds_since(at, cx))).collect()
+}
+
+fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
+    u64::try_from(cx.clock.unix_seconds.saturating_sub(unix_seconds)).unwrap_or(0)
 }
 
 /// Whether a member can be asked for a report now.
@@ -102,8 +105,8 @@ pub(crate) struct Gathered {
     pub(super) at: Instant,
     /// Times of day at which they were asked, and at which the last one came.
     pub(super) window: (i64, i64),
-    pub(super) reports: BTreeMap<Text, Result<HostReport, String>>,
-    pub(super) duties: Duties,
+    pub(super) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
+    pub(super) summary: Summary,
 }
 
 impl Gathered {
@@ -119,7 +122,7 @@ impl Gathered {
             reports: reports
                 .map(|(name, answer)| (name.clone(), HostReport::read(answer).map(brief)))
                 .collect(),
-            duties: listing.merged(answers, cx),
+            summary: listing.merged(answers, cx),
         }
     }
 }

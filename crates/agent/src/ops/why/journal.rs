@@ -99,7 +99,7 @@ impl Record {
                 }
                 Observation::CalledFailed => failed = Some(*at),
                 Observation::Accused | Observation::Silent | Observation::Refusing => {
-                    drop(accusers.insert(by))
+                    accusers.insert(by);
                 }
                 _ => {}
             }

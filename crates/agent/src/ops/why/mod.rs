@@ -8,14 +8,16 @@ pub(crate) mod journal;
 
 use self::journal::{Standout, Trace};
 use crate::cx::Cx;
-use crate::cx::effect::{Effect, ReplyTo, RequestId};
-use crate::cx::fanout::{Answers, FanOut, Topic};
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::cx::request::{RequestId, Response};
 use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
 use crate::model::peer::{Observation, PeerMessage, Recalled};
 use crate::model::problem::listed;
+use crate::ops::View;
 use crate::text::time::span;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
@@ -28,6 +30,8 @@ use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 #[derive(Debug)]
 pub(crate) struct Why {
     rng: Rng,
+    /// Requests that wait for other agents, by the number of their fan-out.
+    pending: BTreeMap<u64, (RequestId, Question)>,
 }
 
 /// A request of a client.
@@ -40,26 +44,32 @@ pub(crate) struct Question {
 
 impl Why {
     pub(crate) fn new(seed: [u8; 32]) -> Why {
-        Why { rng: Rng::new(seed) }
+        Why { rng: Rng::new(seed), pending: BTreeMap::new() }
     }
 
     /// Answers a client; without a name, it wants to know which members stand out.
-    pub(crate) fn begin(&mut self, client: RequestId, node: &Text, cx: &mut Cx<'_>) {
+    pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         if node.is_empty() {
-            return cx.emit(Effect::TellFound(client, Body::Findings(findings(cx))));
+            let findings = findings(view, cx);
+            return cx.respond(client, Response::Body(Body::Findings(findings)));
         }
-        let (question, others) = self.question(node, cx);
-        FanOut::begin(
-            Topic::Why(client, question),
-            others.into_iter().map(|other| (other, PeerMessage::Recall { node })),
-            cx,
-        );
+        let (question, others) = self.question(node, view, cx);
+        let questions = others.into_iter().map(|other| (other, PeerMessage::Recall { node }));
+        self.pending.insert(cx.fan_out(FanOutOwner::Why, questions), (client, question));
+    }
+
+    /// Answers the client whose fan-out has ended.
+    pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
+        if let Some((client, question)) = self.pending.remove(&number) {
+            let account = question.account(answers, view, cx);
+            cx.respond(client, Response::Body(Body::Account(account)));
+        }
     }
 
     /// The evidence of this agent about a member, and the others that are to be asked.
-    pub(crate) fn question(&mut self, node: &Text, cx: &Cx<'_>) -> (Question, Vec<Member>) {
+    pub(crate) fn question(&mut self, node: &Text, view: View<'_>, cx: &Cx<'_>) -> (Question, Vec<Member>) {
         let now = cx.clock.now;
-        let traces = cx.journal.recall(node, addr_of(node, cx), now);
+        let traces = view.journal.recall(node, addr_of(node, cx), now);
         let mut others: Vec<Member> = cx
             .node
             .members()
@@ -70,21 +80,21 @@ impl Why {
         self.rng.shuffle(&mut others);
         others.sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         others.truncate(WHY_ASKED);
-        (Question { node: node.clone(), failures: cx.journal.failures(node, now), traces }, others)
+        (Question { node: node.clone(), failures: view.journal.failures(node, now), traces }, others)
     }
 
     /// Answers another agent.
-    pub(crate) fn on_call(call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    pub(crate) fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         let Some(PeerMessage::Recall { node }) = PeerMessage::decode(body) else { return };
         let now = cx.clock.now;
-        let traces = cx.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
+        let traces = view.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
             let ago_ms = u64::try_from(now.since(trace.at).as_millis()).unwrap_or(u64::MAX);
             (trace.by.into_bytes(), trace.what, ago_ms)
         });
-        let failures = u32::try_from(cx.journal.failures(node, now)).unwrap_or(u32::MAX);
+        let failures = u32::try_from(view.journal.failures(node, now)).unwrap_or(u32::MAX);
         let answer = Recalled { failures, traces: traces.collect() };
-        cx.command(ReplyTo::Nobody, Command::Say { call, body: PeerMessage::Recalled(answer).encode() });
+        cx.send(call, &PeerMessage::Recalled(answer));
     }
 }
 
@@ -102,7 +112,7 @@ impl Question {
     }
 
     /// Makes one story of the answers.
-    pub(crate) fn account(mut self, answers: &Answers, cx: &Cx<'_>) -> Account {
+    pub(crate) fn account(mut self, answers: &Answers, view: View<'_>, cx: &Cx<'_>) -> Account {
         for body in answers.values().flatten() {
             if let Some(PeerMessage::Recalled(answer)) = PeerMessage::decode(body) {
                 self.take(answer, cx.clock.now);
@@ -124,7 +134,7 @@ impl Question {
             .filter(|trace| trace.what != Observation::Heard)
             .map(|trace| cx.clock.now.since(trace.at))
             .max();
-        let earlier = cx
+        let earlier = view
             .journal
             .failure_times(&self.node, cx.clock.now)
             .filter(|ago| first.is_some_and(|first| *ago > first));
@@ -193,10 +203,10 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
 }
 
 /// Members that accuse many others which are there, and members that have failed or are accused by many.
-fn findings(cx: &Cx<'_>) -> Vec<Finding> {
+fn findings(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
-    let mut standouts = cx.journal.standouts(many, cx.clock.now);
+    let mut standouts = view.journal.standouts(many, cx.clock.now);
     standouts.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
     let found = standouts.into_iter().map(|one| {
         let Standout { node, accused, accusers, failures } = one;
@@ -206,7 +216,7 @@ fn findings(cx: &Cx<'_>) -> Vec<Finding> {
                 1 => "was called failed once".to_owned(),
                 _ => format!("was called failed {failures} times"),
             };
-            let last = cx
+            let last = view
                 .journal
                 .failure_times(&node, cx.clock.now)
                 .last()

@@ -181,8 +181,8 @@ pub(super) fn render_with(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::files::tests::host;
     use crate::model::tags::UNAVAILABLE_TAG;
+    use crate::render::tests::host;
     use proptest::prelude::*;
 
     fn filled(text: &str, members: &[Host]) -> Result<String, String> {

@@ -2,6 +2,7 @@
 //! back from a host that does it well.
 
 use super::{Action, Job, Nanos, SECOND};
+use std::fmt;
 
 /// Shortest and longest pause after a failure. Each one is twice as long as the one before.
 const PAUSES: [Nanos; 2] = [SECOND, 30 * SECOND];
@@ -32,7 +33,7 @@ pub(super) struct Eligibility {
     began: Option<Nanos>,
     was_killed: bool,
     /// Why the last check was bad; empty if it was good. `None` before the first one.
-    ill: Option<String>,
+    check: Option<Result<(), CheckFailure>>,
     /// Good checks in a row, and the number that is needed to take the lease back.
     good: u32,
     needed: u32,
@@ -48,7 +49,7 @@ impl Eligibility {
 
     /// Whether this host may ask for the lease.
     pub(super) fn is_well(&self) -> bool {
-        self.interval.is_none() || self.ill.as_ref().is_some_and(String::is_empty)
+        self.interval.is_none() || self.check == Some(Ok(()))
     }
 
     /// Whether a holder of lower priority shall give way to this host.
@@ -56,9 +57,14 @@ impl Eligibility {
         self.takes_back && self.failures == 0 && self.good >= self.needed
     }
 
-    /// What hinders this host, or did so last; empty if nothing does.
-    pub(super) fn hindrance(&self) -> &str {
-        self.ill.as_deref().filter(|ill| !ill.is_empty()).unwrap_or(&self.why)
+    /// Why this host cannot run the command; empty if it can.
+    pub(super) fn hindrance(&self) -> String {
+        self.check_failure().map_or_else(|| self.why.clone(), |failure| failure.to_string())
+    }
+
+    /// How the last check has failed.
+    pub(super) fn check_failure(&self) -> Option<CheckFailure> {
+        self.check?.err()
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -112,19 +118,15 @@ impl Eligibility {
         }
         if status == 0 && !was_killed {
             self.good = self.good.saturating_add(1);
-            self.ill = Some(String::new());
+            self.check = Some(Ok(()));
             return Some(Checked::Good);
         }
         let [first, most] = GOOD_CHECKS;
         self.needed = if has_lease { (self.needed * 2).clamp(first, most) } else { self.needed.max(first) };
         self.good = 0;
-        let why = if was_killed {
-            "its check takes too long".to_owned()
-        } else {
-            format!("its check fails with status {status}")
-        };
-        let before = self.ill.replace(why);
-        Some(if before.is_none_or(|ill| ill.is_empty()) { Checked::Bad } else { Checked::StillBad })
+        let failure = if was_killed { CheckFailure::TimedOut } else { CheckFailure::Status(status) };
+        let before = self.check.replace(Err(failure));
+        Some(if before.is_none_or(|result| result.is_ok()) { Checked::Bad } else { Checked::StillBad })
     }
 
     /// Time at which [`pass`](Eligibility::pass) has something to do.
@@ -135,4 +137,29 @@ impl Eligibility {
             _ => Nanos::MAX,
         }
     }
+}
+
+/// How a check has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CheckFailure {
+    TimedOut,
+    Status(u8),
+}
+
+/// The request `lock-state` has no field for the cause, and guards outlive an upgrade of their agent. So this beginning of
+/// the reason is part of the protocol.
+const CHECK_PREFIX: &str = "its check ";
+
+impl fmt::Display for CheckFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CheckFailure::TimedOut => write!(f, "{CHECK_PREFIX}takes too long"),
+            CheckFailure::Status(status) => write!(f, "{CHECK_PREFIX}fails with status {status}"),
+        }
+    }
+}
+
+/// Whether the reason that a guard has sent is a [`CheckFailure`].
+pub(crate) fn is_check_failure(reason: &[u8]) -> bool {
+    reason.starts_with(CHECK_PREFIX.as_bytes())
 }

@@ -1,6 +1,6 @@
 //! What a guard runs under its lease, and what the end of each command means.
 
-use super::eligibility::{Checked, PROOF};
+use super::eligibility::{CheckFailure, Checked, PROOF};
 use super::state::{GuardState, Phase, Then};
 use super::termination::{Rules, Stopped, Termination};
 use super::{Action, Job, LOST, NOT_NOW, Nanos, SECOND};
@@ -182,8 +182,8 @@ impl GuardState {
             return;
         }
         if checked == Checked::Bad {
-            let (name, why) = (self.named(Job::Check), self.fitness.hindrance());
-            let does = if why.ends_with("too long") { "takes too long" } else { "fails" };
+            let (name, failure) = (self.named(Job::Check), self.fitness.check_failure());
+            let does = if failure == Some(CheckFailure::TimedOut) { "takes too long" } else { "fails" };
             self.say(format!("The command of {name} {does}: this host does not take the lease."));
         }
         if self.is_held() || self.phase == Phase::Asking || !self.wishes.waits && self.is_checked() {
@@ -313,7 +313,7 @@ impl GuardState {
                 "its command has ended at once; if that has started something, use 'start' and 'stop'"
                     .to_owned(),
             ),
-            _ => match self.fitness.hindrance() {
+            _ => match &*self.fitness.hindrance() {
                 "" => (Ability::Able, String::new()),
                 why => (Ability::Unable, why.to_owned()),
             },

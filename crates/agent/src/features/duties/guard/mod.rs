@@ -18,6 +18,7 @@ mod termination;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::eligibility::is_check_failure;
 pub use self::spec::{GUARD, GuardSpec, ORDER};
 pub use self::state::GuardState;
 use villein_rpc::request::Ability;

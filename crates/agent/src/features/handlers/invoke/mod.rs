@@ -19,16 +19,15 @@ mod queue;
 mod restore;
 mod run;
 
-use crate::cx::counters::Exit;
 use crate::cx::ids::ChildOwner;
 use crate::limits::HANDLER_FAULT_MEMORY;
-use crate::model::problem::{Problem, Severity, kind};
-use crate::ops::status::local::handler;
 
 use self::persist::EventsWriter;
 use self::queue::{HandlerQueue, Waiting};
 use self::run::{End, Run};
+use super::report::{Exit, HandlerCounts};
 use crate::config::entry::handler::{EventFilter, Handler};
+use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::features::handlers::responses::{HandlerAnswers, HandlerOutput};
 use crate::features::handlers::script::Job;
@@ -49,6 +48,8 @@ pub(crate) struct Handlers {
     next_number: u64,
     answers: HandlerAnswers,
     keeper: EventsWriter,
+    /// Time and end of the last run, by program, if that run has failed.
+    pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
 
 impl Handlers {
@@ -62,11 +63,12 @@ impl Handlers {
             next_number: 0,
             answers: HandlerAnswers::default(),
             keeper: EventsWriter::new(seed),
+            failures: BTreeMap::new(),
         }
     }
 
     /// Gives an event to every handler whose filter matches it.
-    pub(crate) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
+    pub(super) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
         let wanted = self.lanes_for(|filter| filter.matches(event));
         if let Some(job) = Some(event).filter(|_| !wanted.is_empty()).and_then(Job::new) {
             self.begin(wanted, &job, cx);
@@ -74,7 +76,7 @@ impl Handlers {
     }
 
     /// Gives the news that this agent is cut off, or is not any more, to the handlers that name it.
-    pub(crate) fn on_contact(&mut self, contact: Contact, cx: &mut Cx<'_>) {
+    pub(super) fn on_contact(&mut self, contact: Contact, cx: &mut Cx<'_>) {
         let wanted = self.lanes_for(|filter| filter.names(contact));
         if !wanted.is_empty() {
             self.begin(wanted, &Job::of_contact(contact), cx);
@@ -82,7 +84,7 @@ impl Handlers {
     }
 
     /// Gives changes of services to the handlers that name them.
-    pub(crate) fn on_services(
+    pub(super) fn on_services(
         &mut self,
         changes: &[crate::model::service::instance::Instance],
         cx: &mut Cx<'_>,
@@ -113,14 +115,14 @@ impl Handlers {
     }
 
     /// Keeps the beginning of a child's output if it may be an answer to a query.
-    pub(crate) fn on_output(&mut self, id: ChildId, beginning: &[u8]) {
+    pub(super) fn on_output(&mut self, id: ChildId, beginning: &[u8]) {
         if let Some(run) = self.runs.get_mut(&id).filter(|run| run.query.is_some()) {
             run.beginning = beginning.to_vec();
         }
     }
 
     /// Handles the end of a child: logs it, and starts the next scripts.
-    pub(crate) fn on_child(
+    pub(super) fn on_child(
         &mut self,
         (id, status): (ChildId, &ChildStatus),
         output: &[u8],
@@ -137,7 +139,7 @@ impl Handlers {
     }
 
     /// Logs which scripts are slow, ends those that exceeded their time limit, and starts others whose turn has come.
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let is_due = |run: &Run| run.deadline() <= cx.clock.now;
         let due: Vec<ChildId> = self.runs.iter().filter(|(_, run)| is_due(run)).map(|(id, _)| *id).collect();
         if due.is_empty() {
@@ -162,7 +164,7 @@ impl Handlers {
     /// before keeps its waiting events. Then each other new handler takes over the lane of an old one with the same
     /// filter, so that a changed command loses no event and runs after the script that it replaces. The events of the
     /// remaining old handlers are dropped. Running scripts go on unchanged.
-    pub(crate) fn replace_handlers(&mut self, handlers: &[Handler], cx: &mut Cx<'_>) {
+    pub(super) fn replace_handlers(&mut self, handlers: &[Handler], cx: &mut Cx<'_>) {
         let mut before = std::mem::take(&mut self.lanes);
         let mut take = |handler: &Handler, is_wanted: fn(&HandlerQueue, &Handler) -> bool| {
             let at = before.iter().position(|lane| is_wanted(lane, handler))?;
@@ -210,7 +212,7 @@ impl Handlers {
         }
     }
 
-    /// Starts every script whose turn it is, and updates the counters.
+    /// Starts every script whose turn it is.
     fn go_on(&mut self, cx: &mut Cx<'_>) {
         while let Some(index) = self.next_lane() {
             self.start(index, cx);
@@ -221,10 +223,15 @@ impl Handlers {
             self.keep_all(cx);
         }
         self.keeper.hand_over(None, cx);
-        let oldest = self.runs.values().map(|run| (run.started, &run.handler.command)).min();
-        cx.counters.oldest_script = oldest.map(|(since, command)| (since, command.as_slice().into()));
-        cx.counters.handlers.clear();
-        cx.counters.handlers.extend(self.lanes.iter().map(HandlerQueue::counts));
+    }
+
+    pub(super) fn counts(&self) -> Vec<HandlerCounts> {
+        self.lanes.iter().map(HandlerQueue::counts).collect()
+    }
+
+    /// Start and command of the script that has run for the longest time.
+    pub(super) fn oldest_script(&self) -> Option<(Instant, &[u8])> {
+        self.runs.values().map(|run| (run.started, run.handler.command.as_slice())).min()
     }
 
     /// Index of the lane that starts the next script: among those that may start one, the lane with the earliest event,
@@ -262,8 +269,9 @@ impl Handlers {
         let (exit, took, failure) = run.report(end, cx);
         // The failure of a query's handler is an answer. The output behind the reason is only for those who may read the log.
         if run.query.is_none() {
-            let why = failure.as_deref().and_then(|failure| failure.split(": ").next());
-            on_script(&run.handler.command, why, cx);
+            let (program, now) = (program_name(&run.handler.command), cx.clock.now);
+            self.failures.retain(|known, (at, _)| *known != program && now.since(*at) < HANDLER_FAULT_MEMORY);
+            self.failures.extend(run.how_it_failed(end.status).map(|how| (program, (now, how))));
         }
         if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.id == run.lane) {
             lane.on_end(&run.handler, exit, took);
@@ -273,276 +281,5 @@ impl Handlers {
             let answer = if exit == Exit::Status(0) { run.printed(end) } else { failed };
             self.answers.ended(&asked, place, answer, cx);
         }
-    }
-}
-
-/// Takes note of the end of a handler's script. `failure` says how it has failed.
-pub(crate) fn on_script(command: &[u8], failure: Option<&str>, cx: &mut Cx<'_>) {
-    let Some(why) = failure else { return cx.counters.troubles.clear(kind::HANDLER, &handler(command)) };
-    let finding =
-        Problem::new(Severity::Warning, kind::HANDLER, "failed", "correct it; the log has its output");
-    cx.counters.troubles.remember(
-        finding.of(handler(command)).because(why),
-        cx.clock.now,
-        HANDLER_FAULT_MEMORY,
-    );
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::{Config, Machine};
-    use crate::cx::counters::{Counters, HandlerCounts};
-    use crate::cx::effect::Effect;
-    use crate::cx::log::Log;
-    use crate::cx::member_cache::MemberCache;
-    use crate::cx::telemetry::Telemetry;
-    use crate::io::{Action, Clock, Outbox, Spawn};
-    use crate::ops::why::journal::Journal;
-    use std::collections::VecDeque;
-    use std::net::{IpAddr, Ipv4Addr};
-    use villein_core::Node;
-    use villein_core::command::Command;
-    use villein_core::config::Config as NodeConfig;
-    use villein_core::member::{QueryKey, WireAddr};
-    use villein_core::snapshot::Restored;
-
-    /// An invoker with everything that it needs, and the actions of its last step.
-    struct Bench {
-        config: Config,
-        node: Node,
-        counters: Counters,
-        owners: crate::cx::ids::Ids,
-        log: Log,
-        telemetry: Telemetry,
-        errands: VecDeque<Effect>,
-        invoker: Handlers,
-        started: Vec<(ChildId, Spawn)>,
-        printed: String,
-        now: Instant,
-    }
-
-    fn handlers(texts: &[&str]) -> Vec<Handler> {
-        texts.iter().map(|text| Handler::parse(text.as_bytes()).expect("the handler is valid")).collect()
-    }
-
-    impl Bench {
-        fn new(texts: &[&str]) -> Bench {
-            let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
-            let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-            let config = Config::new(NodeConfig::new("n".into(), addr, 7946), machine);
-            Bench {
-                node: Node::new(config.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
-                counters: Counters::default(),
-                owners: crate::cx::ids::Ids::default(),
-                log: Log::new(&config),
-                telemetry: Telemetry::new(&config),
-                errands: VecDeque::new(),
-                invoker: Handlers::new(&handlers(texts), [7; 32]),
-                started: Vec::new(),
-                printed: String::new(),
-                now: Instant::ORIGIN,
-                config,
-            }
-        }
-
-        fn with(&mut self, act: impl FnOnce(&mut Handlers, &mut Cx<'_>)) {
-            let mut out = Outbox::new();
-            let mut cx = Cx {
-                clock: Clock { now: self.now, unix_seconds: 0, offset_seconds: 0 },
-                config: &self.config,
-                node: &self.node,
-                stale: None,
-                journal: &Journal::new("n".into()),
-                member_cache: &mut MemberCache::default(),
-                counters: &mut self.counters,
-                ids: &mut self.owners,
-                telemetry: &mut self.telemetry,
-                log: &mut self.log,
-                effects: &mut self.errands,
-                out: &mut out,
-            };
-            cx.log.open_console(cx.out);
-            act(&mut self.invoker, &mut cx);
-            for action in out.actions() {
-                match action {
-                    Action::Spawn { id, spawn } => self.started.push((id, spawn.clone())),
-                    Action::Print(bytes) => self.printed.push_str(&String::from_utf8_lossy(bytes)),
-                    other => panic!("nothing else is done: {other:?}"),
-                }
-            }
-        }
-
-        fn fire(&mut self, name: &str) {
-            let event = Event::User { ltime: 1, name: name.into(), payload: None, coalesce: false };
-            self.with(|invoker, cx| invoker.on_event(&event, cx));
-        }
-
-        fn ask(&mut self) {
-            let key = QueryKey { ltime: 1, id: 1 };
-            let event = Event::Query { key, name: "q".into(), payload: None, deadline: Instant::NEVER };
-            self.with(|invoker, cx| invoker.on_event(&event, cx));
-        }
-
-        /// Ends the script that was started as number `index`, with status 0.
-        fn ends(&mut self, index: usize, output: &[u8]) {
-            let (id, _) = self.started[index];
-            let total = output.len() as u64;
-            self.with(|invoker, cx| invoker.on_child((id, &ChildStatus::Exited(0)), output, total, cx));
-        }
-
-        fn replace(&mut self, texts: &[&str]) {
-            self.with(|invoker, cx| invoker.replace_handlers(&handlers(texts), cx));
-        }
-
-        /// Commands that were started, each with its event.
-        fn started(&self) -> Vec<String> {
-            let shown = |spawn: &Spawn| {
-                let event = spawn.env.iter().find(|(name, _)| name == b"SERF_USER_EVENT");
-                let event = event.map_or(&b"query"[..], |(_, event)| event);
-                format!("{} {}", String::from_utf8_lossy(&spawn.command), String::from_utf8_lossy(event))
-            };
-            self.started.iter().map(|(_, spawn)| shown(spawn)).collect()
-        }
-
-        /// Answers that were sent to queries.
-        fn answers(&self) -> Vec<&[u8]> {
-            let answer = |errand| match errand {
-                &Effect::Command(_, Command::RespondWithOutput { ref output, .. }) => Some(&output[..]),
-                _ => None,
-            };
-            self.errands.iter().filter_map(answer).collect()
-        }
-    }
-
-    #[test]
-    fn only_scripts_that_run_are_looked_after() {
-        let mut bench = Bench::new(&["{timeout=1m}user=x", "{concurrency=9,timeout=300ms}user=y"]);
-        assert_eq!(bench.invoker.deadline(), None);
-        bench.fire("a");
-        let at = |millis: u64| Some(Instant::from_nanos(millis * 1_000_000));
-        assert_eq!(bench.invoker.deadline(), at(300), "the time of one is over");
-        bench.ends(1, b"");
-        assert_eq!(bench.invoker.deadline(), at(1000), "the other becomes slow");
-        bench.ends(0, b"");
-        assert_eq!(bench.invoker.deadline(), None);
-    }
-
-    #[test]
-    fn the_handlers_of_the_moment_decide_what_is_next() {
-        // In the first case the second event is dropped to make room for the third.
-        for (reload, expected) in [
-            (&["{queue=1}user=x"][..], &["x a", "x c"][..]),
-            (&["user=new"], &["x a", "new b", "new c"]),
-            (&[], &["x a"]),
-        ] {
-            let mut bench = Bench::new(&["{queue=1}user=x"]);
-            bench.fire("a");
-            bench.fire("b");
-            bench.replace(reload);
-            bench.fire("c");
-            for index in 0..expected.len() {
-                bench.ends(index, b"");
-            }
-            assert_eq!(bench.started(), expected);
-            assert!(bench.counters.handlers.iter().all(|of| (of.running, of.waiting) == (0, 0)));
-        }
-    }
-
-    #[test]
-    fn the_next_script_starts_when_the_one_before_it_becomes_slow() {
-        let mut bench = Bench::new(&["user=slow", "user=next"]);
-        bench.fire("a");
-        assert_eq!(bench.started(), ["slow a"]);
-        bench.now = bench.invoker.deadline().expect("a script runs");
-        bench.with(Handlers::on_tick);
-        assert_eq!(bench.started(), ["slow a", "next a"]);
-        bench.ends(0, b"");
-        bench.ends(1, b"");
-        assert_eq!(bench.started(), ["slow a", "next a"]);
-        let counts: Vec<_> =
-            bench.counters.handlers.iter().map(|of| (of.runs, of.running, of.waiting)).collect();
-        assert_eq!(counts, [(1, 0, 0); 2]);
-    }
-
-    #[test]
-    fn a_handler_that_stays_keeps_its_queue_and_its_numbers() {
-        let mut bench = Bench::new(&["user=goes", "{queue=2}user=stays"]);
-        for name in ["a", "b", "c", "d"] {
-            bench.fire(name);
-        }
-        bench.ends(0, b"");
-        assert_eq!(bench.started(), ["goes a", "goes b"]);
-        bench.replace(&["user:e=new", "{queue=3}user=stays"]);
-        let dropping = "[WARN] agent: Script 'goes' is no event handler any more, dropping 2 events\n";
-        assert!(bench.printed.ends_with(dropping), "{}", bench.printed);
-        assert_eq!(bench.counters.handlers_dropped, 4);
-        let [new, stays] = bench.counters.handlers[..] else { panic!("there are two handlers") };
-        assert_eq!(new, HandlerCounts::default());
-        assert_eq!((stays.dropped, stays.waiting, stays.running), (2, 2, 0));
-        bench.fire("e");
-        assert_eq!(bench.counters.handlers[1].waiting, 3, "the new options count");
-        assert_eq!(bench.started().len(), 2, "the script of the handler that is gone has its turn");
-        for index in 1..=5 {
-            bench.ends(index, b"");
-        }
-        assert_eq!(bench.started()[2..], ["stays c", "stays d", "new e", "stays e"]);
-        let [new, stays] = bench.counters.handlers[..] else { panic!("there are two handlers") };
-        assert_eq!((new.runs, stays.runs, stays.waiting), (1, 3, 0));
-    }
-
-    #[test]
-    fn of_handlers_with_one_filter_those_that_stay_are_found_first() {
-        let mut bench = Bench::new(&["user=old", "user=stays", "user=older"]);
-        bench.fire("a");
-        bench.fire("b");
-        bench.replace(&["user=stays", "user=new"]);
-        let dropping = "[WARN] agent: Script 'older' is no event handler any more, dropping 2 events\n";
-        assert!(bench.printed.ends_with(dropping), "{}", bench.printed);
-        for index in 0..4 {
-            bench.ends(index, b"");
-        }
-        assert_eq!(bench.started(), ["old a", "stays a", "new b", "stays b"], "in the order of events");
-        let [stays, new] = bench.counters.handlers[..] else { panic!("there are two handlers") };
-        assert_eq!((stays.runs, new.runs), (2, 1), "what the old command did is not the new one's");
-        assert_eq!((stays.running, new.running), (0, 0));
-    }
-
-    #[test]
-    fn the_same_configuration_changes_nothing() {
-        let texts = ["user=x", "user=x", "query=y"];
-        let mut bench = Bench::new(&texts);
-        bench.fire("a");
-        bench.fire("b");
-        let before = bench.counters.handlers.clone();
-        bench.replace(&texts);
-        assert_eq!(bench.counters.handlers, before);
-        for index in 0..4 {
-            bench.ends(index, b"");
-        }
-        assert_eq!(bench.started(), ["x a", "x a", "x b", "x b"]);
-        assert_eq!(bench.printed, "");
-    }
-
-    #[test]
-    fn a_script_of_a_handler_that_is_gone_may_answer() {
-        let mut bench = Bench::new(&["query=goes", "query=stays"]);
-        bench.ask();
-        bench.replace(&["query=stays"]);
-        bench.ends(0, b"goes");
-        assert_eq!(bench.answers(), [b"goes"]);
-        assert_eq!(bench.started(), ["goes query", "stays query"]);
-    }
-
-    #[test]
-    fn nobody_waits_for_the_answer_of_a_handler_that_is_gone() {
-        let mut bench = Bench::new(&["user=busy", "query=goes", "{concurrency=2}query=quick"]);
-        bench.fire("a");
-        bench.ask();
-        assert_eq!(bench.started(), ["busy a", "quick query"]);
-        bench.ends(1, b"quick");
-        assert!(bench.answers().is_empty(), "an earlier handler might answer");
-        bench.replace(&["{concurrency=2}query=quick"]);
-        assert_eq!(bench.answers(), [b"quick"]);
     }
 }

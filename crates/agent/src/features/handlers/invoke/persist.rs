@@ -5,6 +5,7 @@
 
 use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
+use crate::cx::faults::{Fault, StateFile};
 use crate::features::handlers::events_file::{self, Mark, Record};
 use crate::features::handlers::script::Job;
 use crate::io::{ChildId, Process};
@@ -159,7 +160,7 @@ impl EventsWriter {
             let text = format!("events that wait for handlers would not survive a restart: {why}");
             cx.log(Level::Warn, "agent", &text);
         }
-        cx.counters.troubles.not_written("the events file", why, now);
+        cx.faults.record(Fault::WriteFailed(StateFile::Events, why.to_owned()), now);
         self.state = State::Failed(now + EVENTS_FILE_RETRY);
         self.records.clear();
     }

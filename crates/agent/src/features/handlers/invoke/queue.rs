@@ -6,8 +6,8 @@
 use super::coalesce::{self, fold};
 use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
-use crate::cx::counters::{Exit, HandlerCounts};
 use crate::cx::throttle::Throttle;
+use crate::features::handlers::report::{Exit, HandlerCounts};
 use crate::features::handlers::script::Job;
 use crate::limits::HANDLER_QUEUE_BYTES;
 use crate::text::escape;

@@ -21,7 +21,7 @@ use villein_core::note::Level;
 impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
     /// each handler gets the events that waited for it, before later ones.
-    pub(crate) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
+    pub(in crate::features::handlers) fn restore(&mut self, file: &[u8], cx: &mut Cx<'_>) {
         let Kept { handlers, events, is_damaged, heard } = Kept::parse(file);
         let is_overtaken = heard.is_some_and(|heard| heard < last_event(cx));
         if is_damaged {
@@ -169,7 +169,7 @@ impl Handlers {
     }
 
     /// Says in the events file how far this agent has come, if it leaves anything to the next one.
-    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+    pub(in crate::features::handlers) fn close(&mut self, cx: &mut Cx<'_>) {
         if self.lanes.iter().any(|lane| lane.first().is_some()) {
             self.keeper.done(last_event(cx), events_file::END);
             self.keeper.hand_over(None, cx);
@@ -177,7 +177,7 @@ impl Handlers {
     }
 
     /// Handles a failure to write the events file.
-    pub(crate) fn on_keep_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
+    pub(in crate::features::handlers) fn on_keep_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
         self.keeper.on_failed(why, cx);
     }
 }

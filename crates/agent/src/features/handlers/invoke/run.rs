@@ -7,7 +7,7 @@ use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::child::output::explained;
 use crate::cx::child::timeout::{Enforced, Limit, failure, redacted};
-use crate::cx::counters::Exit;
+use crate::features::handlers::report::Exit;
 use crate::features::handlers::responses::HandlerOutput;
 use crate::features::handlers::script::Asked;
 use crate::io::{ChildId, ChildStatus, Process};
@@ -150,6 +150,13 @@ impl Run {
         }
         cx.telemetry.sample(&format!("agent.invoke.{command}"), took.as_secs_f64() * 1000.0, cx.clock);
         (exit, took, failure)
+    }
+
+    /// How the script has failed, without any of its output or of the system's message; `None` if it has not.
+    pub(super) fn how_it_failed(&self, status: Option<&ChildStatus>) -> Option<String> {
+        let (_, failure) = self.judge(status);
+        // Errors of the driver have the form `operation: detail`.
+        failure.map(|failure| failure.split(": ").next().unwrap_or_default().to_owned())
     }
 
     /// Kind of end, with a text for the log if the script failed.

@@ -6,7 +6,7 @@
 //! after which the node has no overdue work. So an agent that cannot probe and gossip gives no sign of life either.
 
 use crate::config::ServiceManager;
-use crate::features::cluster::lifecycle::{EXIT_MISCONFIGURED, Lifecycle};
+use crate::features::cluster::{EXIT_MISCONFIGURED, LifecycleState};
 use crate::io::{Outbox, ServiceState};
 use crate::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
 use villein_core::Node;
@@ -62,17 +62,18 @@ impl Notifier {
         &mut self,
         now: Instant,
         is_tick: bool,
-        (lifecycle, node): (&Lifecycle, &Node),
+        state: LifecycleState,
+        node: &Node,
         out: &mut Outbox,
     ) {
-        if lifecycle.is_clearing() {
-            self.clear(now, out);
-        } else if let Some(until) = lifecycle.leaves_until() {
-            self.stop(Some(until.since(now)), out);
+        match state {
+            LifecycleState::StoppingDuties => self.clear(now, out),
+            LifecycleState::Leaving { until } => self.stop(Some(until.since(now)), out),
+            _ => {}
         }
         let mut news = Vec::new();
         match self.stage {
-            Stage::Starting if lifecycle.is_running() => {
+            Stage::Starting if state == LifecycleState::Running => {
                 self.stage = Stage::Ready;
                 self.watchdog_at = self.watchdog_interval.map(|pause| now + pause);
                 news.push(ServiceState::Ready);
@@ -190,7 +191,7 @@ mod tests {
     /// Returns the reports that a tick causes.
     fn said(notifier: &mut Notifier, now: Instant, node: &Node) -> Vec<ServiceState> {
         let mut out = Outbox::new();
-        notifier.poll(now, true, (&Lifecycle::new(), node), &mut out);
+        notifier.poll(now, true, LifecycleState::Starting, node, &mut out);
         let states = out.actions().map(|action| match action {
             Action::Notify(states) => states.to_vec(),
             other => panic!("it only talks: {other:?}"),

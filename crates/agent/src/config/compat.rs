@@ -1,4 +1,4 @@
-//! Functions and trait implementations of earlier releases, in terms of their successors.
+//! The configuration interface of release 0.1.0, in terms of its successors. The workspace does not use it.
 
 use crate::config::decode::DecodeError;
 use crate::config::kept::{self, KeptError};
@@ -33,7 +33,7 @@ impl std::error::Error for DecodeError {}
 
 #[cfg(test)]
 mod tests {
-    use crate::compat::adapters::{kept_keys, kept_tags};
+    use super::{kept_keys, kept_tags};
     use crate::config::decode::decode;
     use villein_core::member::Tags;
 

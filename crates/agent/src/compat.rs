@@ -1,4 +1,4 @@
-//! Paths under which earlier releases exported items that live elsewhere now.
+//! Paths under which earlier releases exported items that live elsewhere now. The workspace does not use them.
 
 #[doc(hidden)]
 pub use crate::features::duties::supervisor::guard_file;

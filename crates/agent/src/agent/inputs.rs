@@ -1,0 +1,168 @@
+//! Gives each input of the driver to the part that it is for.
+
+use super::Agent;
+use crate::cx::Cx;
+use crate::cx::faults::Fault;
+use crate::features::{cluster, dns, duties, handlers, health};
+use crate::io::{Conn, ConnEvent, Input, Outbox, Printed, Signal, Socket};
+use crate::text::escape;
+use std::net::{IpAddr, SocketAddr};
+use villein_core::io::{self as node_io, StreamEvent, StreamId};
+use villein_core::mdns;
+use villein_core::note::Level;
+
+impl Agent {
+    pub(super) fn on_input(&mut self, input: Input<'_>, out: &mut Outbox) {
+        match input {
+            Input::Started => self.start(out),
+            Input::Tick => self.drive_node(node_io::Input::Tick, out),
+            Input::Datagram { socket, from, bytes } => self.on_datagram(socket, from, bytes, out),
+            Input::SendFailed { socket, to, why } => self.on_send_failed(socket, to, why, out),
+            Input::Conn { conn, event } => self.on_conn(conn, event, out),
+            Input::Resolved { id, result } => {
+                self.send(cluster::Input::Resolved(id, result.as_deref().map_err(|why| *why)), out);
+            }
+            Input::ChildExited { id, status, output: last, output_total: total } => {
+                self.on_child(id, status, &Printed { first: &[], last, total }, &Printed::default(), out);
+            }
+            Input::ProgramEnded { id, status, output, errors } => {
+                self.on_child(id, status, &output, &errors, out)
+            }
+            Input::ChildOutput { id, beginning } => self.send(handlers::Input::Output(id, beginning), out),
+            Input::ChildStarted { .. } => {}
+            Input::Signal(Signal::User1) => out.print_error(self.telemetry.dump(self.clock).as_bytes()),
+            Input::Signal(signal) => self.send(cluster::Input::Signal(signal), out),
+            Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
+            Input::File { id, result } => self.on_file(id, result, out),
+            Input::Surroundings(environment) => {
+                self.config.surroundings = environment;
+                self.send(health::Input::BootKnown, out);
+            }
+            Input::Remarks(lines) => with_cx!(self, out, |cx| self.doctor.settings.take(lines, cx)),
+            Input::Boottime { ahead } => self.send(duties::Input::Boottime(ahead), out),
+            Input::EventsRead(file) => self.send(handlers::Input::EventsFile(file), out),
+            Input::KeepFailed { why } => self.send(handlers::Input::EventsFileFailed(why), out),
+            Input::Refused { by } => self.drive_node(node_io::Input::Refused { by }, out),
+            Input::Listening { addr, is_open, line } => self.on_listening(addr, is_open, line, out),
+            Input::AddressBack => self.send(cluster::Input::AddressBack, out),
+            Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
+            Input::StoreFailed { why } => self.drive_node(node_io::Input::StoreFailed { why }, out),
+            Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
+            Input::SinkFailed { sink, why } => {
+                if let Some(text) = self.telemetry.on_failed(sink, why) {
+                    self.log(Level::Warn, "agent", &text, out);
+                }
+            }
+            Input::Overflow { datagrams } => self.on_overflow(datagrams, out),
+            Input::AcceptFailed { is_client, why } => {
+                with_cx!(self, out, |cx| log_accept_failure(is_client, why, cx));
+            }
+            Input::RecordingEnded(why) => {
+                self.log(Level::Warn, "agent", &format!("the recording of this agent has ended: {why}"), out);
+            }
+        }
+    }
+
+    fn start(&mut self, out: &mut Outbox) {
+        self.telemetry.begin_interval(self.clock);
+        self.counters.started_at = self.clock.unix_seconds;
+        self.local.configured_key =
+            crate::config::settings::key(&self.config.sources.merged).ok().flatten().and_then(Result::ok);
+        self.status.history.on_started(self.node.name(), self.clock.now);
+        self.node.log_values(self.telemetry.has_sinks());
+        self.send(cluster::Input::ProcessStarted, out);
+        self.send(duties::Input::ProcessStarted, out);
+        self.drive_node(node_io::Input::Tick, out);
+        self.send(cluster::Input::NodeStarted, out);
+    }
+
+    fn on_datagram(&mut self, socket: Socket, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
+        match socket {
+            Socket::Gossip => {
+                self.drive_node(node_io::Input::Datagram { from, bytes }, out);
+                // Only a packet that the node has understood is a sign of life.
+                if self.node.last_heard() == Some(self.clock.now) {
+                    self.journal.hear(from, self.clock.now);
+                }
+            }
+            Socket::Mdns(via) => {
+                self.send(cluster::Input::Mdns(mdns::Input::Packet { via, from, bytes }), out)
+            }
+            Socket::Dns => {
+                let is_complete = self.features.cluster.report().is_complete;
+                self.send(dns::Input::Datagram { from, bytes, is_complete }, out);
+            }
+        }
+    }
+
+    fn on_send_failed(&mut self, socket: Socket, to: SocketAddr, why: &str, out: &mut Outbox) {
+        match socket {
+            Socket::Gossip => self.send(cluster::Input::SendFailed(to, why), out),
+            Socket::Mdns(via) => {
+                self.send(cluster::Input::Mdns(mdns::Input::Failed { via, to, reason: why }), out)
+            }
+            Socket::Dns => self.send(dns::Input::SendFailed(to, why), out),
+        }
+    }
+
+    fn on_conn(&mut self, conn: Conn, event: ConnEvent<'_>, out: &mut Outbox) {
+        match conn {
+            Conn::Gossip(id) => self.on_gossip_stream(id, event, out),
+            Conn::Rpc(conn) => with_cx!(self, out, |cx| self.rpc.on_conn(conn, event, cx)),
+            Conn::Http(conn) => with_cx!(self, out, |cx| self.http.on_conn(conn, event, view!(self), cx)),
+            Conn::Dns(conn) => {
+                let is_complete = self.features.cluster.report().is_complete;
+                self.send(dns::Input::Conn { conn, event, is_complete }, out);
+            }
+        }
+    }
+
+    fn on_gossip_stream(&mut self, id: StreamId, event: ConnEvent<'_>, out: &mut Outbox) {
+        self.doctor.on_dialed(id);
+        let event = match event {
+            ConnEvent::Accepted { from } => StreamEvent::Accepted { from },
+            ConnEvent::Connected => StreamEvent::Connected,
+            ConnEvent::Data(bytes) => StreamEvent::Data(bytes),
+            ConnEvent::End => StreamEvent::End,
+            ConnEvent::Failed(why) => StreamEvent::Failed(why),
+            ConnEvent::Drained | ConnEvent::Client { .. } | ConnEvent::Identified { .. } => return,
+        };
+        self.drive_node(node_io::Input::Stream { id, event }, out);
+    }
+
+    fn on_listening(&mut self, addr: String, is_open: bool, line: String, out: &mut Outbox) {
+        let level = if is_open { Level::Info } else { Level::Warn };
+        self.log(level, "agent", &escape::line(line.as_bytes()), out);
+        if is_open {
+            self.local.bind_errors.remove(&addr);
+        } else {
+            self.local.bind_errors.insert(addr, line);
+        }
+    }
+
+    fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, out: &mut Outbox) {
+        if let Some(now) = now {
+            self.config.node.addr = self.config.node.addr.with_ip(now);
+        }
+        self.send(cluster::Input::AddressLost { lost, now }, out);
+    }
+
+    fn on_overflow(&mut self, datagrams: u64, out: &mut Outbox) {
+        self.counters.overflow += datagrams;
+        self.faults.record(Fault::Overflow, self.clock.now);
+        if let Some(total) = self.overflow.add(self.clock.now, datagrams) {
+            let text = format!("dropped packets that came faster than they are handled: {total} so far");
+            self.log(Level::Warn, "memberlist", &text, out);
+        }
+    }
+}
+
+fn log_accept_failure(is_client: bool, why: &str, cx: &mut Cx<'_>) {
+    if is_client {
+        let text = format!("Failed to accept client: {why}");
+        cx.log_sparingly("no client", (Level::Err, "agent.ipc"), &text);
+    } else {
+        let text = format!("Error accepting TCP connection: {why}");
+        cx.log_sparingly("no peer", (Level::Err, "memberlist"), &text);
+    }
+}

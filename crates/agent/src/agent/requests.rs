@@ -1,0 +1,70 @@
+//! Routes the requests of clients to features and operations, and the responses back to the clients' protocols.
+
+use super::Agent;
+use crate::api::rpc::stats;
+use crate::cx::effect::JoinPurpose;
+use crate::cx::request::{Request, RequestId, Response};
+use crate::features::{cluster, duties, exec, health};
+use crate::io::{Conn, Outbox};
+use crate::model::drain::Drain;
+use crate::ops::doctor::Examination;
+use villein_rpc::Request as Body;
+
+impl Agent {
+    pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
+        let today = self.clock.unix_seconds;
+        let drain = |off: bool, seconds: u64| {
+            (!off).then(|| Drain { until: (seconds > 0).then(|| today.saturating_add_unsigned(seconds)) })
+        };
+        match body {
+            Body::Join(join) => {
+                let (purpose, texts) = (JoinPurpose::Rpc(id), &join.existing);
+                self.send(cluster::Input::Join { purpose, texts, replay: join.replay }, out);
+            }
+            Body::Leave => self.send(cluster::Input::Leave(id), out),
+            Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
+            Body::DrainService(body) => {
+                self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
+            }
+            Body::Retire => self.send(health::Input::HostShutsDown(id), out),
+            Body::Heed(body) => self.drain.begin(id, &body, self.clock.now),
+            Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
+            Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
+            Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
+            Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
+            Body::Duties => self.send(duties::Input::List(id), out),
+            Body::Stop(body) => {
+                let stopped = RequestId { seq: body.stop, ..id };
+                self.send(exec::Input::Cancel(stopped), out);
+                self.send(duties::Input::Release(stopped), out);
+            }
+            Body::Status(body) => {
+                with_cx!(self, out, |cx| self.status.on_status(id, &body, &mut self.why, view!(self), cx));
+            }
+            Body::Doctor(body) => with_cx!(self, out, |cx| {
+                let request = Examination { client: id, names: body.nodes, may_change };
+                self.status.on_doctor(request, &mut self.doctor, view!(self), cx);
+            }),
+            Body::Why(body) => with_cx!(self, out, |cx| self.why.begin(id, &body.node, view!(self), cx)),
+            Body::Stats => {
+                let stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
+                self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats)), out);
+            }
+            _ => unreachable!("the protocols answer all other requests themselves"),
+        }
+    }
+
+    pub(super) fn respond(&mut self, id: RequestId, response: Response, out: &mut Outbox) {
+        with_cx!(self, out, |cx| match id.conn {
+            Conn::Rpc(conn) => self.rpc.respond(conn, id.seq, response, cx),
+            Conn::Http(conn) => self.http.respond(conn, response, view!(self), cx),
+            Conn::Gossip(_) | Conn::Dns(_) => unreachable!("only RPC and HTTP clients make requests"),
+        });
+    }
+
+    pub(super) fn on_disconnected(&mut self, conn: Conn, out: &mut Outbox) {
+        self.drain.on_disconnected(conn);
+        self.send(exec::Input::Disconnected(conn), out);
+        self.send(duties::Input::Disconnected(conn), out);
+    }
+}

@@ -1,0 +1,107 @@
+//! The end of each input: ticks for the parts that need one, and the state that one feature needs from another.
+//!
+//! Features do not know each other, so the agent watches their reports and turns a change into an input.
+
+use super::Agent;
+use crate::features::cluster::LifecycleState;
+use crate::features::{Feature, cluster, duties, files, handlers, health};
+use crate::io::Outbox;
+use crate::model::contact::{Contact, StaleReason};
+use villein_core::time::{Duration, Instant};
+
+/// State that crosses between features, as it was last passed on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Shared {
+    member_changes: u64,
+    is_partitioned: bool,
+    stale_for_files: Option<StaleReason>,
+    is_awaited: bool,
+    is_in_service: bool,
+}
+
+impl Agent {
+    pub(super) fn parts_deadline(&self) -> Option<Instant> {
+        let features = Feature::ALL.iter().map(|feature| self.features.deadline(*feature));
+        let others = [
+            self.drain_expiry(),
+            self.doctor.deadline(),
+            self.fan_outs.deadline(),
+            self.drain.deadline(),
+            self.http.deadline(),
+            self.rpc.deadline(),
+        ];
+        features.chain(others).flatten().min()
+    }
+
+    /// Features get a tick when they need one. Operations wait for the state of several features, so they get one after
+    /// every input; idle, they return at once.
+    pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
+        let now = self.clock.now;
+        with_cx!(self, out, |cx| self.doctor.on_tick(view!(self), cx));
+        if self.drain_expiry().is_some_and(|due| due <= now) {
+            self.features.wake(Feature::Health);
+        }
+        if self.features.cluster.report().silence_limit.is_some_and(|due| due <= now) {
+            self.features.wake(Feature::Cluster);
+        }
+        self.propagate(out);
+        for &feature in Feature::ALL {
+            if self.features.needs_tick(feature, now) {
+                with_cx!(self, out, |cx| self.features.tick(feature, cx));
+                self.propagate(out);
+            }
+        }
+
+        with_cx!(self, out, |cx| {
+            self.fan_outs.advance(cx);
+            self.drain.on_tick(&mut self.features, cx);
+            self.http.on_tick(cx);
+            self.rpc.on_tick(cx);
+        });
+    }
+
+    /// Time at which the next drain expires. It is a time of day, and that clock may jump, so it is converted anew each time.
+    fn drain_expiry(&self) -> Option<Instant> {
+        let seconds = self.features.health.report().next_drain_expiry()? - self.clock.unix_seconds;
+        Some(self.clock.now + Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+    }
+
+    /// Passes on what has changed in [`Shared`].
+    pub(super) fn propagate(&mut self, out: &mut Outbox) {
+        let cluster = self.features.cluster.report();
+        let now = Shared {
+            member_changes: self.node.changes(),
+            is_partitioned: cluster.partitioned_since.is_some(),
+            stale_for_files: cluster.stale_for_files,
+            is_awaited: self.drain.awaits_service(),
+            is_in_service: self.features.health.report().is_in_service(),
+        };
+        let before = std::mem::replace(&mut self.shared, now);
+        if now.member_changes != before.member_changes {
+            Feature::ALL.iter().for_each(|feature| self.features.wake(*feature));
+        }
+        if now.is_partitioned != before.is_partitioned {
+            let contact = if now.is_partitioned { Contact::Partitioned } else { Contact::Reconnected };
+            self.send(handlers::Input::Contact(contact), out);
+        }
+        if now.stale_for_files != before.stale_for_files {
+            self.send(files::Input::Stale(now.stale_for_files), out);
+        }
+        if now.is_awaited != before.is_awaited {
+            self.send(health::Input::Awaited(now.is_awaited), out);
+        }
+        if now.is_in_service != before.is_in_service {
+            self.send(duties::Input::InService(now.is_in_service), out);
+        }
+        self.propagate_duties_stopped(out);
+    }
+
+    /// Lets a shutdown continue once the duties of this host have stopped.
+    pub(super) fn propagate_duties_stopped(&mut self, out: &mut Outbox) {
+        if self.features.cluster.report().state == LifecycleState::StoppingDuties
+            && self.features.duties.report().is_stopped()
+        {
+            self.send(cluster::Input::DutiesStopped, out);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Requests of clients and the responses to them, independent of the protocol.
+//!
+//! RPC and HTTP both emit a [`Request`] for what they cannot answer themselves. Whoever serves it emits a [`Response`] for
+//! its [`RequestId`], and never learns which protocol the client speaks.
+
+use crate::io::Conn;
+use std::sync::Arc;
+use villein_core::io::StreamId;
+use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
+
+/// Identifies a request that has not been answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestId {
+    pub(crate) conn: Conn,
+    /// Sequence number of an RPC request. An HTTP connection has one request at a time, with the number 0.
+    pub(crate) seq: u64,
+}
+
+/// A request that has passed the permission check.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) id: RequestId,
+    /// Whether the client may change things, and so may also see configured commands.
+    pub(crate) may_change: bool,
+    pub(crate) body: villein_rpc::Request,
+}
+
+/// Something that goes back to a client.
+#[derive(Debug)]
+pub(crate) enum Response {
+    /// The request has succeeded without a body, or has failed for this reason.
+    Done(Result<(), String>),
+    /// The request has succeeded with this body.
+    Body(villein_rpc::Reply),
+    /// The body of `status`, which all clients that ask at the same time share.
+    Status(Arc<Status>),
+    /// The number of nodes that a join has reached, or why it has failed.
+    Joined(Result<usize, String>),
+    /// The node's reply to the command that the request stands for.
+    Node(RequestKind, villein_core::command::Reply),
+    /// Output or the end of a remote command. If `more` is set, that call has further output.
+    Exec { records: Vec<ExecRecord>, more: Option<StreamId> },
+    /// A change of the lease that the client holds or waits for.
+    Lease(LeaseRecord),
+}
+
+/// Kind of request that waits for the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestKind {
+    /// `event`.
+    Event,
+    /// `force-leave`, `tags` and others whose response holds only an error.
+    Plain,
+    /// `query`.
+    Query,
+    /// `respond`.
+    Respond,
+    /// `install-key`, `use-key` or `remove-key`.
+    KeyChange,
+    /// `list-keys`.
+    KeyList,
+}

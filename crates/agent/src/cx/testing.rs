@@ -1,0 +1,113 @@
+//! A context for testing one feature alone: a clock, a node without peers, and what the feature has emitted.
+
+use super::Cx;
+use super::counters::Counters;
+use super::effect::Effect;
+use super::faults::Faults;
+use super::ids::Ids;
+use super::log::Log;
+use super::member_cache::MemberCache;
+use super::request::{RequestId, Response};
+use super::telemetry::Telemetry;
+use crate::config::{Config, Machine};
+use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
+use std::collections::VecDeque;
+use std::net::{IpAddr, Ipv4Addr};
+use villein_core::Node;
+use villein_core::config::Config as NodeConfig;
+use villein_core::member::WireAddr;
+use villein_core::snapshot::Restored;
+use villein_core::time::{Duration, Instant};
+
+/// The request of a client.
+pub(crate) const CLIENT: RequestId = RequestId { conn: Conn::Rpc(1), seq: 1 };
+
+/// Owns everything that a [`Cx`] borrows. Effects are collected, not applied.
+pub(crate) struct TestCx {
+    pub(crate) clock: Clock,
+    pub(crate) config: Config,
+    pub(crate) counters: Counters,
+    pub(crate) effects: VecDeque<Effect>,
+    pub(crate) out: Outbox,
+    node: Node,
+    member_cache: MemberCache,
+    faults: Faults,
+    ids: Ids,
+    log: Log,
+    telemetry: Telemetry,
+}
+
+/// Default settings of a node `n` on 127.0.0.1.
+pub(crate) fn config() -> Config {
+    let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
+    Config::new(NodeConfig::new("n".into(), addr, 7946), machine)
+}
+
+impl TestCx {
+    pub(crate) fn new(config: Config) -> TestCx {
+        let (mut log, mut out) = (Log::new(&config), Outbox::new());
+        log.open_console(&mut out);
+        TestCx {
+            clock: Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 },
+            counters: Counters::default(),
+            effects: VecDeque::new(),
+            out,
+            node: Node::new(config.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
+            member_cache: MemberCache::default(),
+            faults: Faults::default(),
+            ids: Ids::default(),
+            log,
+            telemetry: Telemetry::new(&config),
+            config,
+        }
+    }
+
+    pub(crate) fn cx(&mut self) -> Cx<'_> {
+        Cx {
+            clock: self.clock,
+            config: &self.config,
+            node: &self.node,
+            stale: None,
+            member_cache: &mut self.member_cache,
+            counters: &mut self.counters,
+            faults: &mut self.faults,
+            ids: &mut self.ids,
+            log: &mut self.log,
+            telemetry: &mut self.telemetry,
+            effects: &mut self.effects,
+            out: &mut self.out,
+        }
+    }
+
+    /// Advances both clocks.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        self.clock.now = self.clock.now + time;
+        self.clock.unix_seconds = self.clock.now.since(Instant::ORIGIN).as_secs() as i64;
+    }
+
+    /// Everything that was printed or logged.
+    pub(crate) fn printed(&self) -> String {
+        let text = |action| {
+            if let Action::Print(bytes) = action { Some(String::from_utf8_lossy(bytes)) } else { None }
+        };
+        self.out.actions().filter_map(text).collect()
+    }
+
+    /// The scripts that were started, in order.
+    pub(crate) fn spawned(&self) -> Vec<(ChildId, Spawn)> {
+        let spawn = |action| {
+            if let Action::Spawn { id, spawn } = action { Some((id, Spawn::clone(spawn))) } else { None }
+        };
+        self.out.actions().filter_map(spawn).collect()
+    }
+
+    /// The responses to [`CLIENT`], in order.
+    pub(crate) fn responses(&self) -> Vec<&Response> {
+        let all = self.effects.iter();
+        all.filter_map(
+            |effect| if let Effect::Respond(CLIENT, response) = effect { Some(response) } else { None },
+        )
+        .collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! The inputs of the duties feature, and where each goes.
+
+use super::Duties;
+use crate::cx::Cx;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::cx::request::{RequestId, Response};
+use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
+use crate::model::shutdown::Departure;
+use std::net::SocketAddr;
+use villein_core::command::Reply;
+use villein_core::io::StreamId;
+use villein_core::lease::WantId;
+use villein_core::member::{CallNews, Member, MemberEventKind};
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::request::{Lock, LockState};
+
+/// Inputs of [`Duties`].
+pub(crate) enum Input<'a> {
+    Start,
+    Reload,
+    Stop,
+    Tick,
+    /// The process has started. Voting does not wait for the start join.
+    ProcessStarted,
+    /// The time by which `CLOCK_BOOTTIME` is ahead of the agent's clock.
+    Boottime(Duration),
+    /// Whether this host is in service, and so may run duties.
+    InService(bool),
+    /// A client asks for a lease.
+    Lock(RequestId, Lock),
+    /// The client releases it.
+    Release(RequestId),
+    /// A guard reports whether it can run its duty.
+    GuardState(RequestId, LockState),
+    /// An operator confirms that nothing runs under this lease any more.
+    ConfirmEnded(RequestId, &'a Text),
+    /// A client asks for all leases of the cluster.
+    List(RequestId),
+    /// The voters' answers to the fan-out with this number.
+    Answers(u64, &'a Answers),
+    Disconnected(Conn),
+    Members(MemberEventKind, &'a [Member]),
+    MemberRestarted(&'a Text),
+    /// A lease message of another agent.
+    Datagram(SocketAddr, &'a [u8]),
+    Call(StreamId, &'a CallNews),
+    /// The node has encrypted the packet that releases this lease.
+    Sealed(WantId, &'a Reply),
+    VoterFile(FileId, &'a Result<Option<FileContents>, &'a str>),
+    GuardFile(FileId, &'a Result<Option<FileContents>, &'a str>),
+    /// A guard has exited, with this on its standard error.
+    GuardExited(ChildId, &'a ChildStatus, &'a Printed<'a>),
+    /// The agent may exit soon.
+    ExtendLeases,
+    /// The agent shuts down: stop the duties, or leave them to the next agent.
+    Depart(Departure),
+    /// The process is about to exit.
+    Close,
+}
+
+impl Duties {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start if !cx.config.lease_voters.is_empty() => self.supervisor.begin(cx),
+            Input::Start | Input::Stop => {}
+            Input::Reload => self.reload(cx),
+            Input::Tick => self.on_tick(cx),
+            Input::ProcessStarted => self.begin(cx),
+            Input::Boottime(ahead) => self.on_clock(ahead, cx),
+            Input::InService(is_in_service) => self.is_in_service = is_in_service,
+            Input::Lock(client, lock) => self.lock(client, lock, cx),
+            Input::Release(client) => self.give_back(client, cx),
+            Input::GuardState(client, state) => self.on_state(client, state, cx),
+            Input::ConfirmEnded(client, name) => {
+                let result = self.on_all_ended(name, cx);
+                cx.respond(client, Response::Done(result));
+            }
+            Input::List(client) => {
+                let (listing, questions) = self.report().listing(cx);
+                self.listings.insert(cx.fan_out(FanOutOwner::Duties, questions), (client, listing));
+            }
+            Input::Answers(number, answers) => {
+                if let Some((client, listing)) = self.listings.remove(&number) {
+                    let duties = listing.merged(answers, cx).duties;
+                    cx.respond(client, Response::Body(villein_rpc::Reply::Duties(duties)));
+                }
+            }
+            Input::Disconnected(conn) => self.forget(conn, cx),
+            Input::Members(kind, members) => self.on_members(kind, members, cx),
+            Input::MemberRestarted(name) => self.on_joined(name, cx),
+            Input::Datagram(from, message) => self.on_datagram(from, message, cx),
+            Input::Call(call, news) => self.on_call(call, news, cx),
+            Input::Sealed(want, reply) => self.on_sealed(want, reply, cx),
+            Input::VoterFile(id, result) => self.on_file(id, result, cx),
+            Input::GuardFile(id, result) => self.supervisor.on_file(id, result, cx),
+            Input::GuardExited(id, status, errors) => self.supervisor.on_ended((id, status), errors, cx),
+            Input::ExtendLeases => self.extend(cx),
+            Input::Depart(departure) => self.depart(departure, cx),
+            Input::Close => self.close(cx),
+        }
+    }
+}

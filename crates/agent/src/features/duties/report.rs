@@ -1,0 +1,87 @@
+//! The state of this host's duties and leases, as other layers read it.
+
+use super::Duties;
+use super::listing::Listing;
+use crate::cx::Cx;
+use crate::model::peer::{KnownLeases, Offer, PeerMessage};
+use std::collections::BTreeMap;
+use villein_core::member::Member;
+use villein_core::text::Text;
+use villein_rpc::request::Ability;
+
+/// State of the duties feature.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a>(pub(super) &'a Duties);
+
+/// What a client of this host was last told about a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LeaseState {
+    /// It holds the lease, with this fencing token.
+    Held(u64),
+    /// It waits, for the reason that it was sent.
+    Waiting(Text),
+    /// It must stop, for the reason that it was sent; without one an operator has confirmed the end.
+    Stopping(Option<Text>),
+}
+
+/// Why a guard of this host does not run its duty or command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Blocked<'a> {
+    pub(crate) cause: Cause,
+    /// The guard's own explanation.
+    pub(crate) why: &'a [u8],
+}
+
+/// Kind of [`Blocked`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The duty's check fails. That may be its way of choosing among hosts.
+    CheckFails,
+    /// A command has failed, or has exited at once.
+    CommandFails,
+    /// The guard cannot stop what it has started, and keeps the lease.
+    Stuck,
+}
+
+impl<'a> Report<'a> {
+    /// Whether the agent has been told to stop, and need not wait for any duty.
+    pub(crate) fn is_stopped(self) -> bool {
+        self.0.is_stopped()
+    }
+
+    /// The leases that clients of this host hold or wait for, by name.
+    pub(crate) fn leases(self) -> &'a BTreeMap<Text, LeaseState> {
+        &self.0.states
+    }
+
+    /// The duties and locks whose guards are blocked, by name.
+    pub(crate) fn blocked(self) -> BTreeMap<&'a Text, Blocked<'a>> {
+        let mut all = BTreeMap::<&Text, Blocked<'_>>::new();
+        for state in self.0.guards.states().filter(|state| state.state != Ability::Able) {
+            let is_stuck = state.state == Ability::Stuck
+                || all.get(&state.name).is_some_and(|other| other.cause == Cause::Stuck);
+            let cause = match () {
+                () if is_stuck => Cause::Stuck,
+                () if super::guard::is_check_failure(&state.why) => Cause::CheckFails,
+                () => Cause::CommandFails,
+            };
+            all.insert(&state.name, Blocked { cause, why: &state.why });
+        }
+        all
+    }
+
+    /// Names of the duties that may still run here.
+    pub(crate) fn running(self) -> impl Iterator<Item = &'a Text> {
+        self.0.supervisor.left()
+    }
+
+    /// What this host knows as a voter, with the offers of hosts; `None` if it is no voter.
+    pub(crate) fn as_voter(self, cx: &Cx<'_>) -> Option<(KnownLeases, Vec<(Text, Offer)>)> {
+        Some((self.0.known(cx)?, self.0.offers.known(cx)))
+    }
+
+    /// The beginning of a list of all leases in the cluster, and the questions to the voters that complete it.
+    pub(crate) fn listing(self, cx: &Cx<'_>) -> (Listing, Vec<(Member, PeerMessage<'static>)>) {
+        Listing::new(self.0.known(cx), self.0.offers.known(cx), cx)
+    }
+}

@@ -1,0 +1,50 @@
+//! The duties feature alone.
+
+use super::{Cause, Duties, Input, LeaseState};
+use crate::config::Config;
+use crate::cx::testing::{CLIENT, TestCx, config};
+use villein_core::time::Duration;
+use villein_rpc::request::{Ability, Lock, LockState};
+
+/// The feature on a host whose only voter is another one, which never answers.
+fn start() -> (Duties, TestCx) {
+    let mut test = TestCx::new(Config { lease_voters: vec!["other".into()], ..config() });
+    let mut duties = Duties::new([1; 32]);
+    for input in [Input::ProcessStarted, Input::Boottime(Duration::ZERO), Input::Start] {
+        duties.handle(input, &mut test.cx());
+    }
+    (duties, test)
+}
+
+#[test]
+fn a_lease_without_a_quorum_is_reported_as_waiting_until_it_is_released() {
+    let (mut duties, mut test) = start();
+    duties.handle(
+        Input::Lock(CLIENT, Lock { name: "job".into(), at_most: 1, wait: true, ..Lock::default() }),
+        &mut test.cx(),
+    );
+    for _ in 0..100 {
+        test.advance(Duration::from_millis(100));
+        duties.handle(Input::Tick, &mut test.cx());
+    }
+    assert!(matches!(duties.report().leases().get(&b"job"[..]), Some(LeaseState::Waiting(_))));
+    duties.handle(Input::Release(CLIENT), &mut test.cx());
+    assert!(duties.report().leases().is_empty());
+}
+
+#[test]
+fn a_guard_is_blocked_for_as_long_as_it_says_so_and_is_connected() {
+    let (mut duties, mut test) = start();
+    for (state, why, cause) in [
+        (Ability::Unable, "its check fails with status 1", Some(Cause::CheckFails)),
+        (Ability::Able, "", None),
+        (Ability::Unable, "start has failed", Some(Cause::CommandFails)),
+        (Ability::Stuck, "stop has failed", Some(Cause::Stuck)),
+    ] {
+        let state = LockState { name: "job".into(), state, why: why.into(), ..LockState::default() };
+        duties.handle(Input::GuardState(CLIENT, state), &mut test.cx());
+        assert_eq!(duties.report().blocked().values().next().map(|blocked| blocked.cause), cause, "{why}");
+    }
+    duties.handle(Input::Disconnected(CLIENT.conn), &mut test.cx());
+    assert!(duties.report().blocked().is_empty());
+}

@@ -1,0 +1,100 @@
+//! The state of the generated files, as other layers read it.
+
+use super::Files;
+use super::file::GeneratedFile;
+use crate::io::Clock;
+use crate::model::contact::StaleReason;
+use std::fmt;
+use villein_core::member::Member;
+use villein_core::time::Instant;
+
+/// State of all generated files.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a>(pub(super) &'a Files);
+
+/// State of one file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FileReport {
+    /// Outcome of the last attempt to write it since the start or the last reload.
+    pub(crate) state: Option<FileState>,
+    /// The error that has kept it from being written, and since when. It stays while the file is held.
+    pub(crate) failure: Option<(Instant, String)>,
+    /// Members that its contents lack, and warnings of its template.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Outcome of an attempt to write a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FileState {
+    /// It is up to date. `written` is when this agent last changed it.
+    Current {
+        members: usize,
+        written: Option<Clock>,
+    },
+    Held(HoldReason),
+    Failed {
+        at: Clock,
+        why: String,
+    },
+}
+
+/// Why a file is left as it is on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HoldReason {
+    Stale(StaleReason),
+    TooFewMembers { members: usize, at_least: usize },
+}
+
+/// Why a file does not reflect a change yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Blocker<'a> {
+    /// The agent starts or stops.
+    NotRunning,
+    Held {
+        path: String,
+        reason: HoldReason,
+    },
+    Failed {
+        path: String,
+        why: &'a str,
+    },
+    Writing {
+        path: String,
+    },
+}
+
+impl<'a> Report<'a> {
+    pub(crate) fn has_files(self) -> bool {
+        self.0.has_files()
+    }
+
+    /// Each file by its path, which is escaped for people.
+    pub(crate) fn files(self) -> impl Iterator<Item = (String, &'a FileReport)> {
+        self.0.groups.files().map(|file| (file.shown(), &file.report))
+    }
+
+    /// Why a file that routes to this member does not reflect this version of the member list yet; `None` if all do.
+    pub(crate) fn blocker(self, member: &Member, changes: u64) -> Option<Blocker<'a>> {
+        if !self.0.may_begin() {
+            return Some(Blocker::NotRunning);
+        }
+        let mut files = self.0.groups.files();
+        files.find(|file| file.routes_to(member) && !file.is_right_for(changes)).map(GeneratedFile::blocker)
+    }
+}
+
+impl fmt::Display for HoldReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            HoldReason::Stale(reason) => reason.fmt(f),
+            HoldReason::TooFewMembers { members, at_least } => {
+                write!(f, "it would have {}, and 'at_least' wants {at_least}", counted(members))
+            }
+        }
+    }
+}
+
+/// `1 member`, `2 members`.
+pub(crate) fn counted(members: usize) -> String {
+    if members == 1 { "1 member".to_owned() } else { format!("{members} members") }
+}

@@ -1,0 +1,119 @@
+//! The state of the health feature, as other layers read it.
+
+use super::Health;
+use super::check::CheckResult;
+use crate::model::drain::Drain;
+use crate::model::service::State;
+use std::fmt;
+use villein_core::time::Instant;
+
+/// State of this host, its checks and its services.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a>(pub(super) &'a Health);
+
+/// One reason why the host is out of service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unavailable<'a> {
+    Drained(Drain),
+    ShuttingDown,
+    CheckFails(&'a str),
+    /// The check must pass once first.
+    CheckPending(&'a str),
+}
+
+/// Why the host or a service has not reached the state that a client waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blocker<'a> {
+    Host(Unavailable<'a>),
+    /// This service is not healthy.
+    Service(&'a str, State),
+    /// The tags are being changed.
+    Publishing,
+    /// The client waits for a drain, which has ended meanwhile.
+    BackInService,
+}
+
+/// Services that are not announced, because the tags have no room for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Excess {
+    pub(crate) services: Vec<String>,
+    /// Bytes by which tags and services are too long together.
+    pub(crate) bytes: usize,
+    pub(crate) since: Instant,
+}
+
+impl<'a> Report<'a> {
+    pub(crate) fn is_in_service(self) -> bool {
+        self.unavailable().next().is_none()
+    }
+
+    /// All reasons why the host is out of service. A drain comes first, because older agents look for it there.
+    pub(crate) fn unavailable(self) -> impl Iterator<Item = Unavailable<'a>> {
+        let Health { drain, shuts_down, checks, .. } = self.0;
+        let own = drain
+            .map(Unavailable::Drained)
+            .into_iter()
+            .chain(shuts_down.then_some(Unavailable::ShuttingDown));
+        own.chain(checks.failing().map(Unavailable::CheckFails))
+            .chain(checks.pending().map(Unavailable::CheckPending))
+    }
+
+    /// Time of day at which the host was drained, in seconds since 1970.
+    pub(crate) fn drained_at(self) -> Option<i64> {
+        self.0.drained_at
+    }
+
+    /// The drained services, each with the time of day at which its drain began.
+    pub(crate) fn drained_services(self) -> impl Iterator<Item = (&'a str, i64)> {
+        self.0.services.drains()
+    }
+
+    /// Time of day at which the next drain expires. The feature needs a tick then.
+    pub(crate) fn next_drain_expiry(self) -> Option<i64> {
+        self.0.drain.and_then(|drain| drain.until).into_iter().chain(self.0.services.next_expiry()).min()
+    }
+
+    /// The last result of each check of the host that has one, by name.
+    pub(crate) fn checks(self) -> impl Iterator<Item = (&'a str, &'a CheckResult)> {
+        self.0.checks.0.iter().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+    }
+
+    /// The same for the checks of services.
+    pub(crate) fn services(self) -> impl Iterator<Item = (&'a str, &'a CheckResult)> {
+        self.0.services.checks().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+    }
+
+    pub(crate) fn excess(self) -> Option<&'a Excess> {
+        self.0.excess.as_ref()
+    }
+
+    /// Why this service is not yet `in_service`, or not yet out of service. An empty name means the host.
+    pub(crate) fn blockers(self, service: &[u8], in_service: bool) -> Vec<Blocker<'a>> {
+        let mut services =
+            self.0.services.unhealthy(service).map(|(name, state)| Blocker::Service(name, state));
+        if in_service {
+            let publishing = self.0.is_publishing.then_some(Blocker::Publishing);
+            return self.unavailable().map(Blocker::Host).chain(services).chain(publishing).collect();
+        }
+        let is_back = self.is_in_service() && (service.is_empty() || services.next().is_none());
+        is_back.then_some(Blocker::BackInService).into_iter().collect()
+    }
+}
+
+/// The text in the tag, which agents of all releases show.
+impl fmt::Display for Unavailable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unavailable::Drained(drain) => drain.fmt(f),
+            Unavailable::ShuttingDown => f.write_str("shuts down"),
+            Unavailable::CheckFails(name) => write!(f, "check {name} fails"),
+            Unavailable::CheckPending(name) => write!(f, "check {name} has not succeeded yet"),
+        }
+    }
+}
+
+impl fmt::Display for Excess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: tags and services are {} bytes too long", self.services.join(", "), self.bytes)
+    }
+}

@@ -1,0 +1,202 @@
+//! Health state that outlives a restart of the agent, and its text in the snapshot.
+//!
+//! The text is a list of parts joined by `; `, in this order:
+//!
+//! ```text
+//! drained until 2026-12-31 23:59:59 UTC; since 1795378096; check disk fails; boot ID;
+//! service web drained; service web since 1795378096; service web well at 80 in boot ID
+//! ```
+//!
+//! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
+
+use crate::model::drain::Drain;
+use std::fmt;
+
+/// What the next agent on this host must know.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SavedHealth {
+    pub(super) drain: Option<SavedDrain>,
+    /// Names of the host's checks that fail.
+    pub(super) failing_checks: Vec<String>,
+    /// ID of the boot during which all checks of the host had a result.
+    pub(super) boot: Option<String>,
+    pub(super) services: Vec<SavedService>,
+}
+
+/// A drain with its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SavedDrain {
+    pub(super) drain: Drain,
+    /// Seconds since 1970; unknown for a drain that an earlier release or the tags file has stored.
+    pub(super) since: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SavedService {
+    pub(super) name: String,
+    pub(super) drain: Option<SavedDrain>,
+    pub(super) result: Option<SavedResult>,
+}
+
+/// The last result of a service's check. It holds only for the same port and the same boot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SavedResult {
+    pub(super) is_failing: bool,
+    pub(super) port: u16,
+    pub(super) boot: String,
+}
+
+impl SavedHealth {
+    pub(super) fn parse(text: &str) -> SavedHealth {
+        // Only the first part can be the host's drain.
+        let drain = Drain::read(text).map(|drain| SavedDrain { drain, since: None });
+        let mut saved = SavedHealth { drain, ..SavedHealth::default() };
+        for part in text.split("; ") {
+            match part.split_once(' ') {
+                Some(("since", seconds)) => set_since(&mut saved.drain, seconds),
+                Some(("check", rest)) => {
+                    saved.failing_checks.extend(rest.strip_suffix(" fails").map(str::to_owned));
+                }
+                Some(("boot", id)) => saved.boot = Some(id.to_owned()),
+                Some(("service", rest)) => saved.parse_service(rest),
+                _ => {}
+            }
+        }
+        saved
+    }
+
+    fn parse_service(&mut self, text: &str) {
+        let Some((name, fact)) = text.split_once(' ') else { return };
+        // The parts of one service follow each other.
+        let mut service = self
+            .services
+            .pop_if(|last| last.name == name)
+            .unwrap_or_else(|| SavedService { name: name.to_owned(), ..SavedService::default() });
+        if let Some(drain) = Drain::read(fact) {
+            service.drain = Some(SavedDrain { drain, since: None });
+        } else if let Some(seconds) = fact.strip_prefix("since ") {
+            set_since(&mut service.drain, seconds);
+        } else if let Some(result) = SavedResult::parse(fact) {
+            service.result = Some(result);
+        }
+        if service.drain.is_some() || service.result.is_some() {
+            self.services.push(service);
+        }
+    }
+
+    pub(super) fn service(&self, name: &str) -> Option<&SavedService> {
+        self.services.iter().find(|service| service.name == name)
+    }
+
+    /// Whether any check result is from this boot.
+    pub(super) fn has_results_of(&self, boot: &str) -> bool {
+        let of_services = self.services.iter().filter_map(|service| Some(&service.result.as_ref()?.boot));
+        self.boot.iter().chain(of_services).any(|saved| saved == boot)
+    }
+}
+
+impl SavedResult {
+    fn parse(text: &str) -> Option<SavedResult> {
+        let (state, rest) = text.split_once(" at ")?;
+        let (port, boot) = rest.split_once(" in boot ")?;
+        let is_failing = match state {
+            "well" => false,
+            "ill" => true,
+            _ => return None,
+        };
+        Some(SavedResult { is_failing, port: port.parse().ok()?, boot: boot.to_owned() })
+    }
+}
+
+impl fmt::Display for SavedHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts: Vec<String> = drain_parts(self.drain).collect();
+        parts.extend(self.failing_checks.iter().map(|name| format!("check {name} fails")));
+        parts.extend(self.boot.iter().map(|id| format!("boot {id}")));
+        for SavedService { name, drain, result } in &self.services {
+            let result = result.iter().map(|SavedResult { is_failing, port, boot }| {
+                format!("{} at {port} in boot {boot}", if *is_failing { "ill" } else { "well" })
+            });
+            parts.extend(drain_parts(*drain).chain(result).map(|fact| format!("service {name} {fact}")));
+        }
+        f.write_str(&parts.join("; "))
+    }
+}
+
+fn drain_parts(saved: Option<SavedDrain>) -> impl Iterator<Item = String> {
+    let since = saved.and_then(|saved| saved.since).map(|seconds| format!("since {seconds}"));
+    saved.map(|saved| saved.drain.to_string()).into_iter().chain(since)
+}
+
+fn set_since(drain: &mut Option<SavedDrain>, seconds: &str) {
+    if let Some(drain) = drain {
+        drain.since = seconds.parse().ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn the_text_of_release_0_3_is_read_and_written_unchanged() {
+        let text = "drained until 2027-01-01 00:00:00 UTC; since 17; check disk space fails; boot b1; \
+                    service db drained; service db since 19; service db well at 5432 in boot b1; \
+                    service mail ill at 25 in boot b0";
+        let saved = SavedHealth::parse(text);
+        assert_eq!(
+            saved.drain,
+            Some(SavedDrain { drain: Drain { until: Some(1_798_761_600) }, since: Some(17) })
+        );
+        assert_eq!(saved.failing_checks, ["disk space"]);
+        assert_eq!(saved.boot.as_deref(), Some("b1"));
+        let [db, mail] = &saved.services[..] else { panic!("two services: {saved:?}") };
+        assert_eq!(db.drain, Some(SavedDrain { drain: Drain { until: None }, since: Some(19) }));
+        assert_eq!(mail.result, Some(SavedResult { is_failing: true, port: 25, boot: "b0".to_owned() }));
+        assert_eq!(saved.to_string(), text);
+    }
+
+    #[test]
+    fn unknown_parts_are_ignored() {
+        let saved =
+            SavedHealth::parse("drained; shuts down; service web is new; check a has not succeeded yet");
+        assert_eq!(saved.to_string(), "drained");
+    }
+
+    fn drain() -> impl Strategy<Value = Option<SavedDrain>> {
+        let drain = (prop::option::of(0..4_000_000_000_i64), any::<Option<i64>>());
+        prop::option::of(drain.prop_map(|(until, since)| SavedDrain { drain: Drain { until }, since }))
+    }
+
+    fn services() -> impl Strategy<Value = Vec<SavedService>> {
+        let result = (any::<bool>(), any::<u16>(), "[a-f0-9-]{0,8}")
+            .prop_map(|(is_failing, port, boot)| SavedResult { is_failing, port, boot });
+        prop::collection::btree_map("[a-z-]{1,6}", (drain(), prop::option::of(result)), 0..4).prop_map(
+            |all| {
+                let services =
+                    all.into_iter().map(|(name, (drain, result))| SavedService { name, drain, result });
+                services.filter(|service| service.drain.is_some() || service.result.is_some()).collect()
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn every_state_survives_its_text(
+            drain in drain(),
+            failing_checks in prop::collection::vec("[a-z ]{1,8}", 0..3),
+            boot in prop::option::of("[a-f0-9-]{0,8}"),
+            services in services(),
+        ) {
+            let saved = SavedHealth { drain, failing_checks, boot, services };
+            prop_assert_eq!(SavedHealth::parse(&saved.to_string()), saved);
+        }
+
+        #[test]
+        fn any_text_is_accepted(text in "((service|check|boot|since|drained|well|at|in|fails|1|é)(; | )?){0,12}") {
+            let saved = SavedHealth::parse(&text);
+            prop_assert!(saved.services.len() + saved.failing_checks.len() <= text.split("; ").count());
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The health feature alone.
+
+use super::report::Unavailable;
+use super::{Blocker, CheckOutcome, Health, Input};
+use crate::config::{CheckSpec, Config};
+use crate::cx::effect::Effect;
+use crate::cx::request::Response;
+use crate::cx::testing::{CLIENT, TestCx, config};
+use crate::io::ChildStatus;
+use crate::model::drain::Drain;
+use crate::model::tags::UNAVAILABLE_TAG;
+use villein_core::snapshot::Restored;
+use villein_core::time::{Duration, Instant};
+
+const EVERY: Duration = Duration::from_secs(10);
+
+fn with_check() -> Config {
+    let check = CheckSpec { name: Some("disk".into()), command: Some("true".into()), ..CheckSpec::default() };
+    Config { checks: vec![check], ..config() }
+}
+
+fn start(mut config: Config, stored: &str) -> (Health, TestCx) {
+    let restored = Restored { drained: stored.into(), ..Restored::default() };
+    config.surroundings.boot = "b1".to_owned();
+    let mut health = Health::new(&mut config, &restored, Instant::ORIGIN);
+    let mut test = TestCx::new(config);
+    health.handle(Input::BootKnown, &mut test.cx());
+    health.handle(Input::Start, &mut test.cx());
+    (health, test)
+}
+
+/// Runs the check once, and lets its interval pass.
+fn run_check(health: &mut Health, status: i32, test: &mut TestCx) {
+    health.handle(Input::Tick, &mut test.cx());
+    let (id, _) = test.spawned().pop().expect("the check is due");
+    health.handle(Input::Child(id, &ChildStatus::Exited(status), b""), &mut test.cx());
+    test.advance(EVERY);
+}
+
+fn outcome(health: &Health) -> &CheckOutcome {
+    &health.report().checks().next().expect("the check has run").1.outcome
+}
+
+#[test]
+fn a_host_is_out_of_service_until_its_check_has_passed() {
+    let (mut health, mut test) = start(with_check(), "");
+    assert_eq!(health.report().blockers(b"", true), [Blocker::Host(Unavailable::CheckPending("disk"))]);
+    run_check(&mut health, 0, &mut test);
+    assert!(health.report().is_in_service());
+    assert_eq!(health.deadline(), Some(Instant::ORIGIN + EVERY));
+}
+
+#[test]
+fn the_third_failure_in_a_row_takes_the_host_out() {
+    let (mut health, mut test) = start(with_check(), "");
+    for status in [0, 1, 1] {
+        run_check(&mut health, status, &mut test);
+    }
+    assert!(matches!(outcome(&health), CheckOutcome::Tolerated { failures: 2, limit: 3, .. }));
+    assert!(health.report().is_in_service());
+    let third = test.clock.now;
+    run_check(&mut health, 1, &mut test);
+    run_check(&mut health, 1, &mut test);
+    assert!(matches!(outcome(&health), CheckOutcome::Failing { since, .. } if *since == third));
+    assert_eq!(health.report().unavailable().collect::<Vec<_>>(), [Unavailable::CheckFails("disk")]);
+}
+
+#[test]
+fn stored_results_count_only_in_the_same_boot() {
+    assert!(start(with_check(), "boot b1").0.report().is_in_service());
+    assert!(!start(with_check(), "boot b0").0.report().is_in_service());
+    assert!(!start(with_check(), "check disk fails; boot b1").0.report().is_in_service());
+}
+
+#[test]
+fn a_drain_is_published_and_expires() {
+    let (mut health, mut test) = start(config(), "");
+    health.handle(Input::DrainHost(CLIENT, Some(Drain { until: Some(60) })), &mut test.cx());
+    let Some(Effect::ChangeTags(_, change)) = test.effects.pop_back() else { panic!("the tags change") };
+    assert_eq!(change.set[UNAVAILABLE_TAG.as_bytes()], "drained until 1970-01-01 00:01:00 UTC");
+    assert_eq!(health.report().next_drain_expiry(), Some(60));
+    test.advance(Duration::from_secs(60));
+    health.handle(Input::Tick, &mut test.cx());
+    assert!(health.report().is_in_service());
+}
+
+#[test]
+fn an_unknown_service_cannot_be_drained() {
+    let (mut health, mut test) = start(config(), "");
+    health.handle(Input::DrainService(CLIENT, &"web".into(), Some(Drain { until: None })), &mut test.cx());
+    assert!(matches!(test.responses()[..], [Response::Done(Err(_))]));
+    assert_eq!(test.effects.len(), 1, "nothing is stored or published");
+}

@@ -1,0 +1,64 @@
+//! One line about each check, service, file and duty of this host, for `info` and for `status NODE`.
+
+use crate::features::duties::LeaseState;
+use crate::features::files::{FileState, counted};
+use crate::features::health::{CheckOutcome, CheckResult};
+use crate::ops::View;
+use crate::text::escape;
+use crate::text::time::time_text;
+use std::collections::BTreeMap;
+
+/// Lines by the name or path of what they describe.
+pub(crate) type Lines = BTreeMap<String, String>;
+
+pub(crate) fn checks(view: View<'_>) -> Lines {
+    view.features.health.report().checks().map(of_check).collect()
+}
+
+pub(crate) fn services(view: View<'_>) -> Lines {
+    view.features.health.report().services().map(of_check).collect()
+}
+
+fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (String, String) {
+    let time = time_text(*at);
+    let line = match outcome {
+        CheckOutcome::Passing => format!("succeeds, last {time}"),
+        CheckOutcome::Failing { why, .. } => format!("fails, last {time}: {why}"),
+        CheckOutcome::Tolerated { failures, limit, why } => {
+            format!("{failures} of {limit} failures, last {time}: {why}")
+        }
+    };
+    (name.to_owned(), line)
+}
+
+pub(crate) fn files(view: View<'_>) -> Lines {
+    let line = |state: &FileState| match state {
+        FileState::Current { members, written: None } => format!("{}, nothing to change", counted(*members)),
+        FileState::Current { members, written: Some(at) } => {
+            format!("{}, written {}", counted(*members), time_text(*at))
+        }
+        FileState::Held(reason) => format!("stays as it is: {reason}"),
+        FileState::Failed { at, why } => format!("not written {}: {why}", time_text(*at)),
+    };
+    let files = view.features.files.report().files();
+    files.filter_map(|(path, file)| Some((path, line(file.state.as_ref()?)))).collect()
+}
+
+/// Duties and locks that this host holds, waits for, or cannot run.
+pub(crate) fn duties(view: View<'_>) -> Lines {
+    let line = |state: &LeaseState| match state {
+        LeaseState::Held(token) => format!("held, lease {token}"),
+        LeaseState::Waiting(why) => format!("waits: {}", escape::line(why)),
+        LeaseState::Stopping(Some(why)) => format!("ends: {}", escape::line(why)),
+        LeaseState::Stopping(None) => "ends".to_owned(),
+    };
+    let report = view.features.duties.report();
+    let mut lines: Lines =
+        report.leases().iter().map(|(name, state)| (name.to_string(), line(state))).collect();
+    for (name, blocked) in report.blocked() {
+        let line = lines.entry(name.to_string()).or_default();
+        let gap = if line.is_empty() { "" } else { "; " };
+        line.extend([gap, &escape::line(blocked.why)]);
+    }
+    lines
+}
