@@ -4,6 +4,7 @@ mod ci;
 mod citations;
 mod demo;
 mod features;
+mod layers;
 mod tidy;
 
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
-//! The checks that no compiler makes: lengths, forbidden words per crate, left-overs, reasons.
+//! The checks that no compiler makes: lengths, layers, forbidden words per crate, left-overs, reasons.
 
-use crate::{citations, features};
+use crate::{citations, features, layers};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -50,10 +50,20 @@ pub(crate) fn run() -> bool {
     }
     sources.sort();
     let sections = citations::sections(&root.join("docs/protocol"));
+    let compat = [("agent", "compat.rs"), ("host", "compat/paths.rs")].map(|(name, file)| {
+        let paths = fs::read_to_string(root.join("crates").join(name).join("src").join(file));
+        (format!("villein_{name}"), paths.expect("the crate lists its old paths"))
+    });
     for path in &sources {
         let text = fs::read_to_string(path).expect("a source file is UTF-8 text");
         let name = path.strip_prefix(&root).expect("sources lie in the workspace").display().to_string();
         check(&name, &text, &mut complaints);
+        // The programs of earlier releases in crates/api must use the old paths.
+        for (krate, paths) in
+            compat.iter().filter(|_| name.starts_with("crates/") && !name.starts_with("crates/api/"))
+        {
+            layers::check_compat(krate, paths, &name, &text, &mut complaints);
+        }
         if !name.ends_with("citations.rs") {
             citations::check(&sections, &name, &text, &mut complaints);
         }
@@ -80,7 +90,9 @@ fn collect(folder: &Path, sources: &mut Vec<PathBuf>) {
 
 /// The part of a file before its tests.
 fn before_tests(text: &str) -> &str {
-    text.split_once("#[cfg(test)]\nmod ").map_or(text, |(code, _)| code)
+    let starts =
+        ["#[cfg(test)]\nmod tests", "#[cfg(test)]\npub(crate) mod tests"].map(|start| text.find(start));
+    &text[..starts.into_iter().flatten().min().unwrap_or(text.len())]
 }
 
 fn is_test(name: &str) -> bool {
@@ -95,6 +107,7 @@ fn check(name: &str, text: &str, complaints: &mut Vec<String>) {
         return;
     }
     let code = before_tests(text);
+    layers::check(name, code, complaints);
     let lines: Vec<&str> = code.lines().collect();
     if lines.len() > FILE_LINES {
         complaints.push(format!("{name}: {} lines before the tests, at most {FILE_LINES}", lines.len()));
@@ -190,8 +203,8 @@ mod tests {
         let body = "    let x = 1;\n".repeat(FUNCTION_LINES);
         let text = format!("//! Head.\n\npub(crate) fn long() {{\n{body}}}\n\nfn short() {{}}\n");
         let mut complaints = Vec::new();
-        check("crates/host/src/a.rs", &text, &mut complaints);
-        assert_eq!(complaints, ["crates/host/src/a.rs:3: long has 72 lines, at most 70"]);
+        check("crates/host/src/os/a.rs", &text, &mut complaints);
+        assert_eq!(complaints, ["crates/host/src/os/a.rs:3: long has 72 lines, at most 70"]);
     }
 
     #[test]
@@ -203,7 +216,7 @@ mod tests {
             complaints
         };
         assert_eq!(found("crates/core/src/a.rs"), ["crates/core/src/a.rs:2: std::fs"]);
-        assert_eq!(found("crates/host/src/a.rs"), Vec::<String>::new());
+        assert_eq!(found("crates/host/src/os/a.rs"), Vec::<String>::new());
     }
 
     #[test]

@@ -1,0 +1,209 @@
+//! The layers of `agent` and `host`: a file imports only from its own layer and from those below.
+//!
+//! Paths are read from the text, which rustfmt has made regular. Unit tests may import anything.
+
+/// Top-level modules of each layered crate, the lowest first.
+const LAYERS: [(&str, &[&str]); 2] = [
+    (
+        "crates/agent/src/",
+        &[
+            "limits",
+            "io",
+            "text",
+            "model",
+            "render",
+            "config",
+            "cx",
+            "features",
+            "ops",
+            "api",
+            "agent",
+            "recording",
+        ],
+    ),
+    (
+        "crates/host/src/",
+        &[
+            "limits",
+            "port",
+            "event_loop",
+            "inbox",
+            "os",
+            "fs",
+            "net",
+            "children",
+            "preflight",
+            "driver",
+            "run",
+            "conformance",
+        ],
+    ),
+];
+
+/// Modules that export the items of all layers.
+const FACADES: [&str; 3] = ["lib", "compat", "internal"];
+
+/// The layer whose directories do not import each other.
+const FEATURES: &str = "features";
+
+/// Checks the imports of one file. `code` is its text before the tests.
+pub(crate) fn check(name: &str, code: &str, complaints: &mut Vec<String>) {
+    let Some((file, layers)) =
+        LAYERS.iter().find_map(|(root, layers)| Some((name.strip_prefix(root)?, layers)))
+    else {
+        return;
+    };
+    let module: Vec<&str> = file.trim_end_matches(".rs").split('/').filter(|part| *part != "mod").collect();
+    if FACADES.contains(&module[0]) {
+        return;
+    }
+    let rank = |layer: &str| layers.iter().position(|known| *known == layer);
+    let Some(own) = rank(module[0]) else {
+        return complaints
+            .push(format!("{name}: belongs to no layer; move it, or add one in xtask/src/layers.rs"));
+    };
+    for (line, path) in paths(code, &module) {
+        let why = match (path.first().and_then(|layer| rank(layer)), &module[..]) {
+            (None, _) => "import it from the module that defines it",
+            (Some(other), _) if other > own => "it is in a higher layer",
+            (_, [FEATURES, feature, ..])
+                if path[0] == FEATURES && path.get(1).is_none_or(|other| other != feature) =>
+            {
+                "features do not import each other"
+            }
+            _ => continue,
+        };
+        complaints.push(format!("{name}:{line}: imports {}: {why}", path.join("::")));
+    }
+}
+
+/// Complains of uses of the old paths that `compat`, the text of the file with a crate's old paths, exports.
+pub(crate) fn check_compat(krate: &str, compat: &str, name: &str, text: &str, complaints: &mut Vec<String>) {
+    let modules = compat.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(" {"));
+    let old: Vec<&str> = modules.collect();
+    let prefix = format!("{krate}::");
+    for (at, _) in text.match_indices(&prefix) {
+        for path in expand(&mut &text[at + prefix.len()..]).iter().filter(|path| old.contains(&&*path[0])) {
+            let line = text[..at].matches('\n').count() + 1;
+            complaints.push(format!("{name}:{line}: {prefix}{} is only for earlier releases", path[0]));
+        }
+    }
+}
+
+/// Every path in `code` that begins with `crate` or `super`, made absolute, with its line.
+fn paths(code: &str, module: &[&str]) -> Vec<(usize, Vec<String>)> {
+    let code: Vec<&str> =
+        code.lines().map(|line| if line.trim_start().starts_with("//") { "" } else { line }).collect();
+    let code = code.join("\n");
+    let mut found = Vec::new();
+    for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        if code[..at].ends_with(|before: char| before == ':' || is_word(before)) {
+            continue;
+        }
+        for written in expand(&mut &code[at..]) {
+            let ups = written.iter().take_while(|segment| *segment == "super").count();
+            let base = if ups == 0 { &[] } else { &module[..module.len().saturating_sub(ups)] };
+            let path =
+                base.iter().map(|segment| (*segment).to_owned()).chain(written.into_iter().skip(ups.max(1)));
+            found.push((code[..at].matches('\n').count() + 1, path.collect()));
+        }
+    }
+    found
+}
+
+/// Consumes a path from the beginning of `text`, and expands its groups: `a::{b, c}` is `a::b` and `a::c`.
+fn expand(text: &mut &str) -> Vec<Vec<String>> {
+    if let Some(rest) = text.strip_prefix('{') {
+        let mut all = Vec::new();
+        *text = rest.trim_start();
+        while !text.is_empty() && !text.starts_with('}') {
+            all.extend(expand(text));
+            // This skips an `as` too.
+            let rest = text.trim_start_matches(|character| character != ',' && character != '}');
+            *text = rest.trim_start_matches(',').trim_start();
+        }
+        *text = text.strip_prefix('}').unwrap_or_default();
+        return all;
+    }
+    let (segment, rest) = text.split_at(text.find(|character| !is_word(character)).unwrap_or(text.len()));
+    *text = rest.strip_prefix("::").unwrap_or(rest);
+    let tails = if rest.starts_with("::") { expand(text) } else { vec![Vec::new()] };
+    tails.into_iter().map(|tail| std::iter::once(segment.to_owned()).chain(tail).collect()).collect()
+}
+
+fn is_word(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn complaints(file: &str, code: &str) -> Vec<String> {
+        let mut complaints = Vec::new();
+        check(&format!("crates/{file}"), code, &mut complaints);
+        complaints
+            .iter()
+            .map(|complaint| complaint.split_once(".rs").expect("it names a file").1.to_owned())
+            .collect()
+    }
+
+    #[test]
+    fn imports_from_the_same_and_lower_layers_pass() {
+        let code =
+            "use super::check::Check;\nuse crate::{cx::Cx, features::health::Report};\n// crate::ops::View\n";
+        assert_eq!(complaints("agent/src/features/health/checks.rs", code), [""; 0]);
+        assert_eq!(complaints("agent/src/features/mod.rs", "use crate::features::dns;"), [""; 0]);
+    }
+
+    #[test]
+    fn upward_imports_are_found_in_every_notation() {
+        for code in [
+            "\nuse crate::cx::Cx;",
+            "\nuse crate::{\n    text::{escape as e, time},\n    cx::Cx,\n};",
+            "\nfn f(cx: &crate::cx::Cx<'_>) {}",
+            "\nuse super::super::cx::Cx;",
+        ] {
+            assert_eq!(
+                complaints("agent/src/model/tags.rs", code),
+                [":2: imports cx::Cx: it is in a higher layer"]
+            );
+        }
+        assert_eq!(
+            complaints("host/src/fs/mod.rs", "use super::net::bind;"),
+            [":1: imports net::bind: it is in a higher layer"]
+        );
+    }
+
+    #[test]
+    fn features_do_not_import_each_other() {
+        for code in ["use crate::features::{dns, files};", "use super::files;"] {
+            let expected = ":1: imports features::files: features do not import each other";
+            assert_eq!(complaints("agent/src/features/dns/mod.rs", code), [expected]);
+        }
+    }
+
+    #[test]
+    fn the_facades_are_no_way_around() {
+        for code in
+            ["use crate::Agent;", "use crate::internal::ops::status;", "use crate::compat::paths::guard;"]
+        {
+            assert_eq!(complaints("agent/src/io/mod.rs", code).len(), 1, "{code}");
+        }
+        assert_eq!(complaints("agent/src/loose.rs", "").len(), 1);
+    }
+
+    #[test]
+    fn old_paths_are_found_in_other_crates() {
+        let mut complaints = Vec::new();
+        let text = "use villein_agent::{config, follow::rule};\nuse villein_agent::internal::render;";
+        check_compat(
+            "villein_agent",
+            "pub mod follow {\n    pub mod config {\n",
+            "a.rs",
+            text,
+            &mut complaints,
+        );
+        assert_eq!(complaints, ["a.rs:1: villein_agent::follow is only for earlier releases"]);
+    }
+}
