@@ -70,9 +70,8 @@ impl Duties {
         self.guards.hear(client, told, cx);
     }
 
-    /// Tells the guards of this lease that nothing runs any more: an operator has said so. `Err` says that no guard waits
-    /// for that.
-    pub(super) fn on_all_ended(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
+    /// Passes on to the guards of this lease that an operator has confirmed its end. It fails if no guard waits for that.
+    pub(super) fn confirm_ended(&self, operator: RequestId, name: &Text, cx: &mut Cx<'_>) {
         let is_meant = |(_, told): &&(RequestId, LockState)| {
             told.name == *name && matches!(told.state, Ability::Idle | Ability::Stuck)
         };
@@ -80,12 +79,13 @@ impl Duties {
             self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();
         let shown = escape::line(name);
         if guards.is_empty() {
-            return Err(format!("nothing of '{shown}' on this host waits for its end"));
+            let why = format!("nothing of '{shown}' on this host waits for its end");
+            return cx.respond(operator, Response::Done(Err(why)));
         }
         cx.log(Level::Warn, "agent", &format!("an operator says that nothing of {shown} runs here any more"));
+        cx.respond(operator, Response::Done(Ok(())));
         for client in guards {
             cx.respond(client, Response::Lease(LeaseRecord::Ended));
         }
-        Ok(())
     }
 }

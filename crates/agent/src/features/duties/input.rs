@@ -73,10 +73,7 @@ impl Duties {
             Input::Lock(client, lock) => self.lock(client, lock, cx),
             Input::Release(client) => self.give_back(client, cx),
             Input::GuardState(client, state) => self.on_state(client, state, cx),
-            Input::ConfirmEnded(client, name) => {
-                let result = self.on_all_ended(name, cx);
-                cx.respond(client, Response::Done(result));
-            }
+            Input::ConfirmEnded(client, name) => self.confirm_ended(client, name, cx),
             Input::List(client) => {
                 let (listing, questions) = self.report().listing(cx);
                 self.listings.insert(cx.fan_out(FanOutOwner::Duties, questions), (client, listing));
