@@ -16,7 +16,7 @@ use crate::commands::{self, Failure, remark};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::terminal::Terminal;
-use crate::{agent, choosing, govalue, help, stray};
+use crate::{agent, extra_args, govalue, help, member_filter};
 
 /// Exit status when no command is named.
 const NO_COMMAND: u8 = 127;
@@ -292,9 +292,9 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
         return Err(fault);
     }
     let of_words =
-        stray::judge(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
-    let of_choice = choosing::judge(command, &rewritten).map_err(Fault::Refused)?;
-    Ok((invocation, [of_words, remarks, of_choice, stray::commands(command, &rewritten)].concat()))
+        extra_args::judge(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
+    let of_choice = member_filter::judge(command, &rewritten).map_err(Fault::Refused)?;
+    Ok((invocation, [of_words, remarks, of_choice, extra_args::commands(command, &rewritten)].concat()))
 }
 
 /// Exit status after this message about the flags.

@@ -15,17 +15,17 @@
 
 mod agent;
 pub mod args;
-mod choosing;
 mod commands;
 mod dispatch;
+mod extra_args;
 pub mod flags;
 mod goflags;
 mod govalue;
 mod help;
 mod interrupt;
+mod member_filter;
 mod mistyped;
 mod output;
-mod stray;
 mod terminal;
 
 pub use dispatch::run;

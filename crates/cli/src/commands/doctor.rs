@@ -7,7 +7,7 @@ use villein_agent::internal::config::lint;
 use villein_agent::internal::text::escape;
 use villein_rpc::response::Finding;
 
-use super::{Failure, Format, Outcome, connect, failed, meant, output_format};
+use super::{Failure, Format, Outcome, connect, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -16,7 +16,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let mut client = connect(&args.rpc)?;
     let findings = client.doctor(args.words.clone()).map_err(failed("Error asking the agent"))?;
     if !args.words.is_empty() {
-        meant::propose(&mut client, &args.words);
+        suggest::propose(&mut client, &args.words);
     }
     let is_well = findings.iter().all(|finding| finding.weight == "note");
     out.write_all(shown(&findings, format, terminal).as_bytes())?;

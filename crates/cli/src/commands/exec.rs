@@ -5,10 +5,10 @@
 //! `results` folds equal results and prints them. Invariant: each host that matched is in the output once.
 
 mod dispatcher;
+mod reserve;
 mod results;
 mod rollout;
-mod spare;
-mod who;
+mod targets;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 
 use self::dispatcher::Dispatcher;
+use self::reserve::Spare;
 use self::results::Printer;
 use self::rollout::Rollout;
-use self::spare::Spare;
-use self::who::Who;
+use self::targets::Who;
 use super::{Failure, Outcome, connect, failed, format_named, members, remark};
 use crate::args::ExecArgs;
-use crate::stray;
+use crate::extra_args;
 use crate::terminal::Terminal;
 
 /// Most hosts at once. Each takes a connection of the agent.
@@ -68,7 +68,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     if let Some(text) = members::doubt(&incomplete) {
         remark(text);
     }
-    let members = who::with_service(members, args)?;
+    let members = targets::with_service(members, args)?;
     let who = Who::new(args, members.clone())?;
     let rollout = Rollout::new(who.asked.clone(), args, most.min(AT_ONCE))?;
     let mut lead = Dispatcher {
@@ -108,7 +108,7 @@ fn no_program(word: &Text, members: &[Member]) -> Option<String> {
     if names.is_empty()
         || !names.iter().all(|name| members.iter().any(|member| *member.name == *name.as_bytes()))
     {
-        return stray::one_word(word);
+        return extra_args::one_word(word);
     }
     let flags: Vec<String> = names.iter().map(|name| format!("-node={}", quoted(name))).collect();
     let what = if names.len() > 1 { "are members" } else { "is a member" };

@@ -5,12 +5,12 @@
 //! the front kills what is left. Invariant: the command has ended when the front ends, unless both were killed.
 
 mod children;
+mod events;
 mod guard;
 mod link;
-mod news;
 mod signals;
-mod traces;
-mod voice;
+mod state_file;
+mod stderr;
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -34,7 +34,7 @@ use villein_rpc::Text;
 
 pub(crate) use self::guard::run as guard;
 use self::signals::{Heard, Signals};
-use self::voice::Voice;
+use self::stderr::Voice;
 use super::{Failure, Outcome};
 use crate::args::LockArgs;
 

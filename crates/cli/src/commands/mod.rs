@@ -18,7 +18,7 @@ use villein_rpc::request::Query;
 use villein_rpc::response::{QueryAnswer, TextMap, refusal};
 use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text};
 
-use self::meant::unknown_member;
+use self::suggest::unknown_member;
 use crate::args::{RpcArgs, split_tag};
 use crate::terminal::Terminal;
 
@@ -34,7 +34,6 @@ pub(crate) mod keygen;
 pub(crate) mod keys;
 pub(crate) mod leave;
 pub(crate) mod lock;
-mod meant;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod query;
@@ -45,6 +44,7 @@ mod rotation;
 pub(crate) mod rtt;
 pub(crate) mod services;
 pub(crate) mod status;
+mod suggest;
 pub(crate) mod tags;
 pub(crate) mod validate;
 pub(crate) mod version;

@@ -5,7 +5,7 @@ use std::io::Write;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 
-use super::{Failure, Outcome, connect, failed, meant, say};
+use super::{Failure, Outcome, connect, failed, say, suggest};
 use crate::args::RttArgs;
 use villein_core::gotext::quote;
 
@@ -18,7 +18,7 @@ pub(crate) fn run(args: &RttArgs, out: &mut impl Write) -> Outcome {
         _ => return Err(Failure::Misuse(Some("One or two node names must be specified"))),
     };
     let both = coordinate(&mut client, &first).and_then(|one| Ok((one, coordinate(&mut client, &second)?)));
-    let (one, other) = both.inspect_err(|_| meant::propose(&mut client, &args.words))?;
+    let (one, other) = both.inspect_err(|_| suggest::propose(&mut client, &args.words))?;
     let distance = distance_s(&one, &other);
     // Cut off to whole nanoseconds, the precision of a duration in Go.
     let milliseconds = (distance * 1e9).trunc() / 1e6;

@@ -11,7 +11,7 @@ use villein_core::time::Instant;
 use villein_rpc::response::{Status, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, failed, meant, output_format, remark};
+use super::{Failure, Format, Outcome, connect, failed, output_format, remark, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -44,7 +44,7 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
                 return Err(b"This agent is one of Serf or of an older release, which has no status: try 'villein members'.".to_vec().into());
             }
             Err(error @ RpcError::Refused(_)) if !node.is_empty() => {
-                meant::propose(&mut client, std::slice::from_ref(node));
+                suggest::propose(&mut client, std::slice::from_ref(node));
                 return Err(failed("Error asking the agent")(error));
             }
             answer => answer.map_err(failed("Error asking the agent"))?,

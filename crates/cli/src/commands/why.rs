@@ -9,7 +9,7 @@ use villein_agent::io::Clock;
 use villein_core::time::Instant;
 use villein_rpc::response::{Account, Trace};
 
-use super::{Failure, Format, Outcome, connect, doctor, failed, meant, output_format};
+use super::{Failure, Format, Outcome, connect, doctor, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -38,7 +38,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     for node in &args.words {
         let account = client.why(node.clone()).map_err(failed(asking))?;
         if account.traces.is_empty() {
-            meant::propose(&mut client, std::slice::from_ref(node));
+            suggest::propose(&mut client, std::slice::from_ref(node));
             let name = escape::line(node);
             let known =
                 if account.status.is_empty() { " knows no member of that name" } else { " has just met it" };

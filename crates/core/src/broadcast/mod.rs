@@ -5,12 +5,12 @@
 //! (gossip.md 10.1). New messages, never sent yet, can be taken separately. Invariant: a queue stays within its bound.
 
 mod echo;
+mod encoded;
 mod queue;
-mod spoken;
 
 use self::echo::Echo;
+pub(crate) use self::encoded::Spoken;
 use self::queue::Queue;
-pub(crate) use self::spoken::Spoken;
 use crate::identity::Identity;
 use crate::limits;
 use crate::scale::retransmit_limit;

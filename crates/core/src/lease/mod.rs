@@ -10,14 +10,14 @@
 //! at the clock, and sees to it that everything has stopped at the end that [`Event::Held`] names, even if this machine
 //! is not asked any more.
 
-mod asker;
-mod kept;
+mod durable;
 mod lists;
 mod memory;
 mod message;
+mod request;
+mod requester;
 mod voter;
 mod want;
-mod wish;
 
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,8 @@ use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use asker::{Asker, Cx, Said};
 use lists::Lists;
+use requester::{Asker, Cx, Said};
 use std::collections::BTreeMap;
 use std::fmt;
 use voter::{Party, Voter};

@@ -9,7 +9,7 @@
 //! start it abstains until everything that it may have granted before has run out, unless it remembers that.
 
 use super::Terms;
-use super::kept::{Kept, Reach};
+use super::durable::{Kept, Reach};
 use super::memory::Past;
 use super::message::{Answer, Ask, Reply, Request};
 use crate::limits;

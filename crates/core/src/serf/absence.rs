@@ -44,7 +44,7 @@ pub(super) struct Word {
     cause: Cause,
     /// Time by which the member is to be back.
     pub(super) until: Instant,
-    /// Time of the next step: a [knock](super::knocking), or the end of the wait.
+    /// Time of the next step: a [knock](super::restart_probe), or the end of the wait.
     due: Option<Instant>,
     /// Numbers of the last knocks in a row that met silence, and that the member answered.
     pub(super) silent: u32,

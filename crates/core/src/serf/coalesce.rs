@@ -1,11 +1,11 @@
 //! Delivery of events to the application: merged, or at once (gossip.md 13.8).
 //!
-//! Member events of a short time become one event per kind, see [`news`](super::news). Of the user events that may be
+//! Member events of a short time become one event per kind, see [`member_changes`](super::member_changes). Of the user events that may be
 //! merged, the latest ones of each name are delivered. All other events pass at once. The invariants: nothing is held
 //! without a deadline for its delivery, and no user event overtakes a held one that happened before it.
 
+use super::member_changes::MemberNews;
 use super::members::{MemberSnapshot, Members};
-use super::news::MemberNews;
 use crate::config::Coalesce;
 use crate::cx::Cx;
 use crate::io::Outbox;

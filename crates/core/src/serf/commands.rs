@@ -3,7 +3,7 @@
 //! The invariant: a command is answered here, or by its part when the work is done, and never by both.
 
 use super::Serf;
-use super::asking::Client;
+use super::outgoing_queries::Client;
 use super::rotation::Party;
 use crate::command::{Command, CommandError, CommandId, Reply};
 use crate::cx::Cx;

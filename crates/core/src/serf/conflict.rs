@@ -7,7 +7,7 @@
 //! no two turns come at the same time, so one of two claimants stays. A node that has been in its cluster for a while never
 //! gives way: it has work to do, and its rival may be of another cluster that was joined by mistake.
 
-use super::asking::Client;
+use super::outgoing_queries::Client;
 use super::{Due, Serf};
 use crate::command::QueryParams;
 use crate::cx::Cx;

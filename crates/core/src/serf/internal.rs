@@ -3,8 +3,8 @@
 //! They are sent like any query; this file has a node's answers.
 
 use super::Serf;
-use super::answering::Asker;
 use super::conflict::{CONFLICT, vote};
+use super::incoming_queries::Asker;
 use super::keys::{self, KeyOperation};
 use crate::cx::Cx;
 use crate::note::Note;

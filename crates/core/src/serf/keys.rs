@@ -6,7 +6,7 @@
 //! it: Serf's agents crash on a list query if their list does not fit into an answer (gossip.md 20.1).
 
 use super::Serf;
-use super::answering::Asker;
+use super::incoming_queries::Asker;
 use crate::command::CommandError;
 use crate::crypto::{Key, Keyring};
 use crate::cx::Cx;

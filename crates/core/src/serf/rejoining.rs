@@ -5,7 +5,7 @@
 //! answers, a few are tried at a time, for as long as this node is alone. A node that answers is joined like a failed
 //! member: without an intent, and with the events that were missed. After a power failure all nodes do this at the same
 //! time, and the cluster could come back in parts that know nothing of each other. So a node that has found another one
-//! goes on for a while with those that it still [awaits](super::recalling) and those that have failed, a few at a time.
+//! goes on for a while with those that it still [awaits](super::restored_members) and those that have failed, a few at a time.
 //! The pauses begin with a second, because other nodes that lost their power are back soon too. They grow up to the
 //! reconnect interval while no node answers. The invariant: a node is being tried, or there is a deadline, or the search
 //! is over.

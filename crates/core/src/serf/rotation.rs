@@ -4,8 +4,8 @@
 //! time. [`keys`](super::keys) has what a member does with its own keys. The invariant: each member that was asked is
 //! counted once, with its answer or as silent.
 
-use super::asking::Client;
 use super::key_handover::Newcomers;
+use super::outgoing_queries::Client;
 use super::{Due, Serf};
 use crate::command::{CommandError, CommandId, KeyReport, KeyRequest, QueryParams, Reply};
 use crate::cx::Cx;

@@ -1,7 +1,7 @@
 //! The part of the configuration that the Serf layer uses, with its limits applied.
 
-use super::knocking;
 use super::members::Timeouts;
+use super::restart_probe;
 use crate::config::Config;
 use crate::crypto::Version;
 use crate::limits;
@@ -57,7 +57,7 @@ impl Settings {
             gossip_interval: config.profile.gossip_interval,
             probe_interval: config.profile.probe_interval,
             probe_timeout: config.profile.probe_timeout,
-            knock_timeout: (config.profile.failure_after / knocking::SILENT)
+            knock_timeout: (config.profile.failure_after / restart_probe::SILENT)
                 .max(config.profile.probe_timeout)
                 .max(KNOCK_TIMEOUT_MIN),
             tcp_timeout: config.profile.tcp_timeout,

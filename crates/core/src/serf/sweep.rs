@@ -1,4 +1,4 @@
-//! Probes all [awaited](super::recalling) members of the snapshot at the same time (native.md 10).
+//! Probes all [awaited](super::restored_members) members of the snapshot at the same time (native.md 10).
 //!
 //! An attempt to [rejoin](super::rejoining) costs two whole states or a TCP timeout, so only a few run at once. A probe is
 //! one short ping over TCP, which tells a refusal from silence also where ICMP is filtered. A node that is alone learns
@@ -8,8 +8,8 @@
 //! The invariant: at most one probe of a member is under way.
 
 use super::entry::Memory;
-use super::recalling::LONELY;
-use super::{Due, Serf, knocking};
+use super::restored_members::LONELY;
+use super::{Due, Serf, restart_probe};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::limits;
@@ -81,7 +81,7 @@ impl Serf {
     }
 
     fn probe_queued(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
-        let end = cx.now + self.settings.knock_timeout.saturating_mul(knocking::SILENT);
+        let end = cx.now + self.settings.knock_timeout.saturating_mul(restart_probe::SILENT);
         while self.sweep.probing.len() < limits::SWEPT_AT_ONCE {
             let Some(name) = self.sweep.queue.pop() else { return };
             let Some((identity, _)) = self.members.get(&name) else { continue };

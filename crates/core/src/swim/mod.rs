@@ -7,21 +7,21 @@
 //!
 //! The invariant: this node is in its own table from [`Swim::start`] on, and is never suspect there.
 
+mod address_conflict;
 mod awareness;
 mod calls;
 mod check;
 mod compare;
-mod contest;
 mod exchange;
 mod forwarding;
 mod gossip;
 mod graph;
 mod merge;
+mod minority_check;
 mod moving;
 mod other_keys;
 mod probe;
 mod relay;
-mod roll_call;
 mod rounds;
 mod rules;
 mod suspicion;
@@ -37,19 +37,19 @@ pub use self::rules::State;
 pub(crate) use self::table::{Entry, MemberIdx, Table};
 pub(crate) use self::verify::admit;
 
+use self::address_conflict::Contest;
 use self::awareness::Awareness;
 use self::calls::Calls;
 use self::check::Check;
 use self::compare::Agreement;
-use self::contest::Contest;
 use self::exchange::Streams;
 use self::forwarding::{FirstTargets, Pace};
 use self::gossip::GossipTimer;
 use self::merge::Origin;
+use self::minority_check::RollCall;
 use self::other_keys::Strangers;
 use self::probe::Probe;
 use self::relay::Relay;
-use self::roll_call::RollCall;
 use self::rounds::Rounds;
 use self::suspicion::Suspicion;
 use self::table::Deck;

@@ -12,10 +12,10 @@ use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Client, Record, Text};
 
 use super::super::{Outcome, failed, remark};
+use super::reserve::Spare;
 use super::results::{Printed, Printer};
 use super::rollout::Rollout;
-use super::spare::Spare;
-use super::who::Who;
+use super::targets::Who;
 
 /// Time between two looks at the clock and at Ctrl-C.
 const LOOK: Duration = Duration::from_millis(100);

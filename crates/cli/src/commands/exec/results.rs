@@ -16,7 +16,7 @@ use villein_rpc::response::ExecEnd;
 
 use super::super::Format;
 use super::NO_ANSWER;
-use super::who::{Who, order};
+use super::targets::{Who, order};
 use crate::terminal::{Colour, Terminal};
 
 /// Names of running hosts in the line of progress.

@@ -34,11 +34,11 @@ use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
 
 use super::children::{self, Children, Found, Reaped};
+use super::events::{self, Inbox, News, Teller};
 use super::link::{Link, Place};
-use super::news::{self, Inbox, News, Teller};
 use super::signals::{self, Heard, Signals};
-use super::traces::{About, Traces};
-use super::voice::Voice;
+use super::state_file::{About, Traces};
+use super::stderr::Voice;
 use crate::args::RpcArgs;
 use crate::commands::{Failure, connect, connect_quietly, remark};
 
@@ -139,7 +139,7 @@ impl Guard {
         let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK);
         // Threads begin after the signals were taken, which they then leave alone.
-        let (teller, news) = news::channels().map_err(told)?;
+        let (teller, news) = events::channels().map_err(told)?;
         let path = |path: &Option<Text>| path.as_ref().map(|path| OsStr::from_bytes(path).into());
         let (mark, folder) = (path(&order.mark), path(&order.folder));
         let about = About { name: request.name.to_vec(), is_duty: order.duty != 0, notes, mark, folder };

@@ -10,7 +10,7 @@ use villein_rpc::Text;
 use villein_rpc::response::Member;
 
 use super::super::Failure;
-use super::who::Who;
+use super::targets::Who;
 
 #[derive(Debug, Default)]
 pub(super) struct Spare {

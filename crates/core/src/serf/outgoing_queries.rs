@@ -1,12 +1,12 @@
 //! Queries of this node: it sends them, and collects acks and answers until their time is over (gossip.md 13.10).
 //!
 //! A query is identified by its Lamport time. It ends when its time is over, or earlier if all nodes that it is
-//! [addressed](super::addressed) to have answered. An ack only promises an answer, so it does not end the query. The
+//! [addressed](super::query_targets) to have answered. An ack only promises an answer, so it does not end the query. The
 //! invariant: each node's ack and answer count once, and every query that began ends exactly once.
 
-use super::addressed::addressed;
 use super::conflict::{CONFLICT, Votes};
 use super::internal::{PING, PREFIX};
+use super::query_targets::addressed;
 use super::rotation::Tally;
 use super::{Due, Serf};
 use crate::command::{CommandError, CommandId, QueryParams, Reply, Size};

@@ -11,7 +11,7 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
-use super::super::meant::proposal;
+use super::super::suggest::proposal;
 use super::super::{Failure, tag_map, unknown_member};
 use super::rollout::Rollout;
 use crate::args::ExecArgs;

@@ -1,8 +1,8 @@
 //! A wish for a lease, and how far it has come: it waits, asks in one of two rounds, or holds the lease.
 
 use super::Terms;
-use super::asker::Cx;
 use super::message::{Ask, Request};
+use super::requester::Cx;
 use super::want::{Event, Receipt, Want, Why};
 use crate::limits;
 use crate::text::Text;

@@ -2,7 +2,7 @@
 //!
 //! A node that starts has the members of before in its table, with their tags, so that nothing that follows the members
 //! sees fewer of them because this node was restarted. Those that had failed or were away still are, with their times.
-//! Others are alive until they answer or fail. The view of a [running member](super::witness) overrides the snapshot.
+//! Others are alive until they answer or fail. The view of a [running member](super::failure_reports) overrides the snapshot.
 //! The application hears of a member when it is found, as in any other life; of one that is given up it hears that it was
 //! there and has failed.
 //!

@@ -27,7 +27,7 @@ use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Objects, Record};
 
 use super::children;
-use super::news::{News, Teller};
+use super::events::{News, Teller};
 
 /// Shortest and longest pause between two looks whether killed processes are gone.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
@@ -299,11 +299,11 @@ fn end_rest(name: &[u8], number: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::news;
+    use super::super::events;
     use super::*;
 
     /// Notes about a duty in this folder, and what they tell.
-    fn traces(folder: &Path) -> (Traces, news::Inbox) {
+    fn traces(folder: &Path) -> (Traces, events::Inbox) {
         let about = About {
             name: b"a/b".to_vec(),
             is_duty: true,
@@ -311,12 +311,12 @@ mod tests {
             mark: Some(folder.join("duties/mark")),
             folder: Some(folder.join("web1")),
         };
-        let (teller, inbox) = news::channels().expect("there are pipes");
+        let (teller, inbox) = events::channels().expect("there are pipes");
         (Traces::new(about, teller).expect("threads can be started"), inbox)
     }
 
     /// Waits for the end of the next task. Returns whether something may run.
-    fn next(inbox: &mut news::Inbox) -> bool {
+    fn next(inbox: &mut events::Inbox) -> bool {
         loop {
             match inbox.next() {
                 Some(News::Input(Input::Cleared(may_run))) => return may_run,

@@ -6,8 +6,8 @@
 
 use super::Terms;
 use super::message::{Answer, Ask, Reply, Request};
+use super::request::{Hold, Round, SENDS, State, Wish};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
-use super::wish::{Hold, Round, SENDS, State, Wish};
 use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
