@@ -239,20 +239,20 @@ pub const LONELY_JOIN: Duration = Duration::from_mins(5);
 pub const SETTLE_MAX: u32 = 10;
 
 /// Members that are asked at the same time whether they have followed a drain. The calls of commands need room too.
-pub const HEED_CALLS: usize = 64;
+pub const DRAIN_CALLS: usize = 64;
 
 /// Time that members have to follow a drain who cannot say when they have: agents of Serf and of older releases. Gossip
 /// takes some milliseconds, and their files follow after a second.
-pub const HEED_MUTE: Duration = Duration::from_secs(2);
+pub const DRAIN_UNCONFIRMED: Duration = Duration::from_secs(2);
 
 /// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
-pub const HEED_LAG: Duration = Duration::from_secs(1);
+pub const DRAIN_LAG: Duration = Duration::from_secs(1);
 
 /// Pause before a member is called again that did not answer.
-pub const HEED_RETRY: Duration = Duration::from_millis(500);
+pub const DRAIN_RETRY: Duration = Duration::from_millis(500);
 
 /// Hindrances that a client is told.
-pub const HEED_NAMED: usize = 20;
+pub const DRAIN_NAMED: usize = 20;
 
 /// Time between two looks at a member table that changes. Each one passes over all members.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
@@ -280,7 +280,7 @@ pub const FILE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration:
 pub const LEFT_OUT_NAMED: usize = 5;
 
 /// Pause before the cluster is told again whether this host takes work, after its tags were refused.
-pub const WORK_RETRY: Duration = Duration::from_secs(10);
+pub const HEALTH_PUBLISH_RETRY: Duration = Duration::from_secs(10);
 
 /// Longest pause between two runs of a check while somebody waits for its success.
 pub const CHECK_AWAITED: Duration = Duration::from_secs(1);
@@ -387,10 +387,10 @@ pub const HTTP_RECENT_MEMBERS_BYTES: usize = 8 << 10;
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 
 /// Findings of one host that others get, the worst first.
-pub const REPORT_FINDINGS: usize = 64;
+pub const REPORT_PROBLEMS: usize = 64;
 
 /// Bytes of the evidence in a finding: a line or two of a command's output.
-pub const FINDING_TEXT: usize = 400;
+pub const PROBLEM_TEXT: usize = 400;
 
 /// Time for which something that has happened counts as a fault: a write has failed, the host has stood still. An alarm
 /// has fired by then, and what goes on happens again.
@@ -421,7 +421,7 @@ pub const HISTORY_SHOWN: usize = 100;
 pub const HISTORY_TOGETHER: Duration = Duration::from_secs(5);
 
 /// Hosts that a finding names; further ones are only counted.
-pub const FINDING_NAMES: usize = 5;
+pub const PROBLEM_NAMES: usize = 5;
 
 /// Names that a remedy writes out for a range such as `web[1-9]`. More would not fit on a screen.
 pub const PROPOSED_NAMES: usize = 32;
@@ -461,12 +461,12 @@ pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
 /// Time after which a survey ends with what is known, though not all agents have answered. A call to a host that is gone
 /// would take longer.
-pub const SURVEY_TIME: Duration = Duration::from_secs(2);
+pub const FAN_OUT_TIME: Duration = Duration::from_secs(2);
 #[doc(hidden)] // Their names in release 0.2.0.
-pub use self::{SURVEY_TIME as LISTING, SURVEY_TIME as WHY_TIME, SURVEYS as LISTINGS};
+pub use self::{FAN_OUT_TIME as LISTING, FAN_OUT_TIME as WHY_TIME, FAN_OUTS as LISTINGS};
 
 /// Calls of one survey that are open at once: half of those that a node may have.
-pub const SURVEY_CALLS: usize = villein_core::limits::CALLS / 2;
+pub const FAN_OUT_CALLS: usize = villein_core::limits::CALLS / 2;
 
 /// Members that a voter tells its list at once. Ten thousand hear it within 5 s.
 pub const SPREAD_AT_ONCE: usize = 100;
@@ -475,7 +475,7 @@ pub const SPREAD_AT_ONCE: usize = 100;
 pub const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
 /// Surveys that are under way at once. The oldest ends early.
-pub const SURVEYS: usize = 64;
+pub const FAN_OUTS: usize = 64;
 
 /// Leases that a voter tells for a list: more than anybody reads.
 pub const LEASES_LISTED: usize = 1000;
@@ -550,3 +550,11 @@ pub const WHY_SAME: Duration = Duration::from_secs(10);
 
 /// Commands of `exec` that wait for the end of a restart. Each may hold 1 MiB of input.
 pub const EXEC_POSTPONED: usize = 256;
+
+#[doc(hidden)] // Their names in release 0.3.0.
+pub use self::{
+    DRAIN_CALLS as HEED_CALLS, DRAIN_LAG as HEED_LAG, DRAIN_NAMED as HEED_NAMED, DRAIN_RETRY as HEED_RETRY,
+    DRAIN_UNCONFIRMED as HEED_MUTE, FAN_OUT_CALLS as SURVEY_CALLS, FAN_OUT_TIME as SURVEY_TIME,
+    FAN_OUTS as SURVEYS, HEALTH_PUBLISH_RETRY as WORK_RETRY, PROBLEM_NAMES as FINDING_NAMES,
+    PROBLEM_TEXT as FINDING_TEXT, REPORT_PROBLEMS as REPORT_FINDINGS,
+};

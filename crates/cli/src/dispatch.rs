@@ -12,7 +12,7 @@ use clap::{Arg, Command};
 use villein_agent::config::decode::nearest;
 
 use crate::args::{self, Invocation};
-use crate::commands::{self, Failure, remark};
+use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::terminal::Terminal;
@@ -57,13 +57,13 @@ pub fn run(line: &[OsString]) -> u8 {
     let ended = match plan(words) {
         Plan::Version => {
             if words.len() > 2 && (words[0] == "event" || words[0] == "query") {
-                remark("Nothing was sent: -v and --version print the version wherever they stand.");
+                warn("Nothing was sent: -v and --version print the version wherever they stand.");
             }
             shell.execute("version", &[])
         }
         Plan::List(status) => shell.list(&mut io::stderr()).map(|()| status),
         Plan::Unknown(word) => {
-            remark(&unknown(word));
+            warn(&unknown(word));
             shell.list(&mut io::stderr()).map(|()| NO_COMMAND)
         }
         // The reference program has no help for `version`, and prints an empty line.
@@ -182,7 +182,7 @@ impl Shell {
         match parse(command, words) {
             Ok((invocation, remarks)) => {
                 for text in &remarks {
-                    remark(text);
+                    warn(text);
                 }
                 // Whoever names a format, or calls this program by Serf's name, wants Serf's columns.
                 let names_format = |word: &OsString| {
@@ -208,7 +208,7 @@ impl Shell {
                     status = status_of_misuse(command, &line);
                     // The help would push the cause off the screen.
                     if Terminal::of_output().is_some() {
-                        remark(&format!("'{} {command} -help' lists the flags.", self.name));
+                        warn(&format!("'{} {command} -help' lists the flags.", self.name));
                         return Ok(status);
                     }
                 }
@@ -292,8 +292,8 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
         return Err(fault);
     }
     let of_words =
-        extra_args::judge(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
-    let of_choice = member_filter::judge(command, &rewritten).map_err(Fault::Refused)?;
+        extra_args::lint(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
+    let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
     Ok((invocation, [of_words, remarks, of_choice, extra_args::commands(command, &rewritten)].concat()))
 }
 

@@ -18,7 +18,7 @@ use crate::mistyped::{self, TypographicFlag, is_key};
 
 /// Remarks about the words of a command. `Err` refuses them. `typed` is everything behind the name of the command, and
 /// `is_watched` says that its output goes to a terminal.
-pub(crate) fn judge(
+pub(crate) fn lint(
     command: &str,
     typed: &[OsString],
     line: &Rewritten,

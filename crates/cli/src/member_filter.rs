@@ -11,7 +11,7 @@ use crate::goflags::Rewritten;
 use crate::mistyped::is_key;
 
 /// Remarks about the choice of members. `Err` refuses it.
-pub(crate) fn judge(command: &str, line: &Rewritten) -> Result<Vec<String>, String> {
+pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, String> {
     let acts = matches!(command, "exec" | "wait" | "render");
     if !acts && !matches!(command, "members" | "query") {
         return Ok(Vec::new());

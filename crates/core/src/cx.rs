@@ -48,7 +48,7 @@ impl Cx<'_> {
     }
 
     /// Counts that the messages taken for prompt sending go to one more node.
-    pub(crate) fn count_news(&mut self, dialect: Dialect) {
+    pub(crate) fn count_forwarded(&mut self, dialect: Dialect) {
         let Cx { broadcasts, metrics, now, .. } = self;
         broadcasts.taken(dialect).for_each(|length| metrics.count(Metric::MsgsSent, length as f64, *now));
     }

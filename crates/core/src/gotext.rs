@@ -100,7 +100,7 @@ pub fn duration_remedy(text: &str) -> String {
         let number = text.strip_suffix('d').filter(|days| days.bytes().all(|byte| byte.is_ascii_digit()));
         match number.and_then(|days| days.parse::<u64>().ok()?.checked_mul(24)) {
             Some(hours) => format!("write days as hours: {hours}h"),
-            None => match meant_duration(text).filter(|meant| parse_duration(meant).is_ok()) {
+            None => match suggest_duration(text).filter(|meant| parse_duration(meant).is_ok()) {
                 Some(meant) => format!("write {meant}"),
                 None => "write a number with its unit and no space, like 5s, 1m30s or 24h".to_owned(),
             },
@@ -109,7 +109,7 @@ pub fn duration_remedy(text: &str) -> String {
 }
 
 /// Go's notation for a duration in another one: `5 min`, `1,5s`, `PT5M`, `00:05:00`.
-fn meant_duration(text: &str) -> Option<String> {
+fn suggest_duration(text: &str) -> Option<String> {
     let text = text.to_lowercase().replace(' ', "");
     let text = match text.split(':').collect::<Vec<_>>()[..] {
         [hours, minutes, seconds] => format!("{hours}h{minutes}m{seconds}s"),

@@ -133,7 +133,7 @@ impl Node {
         self.now = self.now.max(now.min(END_OF_TIME));
         if self.rest.is_none() {
             let (_, serf, mut cx) = self.lend(self.now, out);
-            serf.recall(&mut cx);
+            serf.restore_members(&mut cx);
         }
         self.carry_notices(out);
         match input {
@@ -270,7 +270,7 @@ impl Node {
     /// Whether this node seems to be on the smaller side of a split network: less than half of the other members have
     /// answered when it asked them. After half a minute it takes the silent ones for failed instead.
     pub fn hears_few(&self) -> bool {
-        self.swim.hears_few()
+        self.swim.is_in_minority()
     }
 
     /// Number of nodes that are alive or suspected in the gossip layer, including this one.

@@ -81,7 +81,7 @@ impl Restored {
     /// set.
     pub fn parse(bytes: &[u8], rejoin_after_leave: bool) -> Restored {
         let mut known = Known::default();
-        let mut oddities = Oddities::default();
+        let mut oddities = Anomalies::default();
         let mut torn = false;
         let mut left = false;
         for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
@@ -425,13 +425,13 @@ impl From<&Restored> for Known {
 
 /// Notes about a file. A file may have errors in a million places, and people read only the first few.
 #[derive(Default)]
-struct Oddities {
+struct Anomalies {
     notes: Vec<Note>,
     /// Number of notes of each kind.
     counts: BTreeMap<&'static str, usize>,
 }
 
-impl Oddities {
+impl Anomalies {
     fn push(&mut self, note: Note) {
         let count = self.counts.entry(note.name()).or_default();
         *count += 1;

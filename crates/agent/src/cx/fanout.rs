@@ -1,12 +1,12 @@
 //! Fan-outs: a question to several agents, each in a call of its own, with all answers delivered together.
 //!
 //! The owner chooses the members, keeps its own state under the number of the fan-out, and decodes the answers.
-//! Invariant: a fan-out ends once, after [`SURVEY_TIME`] at the latest, and has no call open then.
+//! Invariant: a fan-out ends once, after [`FAN_OUT_TIME`] at the latest, and has no call open then.
 
 use super::Cx;
 use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
-use crate::limits::{SURVEY_CALLS, SURVEY_TIME, SURVEYS};
+use crate::limits::{FAN_OUT_CALLS, FAN_OUT_TIME, FAN_OUTS};
 use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -76,7 +76,7 @@ impl Cx<'_> {
             owner,
             number,
             answers: Answers::new(),
-            until: self.clock.now + SURVEY_TIME,
+            until: self.clock.now + FAN_OUT_TIME,
             waiting,
             calls: BTreeMap::new(),
             open: 0,
@@ -92,7 +92,7 @@ pub(crate) struct FanOuts(BTreeMap<u64, FanOut>);
 impl FanOuts {
     pub(crate) fn add(&mut self, fan_out: FanOut, cx: &mut Cx<'_>) {
         self.0.insert(fan_out.number, fan_out);
-        if let Some((_, oldest)) = (self.0.len() > SURVEYS).then(|| self.0.pop_first()).flatten() {
+        if let Some((_, oldest)) = (self.0.len() > FAN_OUTS).then(|| self.0.pop_first()).flatten() {
             end(oldest, cx);
         }
         self.advance(cx);
@@ -136,7 +136,7 @@ impl FanOuts {
             end(fan_out, cx);
         }
         for (number, fan_out) in &mut self.0 {
-            while fan_out.open < SURVEY_CALLS
+            while fan_out.open < FAN_OUT_CALLS
                 && let Some((name, call)) = fan_out.waiting.pop()
             {
                 fan_out.open += 1;

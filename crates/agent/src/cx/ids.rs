@@ -1,7 +1,7 @@
-//! The part of the agent that each child, file operation and call belongs to, so that an answer goes to that part alone.
+//! IDs of children, file operations, calls and fan-outs, with their owners, so that each result reaches only its owner.
 //!
-//! Invariant: a child and a call are known from their start to their end. The number of a file operation names its owner,
-//! and each owner counts by itself, so that a recording still fits when another part gets more operations.
+//! Invariant: a child and a call are known from their start to their end. The ID of a file operation encodes its owner, and
+//! each owner has its own counter, so a recording still replays when another feature gains operations.
 
 use crate::io::{ChildId, FileId};
 use std::collections::BTreeMap;

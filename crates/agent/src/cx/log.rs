@@ -86,7 +86,7 @@ impl Log {
         let text = clipped(text.strip_suffix('\n').unwrap_or(text));
         let (admitted, hidden) = self.repeats.admit(speaker, text, clock.now);
         if let Some(hidden) = hidden {
-            self.tell(&hidden, clock, out);
+            self.write_line(&hidden, clock, out);
         }
         if admitted {
             self.append(clock, speaker, text, hidden_from, out);
@@ -96,12 +96,12 @@ impl Log {
     /// Writes the summaries that are due: how many lines were left out of finished bursts, and how often the last line
     /// was repeated. Call it before lines are written.
     pub(crate) fn end_bursts(&mut self, clock: Clock, out: &mut Outbox) {
-        self.tell_hidden(clock.now, clock, out);
+        self.write_summaries(clock.now, clock, out);
     }
 
     /// Writes all summaries at once, because the agent ends.
     pub(crate) fn finish(&mut self, clock: Clock, out: &mut Outbox) {
-        self.tell_hidden(Instant::NEVER, clock, out);
+        self.write_summaries(Instant::NEVER, clock, out);
     }
 
     /// Time at which the next summary is due.
@@ -110,13 +110,13 @@ impl Log {
     }
 
     /// Writes the summaries of bursts that are over by `until`.
-    fn tell_hidden(&mut self, until: Instant, clock: Clock, out: &mut Outbox) {
+    fn write_summaries(&mut self, until: Instant, clock: Clock, out: &mut Outbox) {
         while let Some(hidden) = self.repeats.end(until).or_else(|| self.bursts.end_one(until)) {
-            self.tell(&hidden, clock, out);
+            self.write_line(&hidden, clock, out);
         }
     }
 
-    fn tell(&mut self, hidden: &Hidden, clock: Clock, out: &mut Outbox) {
+    fn write_line(&mut self, hidden: &Hidden, clock: Clock, out: &mut Outbox) {
         self.append(clock, hidden.speaker, &hidden.to_string(), None, out);
     }
 
@@ -133,7 +133,7 @@ impl Log {
     /// Shows the lines that were collected, and every later line at once.
     pub(crate) fn open_console(&mut self, out: &mut Outbox) {
         if !std::mem::replace(&mut self.console_open, true) {
-            self.tell_forgotten(out);
+            self.print_dropped(out);
             for line in self.lines.iter().filter(|line| line.level >= self.console_level) {
                 self.print(line, out);
             }
@@ -141,7 +141,7 @@ impl Log {
     }
 
     /// Prints how many early lines are no longer kept, so that the console will never show them.
-    fn tell_forgotten(&self, out: &mut Outbox) {
+    fn print_dropped(&self, out: &mut Outbox) {
         if self.first() > 0
             && let Some(oldest) = self.lines.front()
         {

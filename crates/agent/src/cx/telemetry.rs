@@ -149,7 +149,7 @@ impl Telemetry {
     pub(crate) fn take_values(&mut self, node: &mut Node, clock: Clock) {
         if self.has_sinks() {
             for (metric, value) in node.drain_values() {
-                self.tell(metric.kind(), metric.name(), value, clock);
+                self.send(metric.kind(), metric.name(), value, clock);
             }
         }
     }
@@ -169,14 +169,14 @@ impl Telemetry {
 
     fn add(&mut self, kind: Kind, name: &str, value: f64, clock: Clock) {
         if self.has_sinks() {
-            self.tell(kind, name, value, clock);
+            self.send(kind, name, value, clock);
         }
         if let Some(tally) = self.current.tally(kind, name) {
             tally.add(value, clock.now);
         }
     }
 
-    fn tell(&mut self, kind: Kind, name: &str, value: f64, clock: Clock) {
+    fn send(&mut self, kind: Kind, name: &str, value: f64, clock: Clock) {
         let unit = match kind {
             Kind::Counter => "c",
             Kind::Sample => "ms",

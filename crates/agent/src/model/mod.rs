@@ -1,4 +1,4 @@
-//! Plain values that several layers share: tags, drains, services, findings, and messages between agents.
+//! Plain values that several layers share: tags, drains, services, problems, and messages between agents.
 //!
 //! Nothing here knows the configuration or emits an action.
 

@@ -193,7 +193,7 @@ impl Observation {
     }
 
     /// Rest of a sentence that begins with the name of the node.
-    pub(crate) fn told(self) -> &'static str {
+    pub(crate) fn describe(self) -> &'static str {
         match self {
             Observation::Heard => "got the last packet from it",
             Observation::Silent => {

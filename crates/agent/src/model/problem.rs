@@ -1,6 +1,6 @@
-//! A finding: one thing that is wrong, or worth knowing, in the words that every command and the page use.
+//! A problem with a severity, in the form that `status`, `doctor` and the web UI share.
 
-use crate::limits::{FINDING_NAMES, FINDING_TEXT};
+use crate::limits::{PROBLEM_NAMES, PROBLEM_TEXT};
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
@@ -105,7 +105,7 @@ impl Problem {
     }
 
     pub(crate) fn because(self, why: &str) -> Problem {
-        let end = why.floor_char_boundary(FINDING_TEXT);
+        let end = why.floor_char_boundary(PROBLEM_TEXT);
         Problem { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
     }
 
@@ -174,7 +174,7 @@ pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
 
 /// `a`, `a and b`, `a, b and c`; of a long list the first names and the number of the others.
 pub(crate) fn listed(names: &[Text]) -> String {
-    let shown: Vec<String> = names.iter().take(FINDING_NAMES).map(ToString::to_string).collect();
+    let shown: Vec<String> = names.iter().take(PROBLEM_NAMES).map(ToString::to_string).collect();
     match shown.split_last() {
         _ if names.len() > shown.len() => {
             format!("{} and {} more", shown.join(", "), names.len() - shown.len())

@@ -1,7 +1,7 @@
-//! Contents of a file that follows the cluster: a known format, or an operator's template.
+//! The contents of a generated file: a built-in format, or an operator's template.
 //!
-//! Decides which members are in the file, and how; does not decide when it is written. Everything that members announce
-//! is text of strangers: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
+//! Decides which members are in the file, and how; not when it is written. Everything that members announce is untrusted
+//! text: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
 
 mod ansible;
 pub(crate) mod hosts;

@@ -9,7 +9,7 @@ use villein_core::gotext::duration;
 use villein_rpc::Text;
 use villein_rpc::response::{Duties, Duty, VoterState};
 
-use super::{Failure, Format, Outcome, connect, failed, output_format, remark};
+use super::{Failure, Format, Outcome, connect, failed, output_format, warn};
 use crate::args::DutiesArgs;
 use crate::output::table;
 
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
-        remark(&format!("Nobody holds '{}' or waits for it.", escape::line(name)));
+        warn(&format!("Nobody holds '{}' or waits for it.", escape::line(name)));
         are_held = false;
     }
     if !args.words.is_empty() {

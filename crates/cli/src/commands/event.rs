@@ -4,7 +4,7 @@ use std::io::Write;
 
 use villein_rpc::request::UserEvent;
 
-use super::{Failure, Outcome, connect, failed, say};
+use super::{Failure, Outcome, connect, failed, print_line};
 use crate::args::EventArgs;
 
 pub(crate) fn run(args: &EventArgs, out: &mut impl Write) -> Outcome {
@@ -24,6 +24,6 @@ pub(crate) fn run(args: &EventArgs, out: &mut impl Write) -> Outcome {
     };
     connect(&args.rpc)?.event(event).map_err(failed("Error sending event"))?;
     let coalescing = if args.coalesce { "true" } else { "false" };
-    say(out, &[b"Event '", name, b"' dispatched! Coalescing enabled: ", coalescing.as_bytes()])?;
+    print_line(out, &[b"Event '", name, b"' dispatched! Coalescing enabled: ", coalescing.as_bytes()])?;
     Ok(())
 }

@@ -23,11 +23,11 @@ use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 
 use self::dispatcher::Dispatcher;
-use self::reserve::Spare;
+use self::reserve::Reserve;
 use self::results::Printer;
 use self::rollout::Rollout;
-use self::targets::Who;
-use super::{Failure, Outcome, connect, failed, format_named, members, remark};
+use self::targets::Targets;
+use super::{Failure, Outcome, connect, failed, format_named, members, warn};
 use crate::args::ExecArgs;
 use crate::extra_args;
 use crate::terminal::Terminal;
@@ -65,18 +65,18 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     let mut client = connect(&args.rpc)?;
     let Listing { members, incomplete } =
         client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
-    if let Some(text) = members::doubt(&incomplete) {
-        remark(text);
+    if let Some(text) = members::incomplete_warning(&incomplete) {
+        warn(text);
     }
     let members = targets::with_service(members, args)?;
-    let who = Who::new(args, members.clone())?;
+    let who = Targets::new(args, members.clone())?;
     let rollout = Rollout::new(who.asked.clone(), args, most.min(AT_ONCE))?;
     let mut lead = Dispatcher {
         request: Exec { command: args.words.clone(), input, user: user(), ..Exec::default() },
         time_limit: (time_limit > 0).then(|| Duration::from_nanos(time_limit)),
         rollout,
         running: std::collections::BTreeMap::new(),
-        spare: Spare::new(args.keep, &who, &members)?,
+        spare: Reserve::new(args.keep, &who, &members)?,
         printer: Printer::new(format, args.each, terminal, who.asked.len()),
         who,
         looked: Some(std::time::Instant::now()),
@@ -89,11 +89,11 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     }
     let status = lead.finish(lost.is_ok(), out)?;
     if let Some(text) = no_program(&args.words[0], &members).filter(|_| !lead.has_run) {
-        remark(&text);
+        warn(&text);
     }
     match lost {
         Err(Failure::Message(text)) => {
-            remark(&String::from_utf8_lossy(&text));
+            warn(&String::from_utf8_lossy(&text));
             Err(Failure::Status(NO_ANSWER))
         }
         Err(failure) => Err(failure),

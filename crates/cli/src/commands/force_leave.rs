@@ -4,7 +4,7 @@
 use villein_rpc::RpcError;
 use villein_rpc::request::ForceLeave;
 
-use super::{Failure, Outcome, connect, failed, remark, unknown_member};
+use super::{Failure, Outcome, connect, failed, unknown_member, warn};
 use crate::args::ForceLeaveArgs;
 
 pub(crate) fn run(args: &ForceLeaveArgs) -> Outcome {
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &ForceLeaveArgs) -> Outcome {
     client.force_leave(request).map_err(failed("Error force leaving"))?;
     // An unknown name is still a success, and the remark goes to stderr, because scripts may rely on both.
     if let Some(text) = &unknown {
-        remark(text);
+        warn(text);
     }
     Ok(())
 }

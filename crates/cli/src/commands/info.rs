@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use villein_agent::internal::text::gojson::{self, Lossy, Object};
 use villein_rpc::response::Stats;
 
-use super::{Format, Outcome, connect, failed, output_format, say};
+use super::{Format, Outcome, connect, failed, output_format, print_line};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
@@ -16,12 +16,12 @@ use villein_agent::internal::text::escape;
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let stats = connect(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;
     match output_format(&args.format)? {
-        Format::Json => say(out, &[gojson::pretty(&Sections(&stats)).as_bytes()])?,
+        Format::Json => print_line(out, &[gojson::pretty(&Sections(&stats)).as_bytes()])?,
         Format::Text => {
             let text = text(&stats)?;
             match terminal {
-                Some(terminal) => say(out, &[painted(&text, terminal).as_bytes()])?,
-                None => say(out, &[&text])?,
+                Some(terminal) => print_line(out, &[painted(&text, terminal).as_bytes()])?,
+                None => print_line(out, &[&text])?,
             }
         }
     }
@@ -55,9 +55,9 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
 fn text(stats: &Stats) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     for (section, values) in stats {
-        say(&mut text, &[section, b":"])?;
+        print_line(&mut text, &[section, b":"])?;
         for (key, value) in values {
-            say(&mut text, &[b"\t", key, b" = ", value])?;
+            print_line(&mut text, &[b"\t", key, b" = ", value])?;
         }
     }
     // The whole text is trimmed, not each line (cli.md 5.4). So an empty tag keeps the space after its `=`, unless it

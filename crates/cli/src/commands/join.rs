@@ -6,7 +6,7 @@ use villein_agent::internal::config::lint::address::{self, Purpose};
 use villein_agent::internal::text::escape;
 use villein_rpc::request::Join;
 
-use super::{Failure, Outcome, connect, failed, remark};
+use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::JoinArgs;
 
 pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
@@ -17,7 +17,7 @@ pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
     let joined = connect(&args.rpc)?.join(request);
     if joined.is_err() {
         for flaw in args.words.iter().filter_map(|word| address::flaw(&escape::line(word), Purpose::Join)) {
-            remark(&format!("{}: {}.", flaw.reason, flaw.remedy));
+            warn(&format!("{}: {}.", flaw.reason, flaw.remedy));
         }
     }
     let contacted = joined.map_err(failed("Error joining the cluster"))?;

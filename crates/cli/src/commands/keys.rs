@@ -8,7 +8,7 @@ use villein_rpc::client::KeyAnswer;
 use villein_rpc::response::KeyReport;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, connect, rotation, say, words_of};
+use super::{Failure, Outcome, connect, error_text, print_line, rotation};
 use crate::args::KeysArgs;
 use crate::output;
 
@@ -38,13 +38,13 @@ pub(crate) fn run(args: &KeysArgs, out: &mut impl Write) -> Outcome {
     writeln!(out, "==> {}", action.begins)?;
     let (error, report) = match (action.ask)(&mut client, args) {
         Ok(KeyAnswer { error, report }) => (error.map(Text::into_bytes), report),
-        Err(error) => (Some(words_of(&error)), KeyReport::default()),
+        Err(error) => (Some(error_text(&error)), KeyReport::default()),
     };
     if let Some(error) = error {
         let failed = |(node, message): (&Text, &Text)| [b"failed:", &node[..], &message[..]].join(&b'|');
         let rows: Vec<Vec<u8>> = report.messages.iter().map(failed).collect();
         if !rows.is_empty() {
-            say(out, &[&output::table(&rows)])?;
+            print_line(out, &[&output::table(&rows)])?;
         }
         return Err(Failure::Message([b"\n", action.fails.as_bytes(), b": ", &error[..]].concat()));
     }
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &KeysArgs, out: &mut impl Write) -> Outcome {
             [&key[..], format!("|[{count}/{}]", report.num_nodes).as_bytes()].concat()
         };
         let rows: Vec<Vec<u8>> = report.keys.iter().flatten().map(count).collect();
-        say(out, &[b"\n", &output::table(&rows)])?;
+        print_line(out, &[b"\n", &output::table(&rows)])?;
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ use villein_rpc::Text;
 
 pub(crate) use self::guard::run as guard;
 use self::signals::{Heard, Signals};
-use self::stderr::Voice;
+use self::stderr::Stderr;
 use super::{Failure, Outcome};
 use crate::args::LockArgs;
 
@@ -84,8 +84,8 @@ fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     if let WaitStatus::Signaled(_, signal, _) = ended {
         end_all_but(&others);
         if signal == Signal::SIGKILL {
-            let voice = Voice::new()?;
-            voice.say("The guard was killed, and the command with it. The lease ends by itself.");
+            let voice = Stderr::new()?;
+            voice.print("The guard was killed, and the command with it. The lease ends by itself.");
             voice.finish(guard::LAST_WORDS);
         }
     }
@@ -122,7 +122,7 @@ fn end_all_but(others: &[children::Found]) {
         if left.is_empty() {
             return;
         }
-        children::tell(&left, Signal::SIGKILL);
+        children::send_signal(&left, Signal::SIGKILL);
         std::thread::sleep(pause);
         pause = (pause * 2).min(longest);
     }

@@ -16,7 +16,7 @@ use villein_rpc::response::{Listing, Member, incomplete};
 
 use self::screen::Screen;
 use super::{
-    Failure, Format, Outcome, connect, failed, format_named, output_format, remark, say, tag_filter,
+    Failure, Format, Outcome, connect, failed, format_named, output_format, print_line, tag_filter, warn,
 };
 use crate::args::MembersArgs;
 use crate::output;
@@ -65,9 +65,9 @@ pub(crate) fn run(
             None => table(&members, args.detailed),
         },
     };
-    say(out, &[&text])?;
+    print_line(out, &[&text])?;
     if let Some(text) = &advice {
-        remark(text);
+        warn(text);
     }
     match &incomplete[..] {
         b"" => Ok(()),
@@ -75,25 +75,25 @@ pub(crate) fn run(
             Err(Failure::Remark(b"This agent leaves the cluster, so members may be missing.".to_vec()))
         }
         _ if incomplete == incomplete::CUT_OFF => {
-            remark(CUT_OFF);
+            warn(CUT_OFF);
             Ok(())
         }
         _ if incomplete == incomplete::AWAITING => {
-            remark(AWAITING);
+            warn(AWAITING);
             Ok(())
         }
         // A new cluster may have a single member. But if the filter matches no member, the user must not take the empty
         // result for a complete answer.
         _ if members.is_empty() => Err(Failure::Remark(ALONE.as_bytes().to_vec())),
         _ => {
-            remark(ALONE);
+            warn(ALONE);
             Ok(())
         }
     }
 }
 
 /// Remark for a command that needs all members, if the agent cannot know them for this reason.
-pub(super) fn doubt(incomplete: &[u8]) -> Option<&'static str> {
+pub(super) fn incomplete_warning(incomplete: &[u8]) -> Option<&'static str> {
     match incomplete {
         b"" => None,
         _ if *incomplete == *incomplete::CUT_OFF.as_bytes() => Some(CUT_OFF),

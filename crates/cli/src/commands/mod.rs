@@ -142,7 +142,7 @@ fn unconnected(error: &ConnectError, addr: &str, token: Option<&Secret>) -> Fail
         _ => None,
     };
     if let Some(text) = &advice {
-        remark(text);
+        warn(text);
     }
     let error = escape::block(error.to_string().as_bytes());
     Failure::Message(format!("Error connecting to Serf agent: {error}").into_bytes())
@@ -181,18 +181,18 @@ fn token_advice(token: &[u8]) -> Option<String> {
 }
 
 /// Prints a remark on stderr, because scripts read stdout. If stderr is closed, the command goes on without the remark.
-pub(crate) fn remark(text: &str) {
+pub(crate) fn warn(text: &str) {
     // A whole line at once, because others may write to the same file.
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
 /// Adds what the command was doing to the error text of the agent or the connection.
 fn failed(what: &str) -> impl FnOnce(RpcError) -> Failure {
-    move |error| Failure::Message([what.as_bytes(), b": ", &words_of(&error)].concat())
+    move |error| Failure::Message([what.as_bytes(), b": ", &error_text(&error)].concat())
 }
 
 /// Text of an error. For a refusal these are the exact bytes from the agent.
-fn words_of(error: &RpcError) -> Vec<u8> {
+fn error_text(error: &RpcError) -> Vec<u8> {
     match error {
         RpcError::Refused(words) => words.as_bytes().to_vec(),
         other => other.to_string().into_bytes(),
@@ -216,7 +216,7 @@ fn tag_filter(words: &[Text]) -> Result<TextMap, Failure> {
         let expressions: Vec<Vec<u8>> = words.iter().filter_map(of_key).collect();
         if expressions.iter().any(|expr| *expr != **last) {
             let either = quote(&[key, &b"="[..], &expressions.join(&b'|')].concat());
-            remark(&format!(
+            warn(&format!(
                 "Only the last -tag for {} counts. To find either, write -tag {either}.",
                 quote(key)
             ));
@@ -265,7 +265,7 @@ fn shown(text: &[u8], terminal: Option<Terminal>) -> Cow<'_, [u8]> {
 }
 
 /// Writes a line in one piece, so that the end of the program never cuts it.
-fn say(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
+fn print_line(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
     let mut line = parts.concat();
     line.push(b'\n');
     out.write_all(&line)

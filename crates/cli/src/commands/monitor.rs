@@ -8,7 +8,7 @@ use std::io::Write;
 
 use villein_rpc::response::{Member, MemberEvent, QueryEvent, Record, TextMap, UserEvent};
 
-use super::{Failure, Outcome, connect, failed, say};
+use super::{Failure, Outcome, connect, failed, print_line};
 use crate::args::MonitorArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
@@ -28,7 +28,7 @@ pub(crate) fn run(args: &MonitorArgs, terminal: Option<Terminal>, out: &mut impl
         match (&record, terminal) {
             (Record::Log(line), Some(terminal)) => {
                 let text = escape::block(line);
-                say(out, &[terminal.paint(&text, colour(&text)).as_bytes()])?;
+                print_line(out, &[terminal.paint(&text, colour(&text)).as_bytes()])?;
             }
             _ => print(&record, out)?,
         }
@@ -49,7 +49,7 @@ fn colour(line: &str) -> Option<Colour> {
 /// Prints a log line, or an event with its fields.
 pub(super) fn print(record: &Record, out: &mut impl Write) -> Outcome {
     match record {
-        Record::Log(line) => say(out, &[line])?,
+        Record::Log(line) => print_line(out, &[line])?,
         Record::User(event) => show(&user_fields(event), out)?,
         Record::Query(event) => show(&query_fields(event), out)?,
         Record::Members(event) => show(&member_fields(event), out)?,
@@ -69,7 +69,7 @@ fn show(fields: &Fields, out: &mut impl Write) -> Outcome {
         text.push_str(": ");
         text.push_str(value);
     }
-    say(out, &[text.as_bytes()])?;
+    print_line(out, &[text.as_bytes()])?;
     Ok(())
 }
 

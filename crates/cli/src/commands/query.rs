@@ -18,8 +18,8 @@ use villein_rpc::response::{Member, QueryAnswer};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{
-    Answer, Failure, Format, Outcome, ask, connect, failed, format_named, remark, say, shown, tag_filter,
-    unknown_member, words_of,
+    Answer, Failure, Format, Outcome, ask, connect, error_text, failed, format_named, print_line, shown,
+    tag_filter, unknown_member, warn,
 };
 use crate::args::QueryArgs;
 use crate::interrupt::end_on_interrupt;
@@ -34,19 +34,20 @@ pub(crate) fn run(args: &QueryArgs, terminal: Option<Terminal>, out: &mut impl W
     end_on_interrupt(1, b"")?;
     let members = members(&mut client)?;
     let unknown = query.filter_nodes.iter().filter_map(|name| unknown_member(&members, name));
-    unknown.chain(expressions_in_vain(&query)).for_each(|text| remark(&text));
+    unknown.chain(expressions_in_vain(&query)).for_each(|text| warn(&text));
     // Without acks nobody can tell a member that has nothing to say from one that is not there.
-    let asked = if args.no_ack || query.timeout < 0 { BTreeSet::new() } else { asked(&query, members) };
+    let asked =
+        if args.no_ack || query.timeout < 0 { BTreeSet::new() } else { expected_responders(&query, members) };
     let mut answers = ask(&mut client, query)?;
     let findings = match format {
         Format::Text => print_text((&name, terminal), !args.no_ack, asked, &mut answers, out)?,
         Format::Json => print_json(asked, &mut answers, out)?,
     };
-    findings.remarks().iter().for_each(|text| remark(text));
+    findings.warnings().iter().for_each(|text| warn(text));
     match findings.lost {
         None => Ok(()),
         Some(error) => {
-            Err(Failure::Remark([b"Error waiting for the query to end: ", &words_of(&error)[..]].concat()))
+            Err(Failure::Remark([b"Error waiting for the query to end: ", &error_text(&error)[..]].concat()))
         }
     }
 }
@@ -88,7 +89,7 @@ fn members(client: &mut Client) -> Result<Vec<Member>, Failure> {
 }
 
 /// Names of the live members that have to act on a query. Nobody is missed if the expressions are wrong or too costly.
-fn asked(query: &Query, members: Vec<Member>) -> BTreeSet<Text> {
+fn expected_responders(query: &Query, members: Vec<Member>) -> BTreeSet<Text> {
     let Some(mut allowance) = Allowance::new(query.filter_tags.len(), QUERY_EXPRESSIONS_TEXT) else {
         return BTreeSet::new();
     };
@@ -121,7 +122,7 @@ fn expressions_in_vain(query: &Query) -> Vec<String> {
 
 /// Findings about the answers.
 #[derive(Debug, Default)]
-struct Findings {
+struct Collected {
     /// Error that ended the connection early, if any.
     lost: Option<RpcError>,
     /// Names of the nodes whose answers were cut off.
@@ -132,7 +133,7 @@ struct Findings {
     silent: BTreeSet<Text>,
 }
 
-impl Findings {
+impl Collected {
     /// Removes the sender of an answer from those that are silent.
     fn hear(&mut self, answer: &Answer) {
         if let Ok(answer) = answer {
@@ -140,7 +141,7 @@ impl Findings {
         }
     }
 
-    fn remarks(&self) -> Vec<String> {
+    fn warnings(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if !self.cut.is_empty() {
             let names = names(&self.cut);
@@ -173,22 +174,25 @@ fn print_text(
     asked: BTreeSet<Text>,
     answers: &mut impl Iterator<Item = Answer>,
     out: &mut impl Write,
-) -> Result<Findings, Failure> {
-    say(out, &[b"Query '", name, b"' dispatched"])?;
+) -> Result<Collected, Failure> {
+    print_line(out, &[b"Query '", name, b"' dispatched"])?;
     let (mut acks, mut responses) = (0, 0);
-    let mut outlook = Findings { silent: asked, ..Findings::default() };
+    let mut outlook = Collected { silent: asked, ..Collected::default() };
     for answer in answers {
         outlook.hear(&answer);
         match answer {
             Ok(QueryAnswer::Ack { from }) => {
                 acks += 1;
-                say(out, &[b"Ack from '", &shown(&from, terminal), b"'"])?;
+                print_line(out, &[b"Ack from '", &shown(&from, terminal), b"'"])?;
             }
             Ok(QueryAnswer::Response { from, payload, is_cut }) => {
                 responses += 1;
                 let payload = payload.unwrap_or_default();
                 let text = payload.strip_suffix(b"\n").unwrap_or(&payload);
-                say(out, &[b"Response from '", &shown(&from, terminal), b"': ", &shown(text, terminal)])?;
+                print_line(
+                    out,
+                    &[b"Response from '", &shown(&from, terminal), b"': ", &shown(text, terminal)],
+                )?;
                 outlook.cut.extend(is_cut.then_some(from));
             }
             Ok(QueryAnswer::Failure { from, why }) => {
@@ -209,9 +213,9 @@ fn print_json(
     asked: BTreeSet<Text>,
     answers: &mut impl Iterator<Item = Answer>,
     out: &mut impl Write,
-) -> Result<Findings, Failure> {
+) -> Result<Collected, Failure> {
     let (mut acks, mut responses) = (Vec::new(), BTreeMap::new());
-    let mut outlook = Findings { silent: asked, ..Findings::default() };
+    let mut outlook = Collected { silent: asked, ..Collected::default() };
     for answer in answers {
         outlook.hear(&answer);
         match answer {
@@ -234,7 +238,7 @@ fn print_json(
         failed: (!outlook.failed.is_empty()).then_some(Texts(&outlook.failed)),
         silent: outlook.silent.iter().map(|name| Lossy(name)).collect(),
     };
-    say(out, &[gojson::pretty(&total).as_bytes()])?;
+    print_line(out, &[gojson::pretty(&total).as_bytes()])?;
     Ok(outlook)
 }
 
@@ -327,7 +331,7 @@ mod tests {
         let of_text = print_text((b"load", None), false, BTreeSet::new(), &mut answers(), &mut out)
             .expect("a vector takes everything");
         let expected = "Too long, so that only the beginning is shown: the answer of \"b\", \"c\\n\".";
-        assert_eq!(of_text.remarks(), [expected]);
+        assert_eq!(of_text.warnings(), [expected]);
         let text = "Query 'load' dispatched\nResponse from 'a': 1\nResponse from 'b': 2\nResponse from 'c\n': 3\nTotal Responses: 3\n";
         assert_eq!(String::from_utf8_lossy(&out), text);
         let mut out = Vec::new();

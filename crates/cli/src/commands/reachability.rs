@@ -12,7 +12,7 @@ use villein_rpc::Text;
 use villein_rpc::request::Query;
 use villein_rpc::response::{Member, QueryAnswer};
 
-use super::{Failure, Outcome, ask, connect, failed, say, shown};
+use super::{Failure, Outcome, ask, connect, failed, print_line, shown};
 use crate::args::ReachabilityArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::Terminal;
@@ -54,11 +54,11 @@ pub(crate) fn run(args: &ReachabilityArgs, terminal: Option<Terminal>, out: &mut
         let QueryAnswer::Ack { from } = answer else { continue };
         last = begin.elapsed();
         if args.verbose {
-            say(out, &[b"\tAck from '", &shown(&from, terminal), b"'"])?;
+            print_line(out, &[b"\tAck from '", &shown(&from, terminal), b"'"])?;
         }
         if acked.contains(&from) {
             duplicated = true;
-            say(out, &[b"Duplicate response from '", &shown(&from, terminal), b"'"])?;
+            print_line(out, &[b"Duplicate response from '", &shown(&from, terminal), b"'"])?;
         }
         missing.remove(&from);
         acked.insert(from);
@@ -98,7 +98,7 @@ fn verdict(
     };
     writeln!(out, "{first_line}")?;
     for name in names {
-        say(out, &[b"\t", &shown(name, terminal)])?;
+        print_line(out, &[b"\t", &shown(name, terminal)])?;
     }
     writeln!(out, "This could mean {cause} due to a misconfiguration or network issue.\n{TIPS}")?;
     Ok(false)

@@ -20,7 +20,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, incomplete};
 
 use super::rtt::distance_of;
-use super::{Failure, Outcome, connect, connect_quietly, failed, remark, tag_filter};
+use super::{Failure, Outcome, connect, connect_quietly, failed, tag_filter, warn};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
@@ -62,9 +62,9 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;
         for why in &contents.left_out {
-            remark(&format!("left out: {why}"));
+            warn(&format!("left out: {why}"));
         }
-        contents.remarks.iter().for_each(|text| remark(text));
+        contents.remarks.iter().for_each(|text| warn(text));
         let least = usize::try_from(args.at_least).unwrap_or(0);
         if contents.members < least {
             return Err(format!("{} members match, and at least {least} are wanted", contents.members));
@@ -73,7 +73,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     };
     let Some(path) = target(args) else {
         if args.check.is_some() || args.reload.is_some() {
-            remark("-check and -reload are not run for standard output: write -out=FILE");
+            warn("-check and -reload are not run for standard output: write -out=FILE");
         }
         out.write_all(&make(None).map_err(refused)?)?;
         return Ok(());

@@ -23,7 +23,7 @@ use villein_core::note::Level;
 use villein_host::internal::fs::recorder;
 use villein_host::internal::os_words;
 
-use super::{Failure, Outcome, members, monitor, say};
+use super::{Failure, Outcome, members, monitor, print_line};
 use crate::args::ReplayArgs;
 
 pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
@@ -51,7 +51,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
         ("From", time_text(start)),
         ("To", format!("{} ({})", time_text(last), duration(seconds))),
         ("Inputs", outline.inputs.to_string()),
-        ("End", told(&outline.ending)),
+        ("End", describe(&outline.ending)),
     ];
     for (label, value) in facts {
         writeln!(out, "    {label:>27}: {value}")?;
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
             _ => Ok(()),
         };
     };
-    say(out, &[b"==> ", difference.as_bytes()])?;
+    print_line(out, &[b"==> ", difference.as_bytes()])?;
     match recorder::build() {
         Ok(build) if build == recorded_by => {
             writeln!(out, "    The builds are the same: this is a mistake of villein's, please report it.")?;
@@ -94,7 +94,7 @@ fn live(
         for heard in replay.agent().heard() {
             match heard {
                 Heard::Line(line_level, _) if line_level < level => {}
-                Heard::Line(_, line) | Heard::Note(line) => say(out, &[line.as_bytes()])?,
+                Heard::Line(_, line) | Heard::Note(line) => print_line(out, &[line.as_bytes()])?,
                 Heard::Event(record) => monitor::print(&record, out)?,
             }
         }
@@ -104,7 +104,7 @@ fn live(
         }
         if args.until.is_some_and(|until| u64::try_from(until).is_ok_and(|until| until <= step.number)) {
             writeln!(out, "==> Members after input {}:", step.number)?;
-            say(out, &[&members::table(&replay.agent().members(), false)])?;
+            print_line(out, &[&members::table(&replay.agent().members(), false)])?;
             return Ok(difference);
         }
     }
@@ -164,7 +164,7 @@ impl Outline {
     }
 }
 
-fn told(ending: &Ending) -> String {
+fn describe(ending: &Ending) -> String {
     match ending {
         Ending::Proper(End::Exit) => "with the agent".to_owned(),
         Ending::Proper(End::Full) => "at the limit of the recording; the agent went on".to_owned(),

@@ -18,7 +18,7 @@ use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, failed, words_of};
+use super::{Failure, Outcome, error_text, failed};
 
 /// Time for which a step waits for members that do not answer. Within it, a dead member is known as failed, and is not
 /// asked any more.
@@ -159,7 +159,7 @@ impl<W: Write> Rotation<'_, W> {
         let begin = Instant::now();
         let mut told = BTreeSet::new();
         loop {
-            let answer = step(self.client, key).map_err(|error| unfinished_as(&words_of(&error)))?;
+            let answer = step(self.client, key).map_err(|error| unfinished_as(&error_text(&error)))?;
             let KeyAnswer { error: Some(error), report } = &answer else { return Ok(Done::By(answer)) };
             if report.num_nodes == 0 {
                 return Err(unfinished_as(error));

@@ -5,7 +5,7 @@ use std::io::Write;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 
-use super::{Failure, Outcome, connect, failed, say, suggest};
+use super::{Failure, Outcome, connect, failed, print_line, suggest};
 use crate::args::RttArgs;
 use villein_core::gotext::quote;
 
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &RttArgs, out: &mut impl Write) -> Outcome {
     // Cut off to whole nanoseconds, the precision of a duration in Go.
     let milliseconds = (distance * 1e9).trunc() / 1e6;
     let estimate = format!("{milliseconds:.3} ms");
-    say(out, &[b"Estimated ", &first, b" <-> ", &second, b" rtt: ", estimate.as_bytes()])?;
+    print_line(out, &[b"Estimated ", &first, b" <-> ", &second, b" rtt: ", estimate.as_bytes()])?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use villein_rpc::Client;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Listing;
 
-use super::{Failure, Format, Outcome, connect, failed, members, output_format, remark};
+use super::{Failure, Format, Outcome, connect, failed, members, output_format, warn};
 use crate::args::ServicesArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -33,9 +33,9 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
             terminal.unwrap_or(Terminal::PLAIN).table(&rows(&all, !args.words.is_empty()))
         )?,
     }
-    members::doubt(&incomplete).into_iter().for_each(remark);
+    members::incomplete_warning(&incomplete).into_iter().for_each(warn);
     if all.is_empty() && args.words.is_empty() {
-        remark("No host offers a service. 'services' in the configuration of a host names them.");
+        warn("No host offers a service. 'services' in the configuration of a host names them.");
     }
     let mut outcome = Ok(());
     for name in args
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         .iter()
         .filter(|name| !all.iter().any(|one| **name == *one.service && one.state == state::WELL))
     {
-        remark(&format!("The service '{}' is well on no host.", escape::line(name)));
+        warn(&format!("The service '{}' is well on no host.", escape::line(name)));
         outcome = Err(Failure::AlreadyReported);
     }
     outcome

@@ -11,7 +11,7 @@ use villein_core::time::Instant;
 use villein_rpc::response::{Status, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Format, Outcome, connect, failed, output_format, remark, suggest};
+use super::{Failure, Format, Outcome, connect, failed, output_format, suggest, warn};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         Ok(0) => Ok(()),
         Ok(status) => Err(Failure::Status(status)),
         Err(Failure::Message(text) | Failure::Remark(text)) => {
-            remark(&String::from_utf8_lossy(&text));
+            warn(&String::from_utf8_lossy(&text));
             Err(Failure::Status(UNKNOWN))
         }
         Err(other) => Err(other),

@@ -3,14 +3,14 @@
 //! Invariant: members are only proposed. No command acts on them.
 
 use villein_agent::internal::config::lint::{expression, name};
-use villein_agent::limits::FINDING_NAMES;
+use villein_agent::limits::PROBLEM_NAMES;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::member::WireAddr;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, Text};
 
-use super::remark;
+use super::warn;
 
 /// Remark about a name that no member has.
 pub(super) fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> {
@@ -26,7 +26,7 @@ pub(super) fn propose(client: &mut Client, names: &[Text]) {
     // The command has its result already, and reports its own errors.
     let members = client.members().unwrap_or_default();
     let resembled = names.iter().filter(|name| proposal(&members, name).is_some());
-    resembled.filter_map(|name| unknown_member(&members, name)).for_each(|text| remark(&text));
+    resembled.filter_map(|name| unknown_member(&members, name)).for_each(|text| warn(&text));
 }
 
 /// Question that names the members which this text resembles.
@@ -44,8 +44,8 @@ pub(super) fn proposal(members: &[Member], typed: &[u8]) -> Option<String> {
     };
     let mut meant: Vec<String> = members.iter().filter(is_meant).map(|member| quote(&member.name)).collect();
     meant.sort();
-    let more = if meant.len() > FINDING_NAMES { " and others" } else { "" };
-    meant.truncate(FINDING_NAMES);
+    let more = if meant.len() > PROBLEM_NAMES { " and others" } else { "" };
+    meant.truncate(PROBLEM_NAMES);
     Some(match &meant[..] {
         [] => return None,
         [one] => format!("Did you mean {one}?"),

@@ -10,7 +10,7 @@ use villein_rpc::Text;
 use villein_rpc::request::TagChange;
 use villein_rpc::response::TextMap;
 
-use super::{Failure, Outcome, connect, failed, remark, tag_map};
+use super::{Failure, Outcome, connect, failed, tag_map, warn};
 use crate::args::TagsArgs;
 
 pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
@@ -20,22 +20,22 @@ pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
     let change = TagChange { tags: tag_map(&args.set)?, delete_tags: args.delete.clone() };
     let mut client = connect(&args.rpc)?;
     let mut remarks: Vec<String> =
-        change.tags.iter().filter_map(|(key, value)| odd_pair(key, value)).collect();
+        change.tags.iter().filter_map(|(key, value)| lint_pair(key, value)).collect();
     if !args.delete.is_empty() {
         // An agent that refuses this refuses the change too, which is then reported.
         let known = client.stats().ok().and_then(|mut stats| stats.remove(&b"tags"[..])).unwrap_or_default();
-        remarks.extend(args.delete.iter().filter_map(|key| odd_key(key, &known)));
+        remarks.extend(args.delete.iter().filter_map(|key| lint_key(key, &known)));
     }
     client.tags(change).map_err(failed("Error setting tags"))?;
     for text in &remarks {
-        remark(&escape::line(text.as_bytes()));
+        warn(&escape::line(text.as_bytes()));
     }
     writeln!(out, "Successfully updated agent tags")?;
     Ok(())
 }
 
 /// Remark about a tag that holds further ones, or has white space at an end.
-fn odd_pair(key: &Text, value: &Text) -> Option<String> {
+fn lint_pair(key: &Text, value: &Text) -> Option<String> {
     let typed = format!("{key}={value}");
     let pair =
         |text: &str| text.split_once('=').map(|(key, value)| format!("{}={}", trimmed(key), trimmed(value)));
@@ -52,7 +52,7 @@ fn odd_pair(key: &Text, value: &Text) -> Option<String> {
 }
 
 /// Remark about a key that is not there but resembles some that are. Scripts delete other missing tags on purpose.
-fn odd_key(key: &Text, known: &TextMap) -> Option<String> {
+fn lint_key(key: &Text, known: &TextMap) -> Option<String> {
     let folded = |text: &str| trimmed(text.split('=').next().unwrap_or(text)).to_lowercase();
     let parts: Vec<String> = key.to_string().split([',', ' ']).map(folded).collect();
     let meant = known.keys().map(Text::to_string).filter(|name| parts.contains(&folded(name)));

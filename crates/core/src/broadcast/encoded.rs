@@ -8,7 +8,7 @@ use xxhash_rust::xxh64::xxh64;
 
 /// A message in both dialects, in one piece of memory.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Spoken {
+pub(crate) struct Encoded {
     pub(super) bytes: Vec<u8>,
     /// Place of the native form. The form of Serf stands before it, and the mention of a large event behind it.
     pub(super) native: Range<usize>,
@@ -16,9 +16,9 @@ pub(crate) struct Spoken {
     pub(super) fingerprint: u64,
 }
 
-impl Spoken {
+impl Encoded {
     /// Replaces the message.
-    pub(crate) fn say(&mut self, message: &Message<'_>) {
+    pub(crate) fn set(&mut self, message: &Message<'_>) {
         self.bytes.clear();
         serf::encode(message, &mut self.bytes);
         let start = self.bytes.len();

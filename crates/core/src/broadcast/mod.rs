@@ -9,7 +9,7 @@ mod encoded;
 mod queue;
 
 use self::echo::Echo;
-pub(crate) use self::encoded::Spoken;
+pub(crate) use self::encoded::Encoded;
 use self::queue::Queue;
 use crate::identity::Identity;
 use crate::limits;
@@ -45,7 +45,7 @@ pub(crate) struct Broadcasts {
     pub(crate) is_awaited: bool,
     /// Whether news of members were taken to have spread, and no other news of a member has come since.
     has_aged: bool,
-    letters: VecDeque<Letter>,
+    letters: VecDeque<Envelope>,
     /// The membership layer's queue, and those of [`SerfQueue`].
     queues: [Queue; 4],
     /// Messages dropped by each queue of the Serf layer since [`take_dropped`](Broadcasts::take_dropped).
@@ -60,7 +60,7 @@ pub(crate) struct Broadcasts {
 
 /// A message of the Serf layer for one node that is too long for a datagram.
 #[derive(Debug)]
-pub(crate) struct Letter {
+pub(crate) struct Envelope {
     pub(crate) to: SocketAddr,
     pub(crate) body: Box<[u8]>,
 }
@@ -113,7 +113,7 @@ impl Broadcasts {
     }
 
     /// Queues a membership message about `subject`.
-    pub(crate) fn push_member(&mut self, subject: &Identity, said: &Spoken, token: Option<Token>) {
+    pub(crate) fn push_member(&mut self, subject: &Identity, said: &Encoded, token: Option<Token>) {
         if std::mem::take(&mut self.has_aged) {
             // Others may be joining too, and then the members do not know each other after all.
             self.queues[0].renew();
@@ -125,7 +125,7 @@ impl Broadcasts {
     }
 
     /// Queues a Serf message. A full queue drops the message that is last in the order of sending.
-    pub(crate) fn push_serf(&mut self, queue: SerfQueue, said: &Spoken, token: Option<Token>) {
+    pub(crate) fn push_serf(&mut self, queue: SerfQueue, said: &Encoded, token: Option<Token>) {
         let heard = self.heard(said);
         let chosen = &mut self.queues[1 + queue as usize];
         chosen.push(said, heard, (None, token), &mut self.done);
@@ -153,7 +153,7 @@ impl Broadcasts {
     }
 
     /// Whether a message waits that was never sent.
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         holding(&self.queues, &self.depths).any(|queue| !queue.news.is_empty())
     }
 
@@ -178,11 +178,11 @@ impl Broadcasts {
 
     /// Whether a message must be sent before the next gossip tick.
     pub(crate) fn is_urgent(&self) -> bool {
-        self.has_news() || (self.is_awaited && !self.is_empty())
+        self.has_unsent() || (self.is_awaited && !self.is_empty())
     }
 
     /// Queues a letter until a stream can carry it. Returns whether there was room.
-    pub(crate) fn post(&mut self, letter: Letter) -> bool {
+    pub(crate) fn post(&mut self, letter: Envelope) -> bool {
         let has_room = self.letters.len() < limits::LETTERS;
         if has_room {
             self.letters.push_back(letter);
@@ -191,11 +191,11 @@ impl Broadcasts {
     }
 
     /// The letter that has waited longest.
-    pub(crate) fn next_letter(&mut self) -> Option<Letter> {
+    pub(crate) fn next_envelope(&mut self) -> Option<Envelope> {
         self.letters.pop_front()
     }
 
-    pub(crate) fn has_letters(&self) -> bool {
+    pub(crate) fn has_envelopes(&self) -> bool {
         !self.letters.is_empty()
     }
 
@@ -234,7 +234,7 @@ impl Broadcasts {
     }
 
     /// Counts that another node has mentioned this event, if it waits here.
-    pub(crate) fn hear_mention(&mut self, event: &Spoken) {
+    pub(crate) fn hear_mention(&mut self, event: &Encoded) {
         self.queues[1 + SerfQueue::Events as usize].hear(event.fingerprint, self.echo, &mut self.done);
         self.count();
     }
@@ -253,7 +253,7 @@ impl Broadcasts {
             room -= queue.take((COMPOUND_ENTRY, room, most), batch.dialect());
             most -= queue.taken.len();
         }
-        self.say(batch, false);
+        self.add_taken(batch, false);
         self.taken(batch.dialect()).for_each(told);
         self.put_back(1);
     }
@@ -263,18 +263,18 @@ impl Broadcasts {
         self.echo.tellers = tellers;
     }
 
-    /// Takes new messages for one packet to several nodes, all of which understand `dialect`. [`say`](Broadcasts::say)
+    /// Takes new messages for one packet to several nodes, all of which understand `dialect`. [`add_taken`](Broadcasts::add_taken)
     /// writes them for each node; then [`put_back`](Broadcasts::put_back) returns them.
-    pub(crate) fn take_news(&mut self, mut room: usize, dialect: Dialect) {
+    pub(crate) fn take_unsent(&mut self, mut room: usize, dialect: Dialect) {
         let mut most = limits::COMPOUND_PARTS;
         for queue in holding(&mut self.queues, &self.depths) {
-            room -= queue.take_news((COMPOUND_ENTRY, room, most), dialect);
+            room -= queue.take_unsent((COMPOUND_ENTRY, room, most), dialect);
             most -= queue.taken.len();
         }
     }
 
     /// Adds the taken messages to `batch`; if it is `brief`, only the mentions of those that have one.
-    pub(crate) fn say(&self, batch: &mut Batch, brief: bool) {
+    pub(crate) fn add_taken(&self, batch: &mut Batch, brief: bool) {
         for item in holding(&self.queues, &self.depths).flat_map(Queue::taken) {
             let mention = if brief { item.mention() } else { None };
             batch.push(mention.unwrap_or_else(|| item.in_dialect(batch.dialect())));
@@ -287,7 +287,7 @@ impl Broadcasts {
     }
 
     /// Whether a message of the Serf layer waits that was never sent.
-    pub(crate) fn has_serf_news(&self) -> bool {
+    pub(crate) fn has_unsent_serf(&self) -> bool {
         holding(&self.queues[1..], &self.depths[1..]).any(|queue| !queue.news.is_empty())
     }
 
@@ -317,7 +317,7 @@ impl Broadcasts {
     }
 
     /// Number of nodes that have sent a message when it is queued: 1 if it is the one being received, else 0.
-    fn heard(&self, said: &Spoken) -> u32 {
+    fn heard(&self, said: &Encoded) -> u32 {
         u32::from(said.fingerprint == self.arriving)
     }
 }

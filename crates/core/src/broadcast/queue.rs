@@ -1,6 +1,6 @@
 //! One queue of messages that are each sent a limited number of times, in the order of gossip.md 10.1.
 
-use super::{Echo, Spoken, Token};
+use super::{Echo, Encoded, Token};
 use crate::identity::Identity;
 use crate::wire::Dialect;
 use hashbrown::HashTable;
@@ -8,13 +8,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-/// Sort key in the order of sending: number of sendings, length as in [`Spoken::len`], serial number.
+/// Sort key in the order of sending: number of sendings, length as in [`Encoded::len`], serial number.
 pub(super) type Rank = (u32, Reverse<usize>, Reverse<u64>);
 
 #[derive(Debug)]
 pub(super) struct Item {
     rank: Rank,
-    /// All forms, as in [`Spoken`].
+    /// All forms, as in [`Encoded`].
     bytes: Box<[u8]>,
     native: Range<usize>,
     /// Fingerprint of the native form.
@@ -78,7 +78,7 @@ impl Queue {
     /// Adds a message that was heard so many times. It displaces an older one of the same `subject`, whose token ends.
     pub(super) fn push(
         &mut self,
-        said: &Spoken,
+        said: &Encoded,
         heard: u32,
         about: (Option<Identity>, Option<Token>),
         done: &mut Vec<Token>,
@@ -89,7 +89,7 @@ impl Queue {
         }
         self.pushed += 1;
         let rank = (0, Reverse(said.len()), Reverse(self.pushed));
-        let Spoken { ref bytes, ref native, fingerprint } = *said;
+        let Encoded { ref bytes, ref native, fingerprint } = *said;
         let item = Item {
             rank,
             bytes: Box::from(&bytes[..]),
@@ -249,7 +249,7 @@ impl Queue {
     }
 
     /// Does the same with `news`: the oldest first, so that none waits forever; the packet begins with the newest.
-    pub(super) fn take_news(
+    pub(super) fn take_unsent(
         &mut self,
         (overhead, room, most): (usize, usize, usize),
         dialect: Dialect,

@@ -7,7 +7,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// A number on the disk, and the one that is to take its place.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Kept<T> {
+pub(super) struct Durable<T> {
     /// What is on the disk, or less.
     disk: T,
     /// What is being written.
@@ -27,9 +27,9 @@ pub(super) enum Reach {
     Never,
 }
 
-impl<T: Copy + Ord> Kept<T> {
-    pub(super) fn new(disk: T) -> Kept<T> {
-        Kept { disk, asked: None, to_write: None, retry_at: Instant::ORIGIN }
+impl<T: Copy + Ord> Durable<T> {
+    pub(super) fn new(disk: T) -> Durable<T> {
+        Durable { disk, asked: None, to_write: None, retry_at: Instant::ORIGIN }
     }
 
     pub(super) fn disk(&self) -> T {
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_number_counts_when_it_is_on_the_disk() {
         let now = Instant::ORIGIN + PAUSE;
-        let mut kept = Kept::new(5);
+        let mut kept = Durable::new(5);
         assert_eq!((kept.raise(now, 5), kept.take()), (Reach::Covered, None));
         assert_eq!((kept.raise(now, 9), kept.take(), kept.take()), (Reach::Soon, Some(9), None));
         assert_eq!((kept.raise(now, 12), kept.take(), kept.disk()), (Reach::Soon, None, 5));

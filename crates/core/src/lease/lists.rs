@@ -38,7 +38,7 @@ pub(super) struct Legacy {
 
 /// Lists that other voters have told, by their names, and when this one speaks.
 #[derive(Clone, Debug)]
-pub(super) struct Lists {
+pub(super) struct VoterLists {
     /// Only lists that differ from the own one.
     told: BTreeMap<Text, (Roll, Instant)>,
     /// End of the time for which leases under lists that do not count any more may run.
@@ -59,9 +59,9 @@ impl Legacy {
     }
 }
 
-impl Lists {
+impl VoterLists {
     /// `legacy` is that of the last life, with whether that had the same list.
-    pub(super) fn new(now: Instant, terms: &Terms, legacy: Option<(Legacy, bool)>) -> Lists {
+    pub(super) fn new(now: Instant, terms: &Terms, legacy: Option<(Legacy, bool)>) -> VoterLists {
         let (mut runs_until, mut earlier, mut is_shared) = (Instant::ORIGIN, Instant::ORIGIN, false);
         match legacy {
             Some((last, true)) => {
@@ -76,13 +76,13 @@ impl Lists {
             None => {}
         }
         let runs_until = runs_until.max(earlier);
-        Lists { told: BTreeMap::new(), runs_until, earlier, speak_at: now, repeats: REPEATS, is_shared }
+        VoterLists { told: BTreeMap::new(), runs_until, earlier, speak_at: now, repeats: REPEATS, is_shared }
     }
 
     /// Knowledge for the next life. `granted` is the end of the last grant of this one.
     pub(super) fn into_legacy(mut self, now: Instant, granted: Instant) -> Legacy {
         self.settle(now);
-        let Lists { runs_until, earlier, is_shared, .. } = self;
+        let VoterLists { runs_until, earlier, is_shared, .. } = self;
         Legacy { ended: now, granted, earlier, barred: runs_until.since(now), is_shared }
     }
 
@@ -100,7 +100,7 @@ impl Lists {
     }
 
     /// Takes note of what a voter tells.
-    pub(super) fn on_told(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
+    pub(super) fn on_voter_list(&mut self, now: Instant, from: &[u8], roll: Roll, own: u64) {
         self.settle(now);
         if roll.list == own {
             // The sender's clock may be slow, and this one fast.

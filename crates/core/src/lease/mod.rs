@@ -26,8 +26,8 @@ use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use lists::Lists;
-use requester::{Asker, Cx, Said};
+use lists::VoterLists;
+use requester::{Cx, Output, Requester};
 use std::collections::BTreeMap;
 use std::fmt;
 use voter::{Party, Voter};
@@ -224,8 +224,8 @@ pub struct Leases {
     terms: Terms,
     now: Instant,
     voter: Option<Voter>,
-    asker: Asker,
-    lists: Lists,
+    asker: Requester,
+    lists: VoterLists,
     /// Since when each voter has not answered, if it was asked.
     silent: [Option<Instant>; limits::LEASE_VOTERS],
     /// Identifies the time for which this machine has been running.
@@ -238,8 +238,10 @@ impl Leases {
         let past = &past.into();
         let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
-        let (asker, lists) =
-            (Asker::new(Rng::new(seed), past.floor()), Lists::new(now, &terms, past.legacy(&terms, now)));
+        let (asker, lists) = (
+            Requester::new(Rng::new(seed), past.floor()),
+            VoterLists::new(now, &terms, past.legacy(&terms, now)),
+        );
         Leases { now, voter, asker, lists, silent: [None; limits::LEASE_VOTERS], boot, terms }
     }
 
@@ -257,7 +259,7 @@ impl Leases {
     /// Handles an input, and appends the resulting actions in their order. No input makes it fail or panic.
     pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
         self.now = self.now.max(now);
-        let (mut said, mut answers) = (Said::default(), Vec::new());
+        let (mut said, mut answers) = (Output::default(), Vec::new());
         if let Some(voter) = &mut self.voter {
             voter.is_barred = self.lists.forbid(self.now);
         }
@@ -367,7 +369,7 @@ impl Leases {
         self.voter.as_ref().is_some_and(|voter| voter.abstains(now))
     }
 
-    fn tick(&mut self, said: &mut Said, answers: &mut Vec<(Party, Answer)>) {
+    fn tick(&mut self, said: &mut Output, answers: &mut Vec<(Party, Answer)>) {
         if let Some(voter) = &mut self.voter {
             voter.tick(self.now, answers);
         }
@@ -379,7 +381,7 @@ impl Leases {
         &mut self,
         from: &[u8],
         bytes: &[u8],
-        said: &mut Said,
+        said: &mut Output,
         answers: &mut Vec<(Party, Answer)>,
         out: &mut Vec<Action>,
     ) {
@@ -418,7 +420,7 @@ impl Leases {
             }
             (Some(Message::Tells(roll)), voter) => {
                 let (list, asks) = (roll.list, roll.asks);
-                self.lists.on_told(self.now, from, roll, self.terms.list);
+                self.lists.on_voter_list(self.now, from, roll, self.terms.list);
                 if asks && self.terms.place(from).is_some_and(|voter| self.silent[voter].is_some()) {
                     // The voter has probably just started, and missed the last asks.
                     let rival = self.lists.rival();
@@ -435,7 +437,7 @@ impl Leases {
 
     /// Does what is due now, and carries what the asker and the voter of this node have to say to each other. Returns
     /// whether there was something.
-    fn talk_to_itself(&mut self, said: &mut Said, answers: &mut Vec<(Party, Answer)>) -> bool {
+    fn talk_to_itself(&mut self, said: &mut Output, answers: &mut Vec<(Party, Answer)>) -> bool {
         self.tick(said, answers);
         let Some((own, voter)) = self.terms.place(&self.terms.own).zip(self.voter.as_mut()) else {
             return false;

@@ -71,7 +71,7 @@ pub(super) struct Hold {
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Wish {
+pub(super) struct LeaseRequest {
     pub(super) want: Want,
     pub(super) since: Instant,
     pub(super) state: State,
@@ -157,14 +157,14 @@ impl Round {
     }
 
     /// Says something to all voters that have not answered.
-    pub(super) fn say(&self, life: u64, ask: &Ask, cx: &mut Cx<'_>) {
+    pub(super) fn broadcast(&self, life: u64, ask: &Ask, cx: &mut Cx<'_>) {
         for voter in (0..cx.terms.voters.len()).filter(|voter| (self.yes | self.no) & 1 << voter == 0) {
             cx.said.asks.push((voter, life, Ask { ballot: self.ballot, ..ask.clone() }));
         }
     }
 }
 
-impl Wish {
+impl LeaseRequest {
     pub(super) fn round(&mut self) -> Option<&mut Round> {
         match &mut self.state {
             State::Preparing { round, .. } | State::Proposing { round, .. } => Some(round),
@@ -217,7 +217,7 @@ impl Wish {
             State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => return,
         };
         let ask = Ask { name, ballot: round.ballot, what, ends_in, tries: !waits };
-        round.say(life, &ask, cx);
+        round.broadcast(life, &ask, cx);
     }
 
     /// The life under which the voters know the lease; `own` is that of this agent.
@@ -270,7 +270,7 @@ impl Hold {
     }
 
     /// The event that tells the driver of the lease.
-    pub(super) fn told(&self, name: &Text) -> Event {
+    pub(super) fn event(&self, name: &Text) -> Event {
         let receipt = Receipt { name: name.clone(), number: self.number, life: self.life };
         let Hold { place, stop, until, .. } = *self;
         Event::Held { receipt, place, ballot: self.round.ballot, stop, until }

@@ -6,7 +6,7 @@
 
 use super::Terms;
 use super::message::{Answer, Ask, Reply, Request};
-use super::request::{Hold, Round, SENDS, State, Wish};
+use super::request::{Hold, LeaseRequest, Round, SENDS, State};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
 use crate::limits;
 use crate::rng::Rng;
@@ -35,18 +35,18 @@ struct Return {
 
 /// Wishes and leases of this host.
 #[derive(Clone, Debug)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     life: u64,
     /// Highest ballot that was used or heard.
     top: u64,
-    wishes: BTreeMap<WantId, Wish>,
+    wishes: BTreeMap<WantId, LeaseRequest>,
     returns: Vec<Return>,
     rng: Rng,
 }
 
 /// Output of an asker: asks to voters by their places in the list, each in the name of a life, and events.
 #[derive(Debug, Default)]
-pub(super) struct Said {
+pub(super) struct Output {
     pub(super) asks: Vec<(usize, u64, Ask)>,
     pub(super) events: Vec<(WantId, Event)>,
 }
@@ -55,15 +55,15 @@ pub(super) struct Said {
 pub(super) struct Cx<'a> {
     pub(super) now: Instant,
     pub(super) terms: &'a Terms,
-    pub(super) said: &'a mut Said,
+    pub(super) said: &'a mut Output,
     /// A voter with another list, because of which nothing new is granted.
     pub(super) rival: Option<&'a Text>,
 }
 
-impl Asker {
+impl Requester {
     /// An asker that wants nothing.
-    pub(super) fn new(mut rng: Rng, top: u64) -> Asker {
-        Asker { life: rng.u64(), top, wishes: BTreeMap::new(), returns: Vec::new(), rng }
+    pub(super) fn new(mut rng: Rng, top: u64) -> Requester {
+        Requester { life: rng.u64(), top, wishes: BTreeMap::new(), returns: Vec::new(), rng }
     }
 
     /// Time at which something is due.
@@ -79,8 +79,8 @@ impl Asker {
         }
         // Of the wants of one host for one name, one after the other is served, whatever the number of places.
         let alike = || self.wishes.values().filter(|wish| wish.want.name == want.name);
-        let is_held = alike().any(Wish::is_held);
-        let is_first = !is_held && !alike().any(Wish::is_asking);
+        let is_held = alike().any(LeaseRequest::is_held);
+        let is_first = !is_held && !alike().any(LeaseRequest::is_asking);
         let behind = if is_held { Why::Held(cx.terms.own.clone()) } else { Why::Turn };
         let is_hopeless = !is_first && !want.waits;
         let refusal = self.refusal(&want, cx).or_else(|| is_hopeless.then(|| behind.clone()));
@@ -94,7 +94,7 @@ impl Asker {
             (State::Queued, Some(behind))
         };
         let why = Why::Unreachable;
-        let wish = Wish { want, since: cx.now, state, tries: 0, why, is_low: false, told };
+        let wish = LeaseRequest { want, since: cx.now, state, tries: 0, why, is_low: false, told };
         self.wishes.insert(id, wish);
     }
 
@@ -126,7 +126,7 @@ impl Asker {
         let drawn = 1 + self.rng.below(RESUMED) as u64;
         self.top = self.top.max(ballot.saturating_add(RESUMED as u64)).saturating_add(drawn);
         let until = match known {
-            Some(Wish { state: State::Holding(hold), .. }) => hold.until,
+            Some(LeaseRequest { state: State::Holding(hold), .. }) => hold.until,
             _ => until.min(cx.now + cx.terms.hold() + want.ends_in),
         };
         // The client itself knows when to begin to stop. This is the latest time.
@@ -134,13 +134,13 @@ impl Asker {
         let hold = Hold::new((life, number, place), (stop, until), Round::default(), cx.now);
         let (since, why) = (cx.now, Why::Unreachable);
         let state = State::Holding(hold);
-        self.wishes.insert(id, Wish { want, since, state, tries: 0, why, is_low: false, told: None });
+        self.wishes.insert(id, LeaseRequest { want, since, state, tries: 0, why, is_low: false, told: None });
     }
 
     /// Asks for more time for all leases now.
     pub(super) fn extend(&mut self, cx: &mut Cx<'_>) {
         for id in self.wishes.keys().copied().collect::<Vec<WantId>>() {
-            if let Some(Wish { state: State::Holding(hold), .. }) = self.wishes.get(&id)
+            if let Some(LeaseRequest { state: State::Holding(hold), .. }) = self.wishes.get(&id)
                 && !hold.is_abandoned
             {
                 self.renew(id, cx);
@@ -168,7 +168,7 @@ impl Asker {
             State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Preparing { .. } => None,
         };
         if wish.is_asking() {
-            Round::new(self.top, cx).say(self.life, &Ask::new(&name, Request::Withdraw), cx);
+            Round::new(self.top, cx).broadcast(self.life, &Ask::new(&name, Request::Withdraw), cx);
         }
         if let Some(number) = number {
             self.release(Receipt { name: name.clone(), number, life: wish.life(self.life) }, cx);
@@ -188,7 +188,7 @@ impl Asker {
     pub(super) fn release(&mut self, receipt: Receipt, cx: &mut Cx<'_>) {
         let Receipt { name, number, life } = receipt;
         let round = Round::new(self.ballot(), cx);
-        round.say(life, &Ask::new(&name, Request::Release { number }), cx);
+        round.broadcast(life, &Ask::new(&name, Request::Release { number }), cx);
         if self.returns.len() >= limits::LEASES_RETURNED {
             self.returns.remove(0);
         }
@@ -232,7 +232,7 @@ impl Asker {
             let goes_on = !is_due || back.round.repeat(cx);
             if is_due && goes_on {
                 let ask = Ask::new(&back.name, Request::Release { number: back.number });
-                back.round.say(back.life, &ask, cx);
+                back.round.broadcast(back.life, &ask, cx);
             }
             goes_on
         });
@@ -364,7 +364,7 @@ impl Asker {
             self.wake(|ballot_of_rest| ballot_of_rest == ballot, cx);
         }
         let own = self.life;
-        let is_its = |wish: &mut Wish| {
+        let is_its = |wish: &mut LeaseRequest| {
             wish.life(own) == life && wish.round().is_some_and(|round| round.ballot == ballot)
         };
         let asked = self.wishes.iter_mut().find_map(|(id, wish)| is_its(wish).then_some((*id, wish)));
@@ -488,7 +488,7 @@ impl Asker {
             State::Holding(hold) => {
                 let round = hold.round.clone();
                 if round.has_majority(cx.terms) && hold.extend(&round, wish.want.ends_in, cx.terms) {
-                    cx.said.events.push((id, hold.told(&wish.want.name)));
+                    cx.said.events.push((id, hold.event(&wish.want.name)));
                 }
                 if hold.is_abandoned {
                     return;
@@ -515,7 +515,7 @@ impl Asker {
             // The grants came so late that the lease would end before it began.
             return self.fail(id, cx);
         }
-        cx.said.events.push((id, hold.told(&wish.want.name)));
+        cx.said.events.push((id, hold.event(&wish.want.name)));
         (wish.state, wish.tries, wish.is_low, wish.told) = (State::Holding(hold), 0, false, None);
     }
 }

@@ -9,7 +9,7 @@
 //! start it abstains until everything that it may have granted before has run out, unless it remembers that.
 
 use super::Terms;
-use super::durable::{Kept, Reach};
+use super::durable::{Durable, Reach};
 use super::memory::Past;
 use super::message::{Answer, Ask, Reply, Request};
 use crate::limits;
@@ -110,11 +110,11 @@ pub(super) struct Voter {
     /// Longest rest of a host on this node's clock.
     rest: Duration,
     /// Bound of ballots; those from there on are not accepted.
-    pub(super) bound: Kept<u64>,
+    pub(super) bound: Durable<u64>,
     /// Proposals that wait until a higher bound is on the disk.
     deferred: Vec<(Party, Ask)>,
     /// Longest time of a grant. After a crash, the next life abstains for that.
-    pub(super) longest: Kept<Duration>,
+    pub(super) longest: Durable<Duration>,
     /// Whether it has yet to hear an ask after a crash.
     is_new: bool,
     /// Whether another list of voters keeps it from granting anything new.
@@ -267,8 +267,8 @@ impl Voter {
             grant,
             silence: terms.time * 3,
             rest: terms.rest() * 5 / 4,
-            bound: Kept::new(past.bound),
-            longest: Kept::new(past.longest),
+            bound: Durable::new(past.bound),
+            longest: Durable::new(past.longest),
             deferred: Vec::new(),
             is_new,
             is_barred: false,

@@ -7,7 +7,7 @@
 //! message. Each node decides for itself when a member is overdue. The invariant: a member that is expected has a deadline.
 
 use super::entry::{Memory, Phase};
-use super::intents::{By, Said};
+use super::intents::{By, IntentTime};
 use super::members::MemberSnapshot;
 use super::{Due, Serf};
 use crate::cx::Cx;
@@ -30,7 +30,7 @@ const RETURN: u32 = 2;
 /// The last word about each member that has one. It is kept as long as the member, so that no older word counts again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absences {
-    words: BTreeMap<Text, Word>,
+    words: BTreeMap<Text, Announcement>,
     /// Members by the time at which their next step is due.
     due: BTreeSet<(Instant, Text)>,
     /// Whether this node has heard of the absence of its earlier process.
@@ -39,7 +39,7 @@ pub(super) struct Absences {
 
 /// The reason for which a member has gone.
 #[derive(Clone, Debug)]
-pub(super) struct Word {
+pub(super) struct Announcement {
     ltime: u64,
     cause: Cause,
     /// Time by which the member is to be back.
@@ -52,7 +52,7 @@ pub(super) struct Word {
 }
 
 impl Absences {
-    pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Word> {
+    pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Announcement> {
         self.words.get_mut(name)
     }
 
@@ -63,7 +63,8 @@ impl Absences {
 
     fn put(&mut self, name: &[u8], (ltime, cause): (u64, Cause), until: Instant) {
         self.plan(name, None);
-        self.words.insert(name.into(), Word { ltime, cause, until, due: None, silent: 0, answered: 0 });
+        self.words
+            .insert(name.into(), Announcement { ltime, cause, until, due: None, silent: 0, answered: 0 });
     }
 
     /// Sets the time of a member's next step, which is never after its time is over.
@@ -98,7 +99,7 @@ impl Serf {
         if let Err(note) = self.members.clock.witness(absent.ltime) {
             return cx.note(note);
         }
-        self.changing(absent.node, cx, |serf, cx| serf.hear_absent(absent, Phase::Going, cx));
+        self.changing(absent.node, cx, |serf, cx| serf.on_announcement(absent, Phase::Going, cx));
         let noted = JoinIntent { ltime: absent.ltime, node: &self.home.name };
         send_to_native(from, &Message::Serf(SerfMessage::Noted(noted)), cx);
     }
@@ -121,10 +122,10 @@ impl Serf {
                     serf.adopt_restarting(absent, restarting, cx);
                     // Without its absence the member would have failed, until the intents of this state are merged.
                     if absent.cause == Cause::Leave && serf.members.phase(absent.node).is_open() {
-                        let said = Said { ltime: absent.ltime, by: By::Message };
+                        let said = IntentTime { ltime: absent.ltime, by: By::Message };
                         drop(serf.members.leave_intent(absent.node, said, None, cx.now));
                     }
-                    serf.hear_absent(absent, Phase::Away, cx);
+                    serf.on_announcement(absent, Phase::Away, cx);
                     // The nodes of the same state did not have the member. From now on its word decides.
                     if serf.awaits(absent.node) && serf.members.phase(absent.node).is_open() {
                         serf.members.vanish(absent.node, cx.now);
@@ -155,13 +156,14 @@ impl Serf {
     /// Whether this announcement is later than everything that is known about its member.
     pub(super) fn is_latest(&self, absent: &Absent<'_>) -> bool {
         let rank = |ltime, cause| (ltime, cause != Cause::Leave);
-        let is_older = |known: &Word| rank(known.ltime, known.cause) < rank(absent.ltime, absent.cause);
+        let is_older =
+            |known: &Announcement| rank(known.ltime, known.cause) < rank(absent.ltime, absent.cause);
         self.members.entry(absent.node).is_none_or(|(_, entry)| !entry.has_joined_after(absent.ltime))
             && self.absences.words.get(absent.node).is_none_or(is_older)
     }
 
     /// Takes a word if it is the latest one. `shutdown` is the phase in which a shutdown begins.
-    pub(super) fn hear_absent(&mut self, absent: &Absent<'_>, shutdown: Phase, cx: &mut Cx<'_>) {
+    pub(super) fn on_announcement(&mut self, absent: &Absent<'_>, shutdown: Phase, cx: &mut Cx<'_>) {
         let Absent { ltime, node, cause, within_ms } = *absent;
         let Some((_, entry)) = self.members.entry(node) else { return };
         if !self.is_latest(absent) {
@@ -190,7 +192,7 @@ impl Serf {
         match self.members.phase(name) {
             _ if *name == *self.home.name => {}
             Phase::Restarting => {
-                let pause = self.knock_pause();
+                let pause = self.restart_probe_interval();
                 self.plan_step(name, cx.now + self.settings.probe_interval + cx.rng.duration_below(pause));
             }
             Phase::Going | Phase::Away => self.plan_step(name, Instant::NEVER),
@@ -246,7 +248,7 @@ impl Serf {
     }
 
     /// Has the snapshot say whether this member is absent.
-    pub(super) fn keep_absence(&mut self, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
+    pub(super) fn store_absence(&mut self, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
         let name = seen.identity.name();
         let Some(word) = self.absences.words.get(name) else { return };
         let is_kept = self.members.phase(name) == Phase::Restarting
@@ -309,7 +311,7 @@ impl Serf {
             if self.absences.words[&name].until <= cx.now {
                 self.on_overdue(&name, cx);
             } else {
-                self.knock(&name, swim, cx);
+                self.probe_restarting(&name, swim, cx);
             }
         }
         self.await_steps();

@@ -4,7 +4,7 @@
 //! merged, the latest ones of each name are delivered. All other events pass at once. The invariants: nothing is held
 //! without a deadline for its delivery, and no user event overtakes a held one that happened before it.
 
-use super::member_changes::MemberNews;
+use super::member_changes::MemberChanges;
 use super::members::{MemberSnapshot, Members};
 use crate::config::Coalesce;
 use crate::cx::Cx;
@@ -23,9 +23,9 @@ const SUCCESSION: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(super) struct Delivery {
     settings: Option<Coalesce>,
-    members: MemberNews,
+    members: MemberChanges,
     member_window: Window,
-    users: UserNews,
+    users: UserEvents,
     user_window: Window,
 }
 
@@ -33,9 +33,9 @@ impl Delivery {
     pub(super) fn new(settings: Option<Coalesce>) -> Delivery {
         Delivery {
             settings,
-            members: MemberNews::default(),
+            members: MemberChanges::default(),
             member_window: Window::default(),
-            users: UserNews::default(),
+            users: UserEvents::default(),
             user_window: Window::default(),
         }
     }
@@ -101,7 +101,7 @@ impl Delivery {
 
     /// Delivers the user events up to this Lamport time.
     fn flush_users(&mut self, until: u64, out: &mut Outbox) {
-        self.users.tell(until, out);
+        self.users.report(until, out);
         if self.users.held == 0 {
             self.user_window = Window::default();
         }
@@ -109,7 +109,7 @@ impl Delivery {
 
     fn flush_members(&mut self, members: &Members, out: &mut Outbox) {
         self.member_window = Window::default();
-        self.members.tell(members, out);
+        self.members.report(members, out);
     }
 }
 
@@ -132,12 +132,12 @@ type Payload = Option<Box<[u8]>>;
 
 /// For each name, the events of the highest Lamport time.
 #[derive(Clone, Debug, Default)]
-struct UserNews {
+struct UserEvents {
     latest: BTreeMap<Text, (u64, Vec<Payload>)>,
     held: usize,
 }
 
-impl UserNews {
+impl UserEvents {
     fn hold(&mut self, ltime: u64, name: Text, payload: Payload) {
         let (latest, payloads) = self.latest.entry(name).or_insert((ltime, Vec::new()));
         if ltime < *latest {
@@ -155,7 +155,7 @@ impl UserNews {
     /// Delivers the events up to this Lamport time, in the order in which they happened. Events of one time come from
     /// several nodes, and none was the first. Their names and payloads decide, so that the order is the same
     /// everywhere.
-    fn tell(&mut self, until: u64, out: &mut Outbox) {
+    fn report(&mut self, until: u64, out: &mut Outbox) {
         let mut due = Vec::new();
         self.latest.retain(|name, (ltime, payloads)| {
             if *ltime <= until {

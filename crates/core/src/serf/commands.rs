@@ -64,7 +64,7 @@ impl Serf {
             Command::Call { to, body } => {
                 Some(Reply::Calling { call: swim.call(to, body, cx).ok_or(CommandError::Busy)? })
             }
-            Command::Say { call, body } => done(swim.say(call, body, cx)),
+            Command::Say { call, body } => done(swim.send_in_call(call, body, cx)),
             Command::Tell { to, body } => done(send_to_native(to, &Message::Tell(&body), cx)),
             Command::Seal { body } => Some(Reply::Sealed(seal_for_native(&Message::Tell(&body), cx))),
             Command::HangUp(call) => done(swim.hang_up(call, cx)),

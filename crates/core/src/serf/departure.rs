@@ -75,7 +75,7 @@ impl Serf {
             untold: Vec::new(),
             rounds: 0,
         };
-        self.changing(&name, cx, |serf, cx| serf.hear_absent(&departure.word(&name), Phase::Going, cx));
+        self.changing(&name, cx, |serf, cx| serf.on_announcement(&departure.word(&name), Phase::Going, cx));
         self.departure = Some(departure);
         self.on_departure_due(cx);
     }

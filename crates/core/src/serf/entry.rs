@@ -4,7 +4,7 @@
 //! other nodes are told. The other one is what the application sees; it differs only while the member has announced an
 //! [absence](super::absence). The invariant: `status` is what [`Entry::show`] makes of the other fields.
 
-use super::intents::{By, Kind, Said};
+use super::intents::{By, IntentTime, Kind};
 use crate::member::Status;
 use xxhash_rust::xxh64::xxh64;
 
@@ -80,16 +80,21 @@ impl Phase {
 
 impl Entry {
     /// A member without an absence, whose last intent was this one.
-    pub(super) fn new(plain: Status, memory: Memory, kind: Kind, Said { ltime, by }: Said) -> Entry {
+    pub(super) fn new(
+        plain: Status,
+        memory: Memory,
+        kind: Kind,
+        IntentTime { ltime, by }: IntentTime,
+    ) -> Entry {
         Entry { status: plain, plain, phase: Phase::None, memory, kind, by, ltime }
     }
 
-    pub(super) fn said(&self) -> Said {
-        Said { ltime: self.ltime, by: self.by }
+    pub(super) fn said(&self) -> IntentTime {
+        IntentTime { ltime: self.ltime, by: self.by }
     }
 
     /// Records an accepted intent.
-    pub(super) fn hear(&mut self, kind: Kind, said: Said) {
+    pub(super) fn hear(&mut self, kind: Kind, said: IntentTime) {
         (self.kind, self.by, self.ltime) = (kind, said.by, said.ltime);
     }
 

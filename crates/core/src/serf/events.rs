@@ -171,7 +171,7 @@ impl Events {
     }
 
     /// From now on, events from before `ltime` are not delivered if they come from a state.
-    pub(super) fn ignore_told_before(&mut self, ltime: u64) {
+    pub(super) fn ignore_gossip_before(&mut self, ltime: u64) {
         self.began = self.began.max(ltime);
     }
 
@@ -440,7 +440,7 @@ mod tests {
                 let payload = if length > 5 { &long[length..] } else { &long[..length] };
                 let _ = events.hear(&UserEvent { ltime, name: &[name], payload: Some(payload), coalesce: false }, Source::Message);
                 if name == 2 && length == 5 {
-                    events.ignore_told_before(ltime);
+                    events.ignore_gossip_before(ltime);
                 }
                 if is_seen {
                     let view = events.view();
@@ -453,8 +453,8 @@ mod tests {
     #[test]
     fn events_from_before_a_join_are_ignored() {
         let mut events = Events::new();
-        events.ignore_told_before(7);
-        events.ignore_told_before(5);
+        events.ignore_gossip_before(7);
+        events.ignore_gossip_before(5);
         assert_eq!(events.hear(&event(6, "x", None), Source::State), Ok(News::OfBefore));
         assert_eq!(events.hear(&event(6, "x", None), Source::Message), Ok(News::None));
         assert_eq!(events.hear(&event(7, "x", None), Source::State), Ok(News::Now));

@@ -83,7 +83,7 @@ impl Serf {
         }
         if is_of_before {
             if !self.beginning.is_new() {
-                self.tell_companions(state.event_ltime, cx);
+                self.notify_companions(state.event_ltime, cx);
             }
             self.begin_at(state.event_ltime, cx.now);
         }
@@ -115,7 +115,7 @@ impl Serf {
                 // The peer's time counts as that of a join, and the leave is the next step.
                 let ltime = times.remove(node).unwrap_or(0).saturating_add(1);
                 self.on_leave_intent(&LeaveIntent { ltime, node, prune: false }, Source::State, cx);
-                self.on_told_left(node, cx);
+                self.on_reported_left(node, cx);
             }
             joined = times.into_iter().collect();
         }
@@ -151,7 +151,7 @@ mod tests {
     use crate::config::Config;
     use crate::identity::Identity;
     use crate::member::{Status, Versions, WireAddr};
-    use crate::serf::intents::{By, Said};
+    use crate::serf::intents::{By, IntentTime};
     use crate::serf::members::Verdict;
     use crate::time::Instant;
     use crate::wire::message::EventSums;
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn names_that_no_node_can_have_are_skipped() {
         let mut serf = serf();
-        let in_state = |ltime| Said { ltime, by: By::State };
+        let in_state = |ltime| IntentTime { ltime, by: By::State };
         let (long, longest) = (vec![b'x'; limits::NAME + 1], vec![b'x'; limits::NAME]);
         let state = SerfState {
             ltime: 6,

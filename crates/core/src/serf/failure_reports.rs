@@ -1,7 +1,7 @@
 //! What a running node tells one that has just started about members that are not among its live nodes (native.md 10).
 //!
 //! A state names failed members, but in the same way as members that its sender still awaits itself, and it has no tags
-//! for a member that is restarting. So a [`Testimony`] follows the state. A node reports no failures while it awaits
+//! for a member that is restarting. So a [`FailureReport`] follows the state. A node reports no failures while it awaits
 //! members of its own snapshot, or if it may be partitioned. The invariant: a testimony never changes a member that the
 //! membership layer of its reader holds for live.
 
@@ -14,21 +14,21 @@ use crate::member::{Status, is_plain_name};
 use crate::swim::{Extent, State, Swim, admit};
 use crate::time::Instant;
 use crate::wire::message::{Absent, Alive, Cause};
-use crate::wire::native::Testimony;
+use crate::wire::native::FailureReport;
 
 /// Probe intervals for which a refused datagram shows that this node's network works.
 const REFUSAL_COUNTS: u32 = 2;
 
 /// How far other nodes can rely on the failures that this node knows.
 #[derive(Debug, Default)]
-pub(super) struct Witness {
+pub(super) struct FailureReporter {
     /// Time at which the snapshot was read. Failures up to then are known only from it.
     pub(super) recalled: Instant,
     /// End of the time in which failures may be due to a partition of this node.
     partitioned_until: Instant,
 }
 
-impl Witness {
+impl FailureReporter {
     /// Records that a node was found. After a partition the others need some time to come back too.
     pub(super) fn on_contact(&mut self, now: Instant) {
         self.partitioned_until = self.partitioned_until.min(now + limits::RESTART);
@@ -45,15 +45,15 @@ impl Serf {
         let has_network = swim.last_refusal.is_some_and(|at| now.since(at) <= recently);
         if !swim.others_live() && !has_network {
             self.witness.partitioned_until = Instant::NEVER;
-        } else if swim.hears_few() {
+        } else if swim.is_in_minority() {
             self.witness.partitioned_until = now + limits::RESTART;
         }
     }
 
     /// The testimony that follows a state of this extent.
-    pub(super) fn testimony(&self, extent: &Extent, now: Instant) -> Testimony<'_> {
+    pub(super) fn testimony(&self, extent: &Extent, now: Instant) -> FailureReport<'_> {
         if !self.settings.knows_absences {
-            return Testimony::default();
+            return FailureReport::default();
         }
         let is_reliable = self.awaited() == 0 && now >= self.witness.partitioned_until;
         // A member that has failed according to the snapshot may have come back since, and be restarting now.
@@ -71,7 +71,7 @@ impl Serf {
             meta: identity.meta(),
             vsn: identity.version_bytes(),
         });
-        Testimony {
+        FailureReport {
             failed: failed.filter(|name| is_reliable && extent.holds(name) && is_current(name)).collect(),
             restarting: restarting.collect(),
         }

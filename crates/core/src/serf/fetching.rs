@@ -8,7 +8,7 @@
 //! So a host that asks in the name of a member causes little traffic.
 
 use super::Serf;
-use crate::broadcast::{Letter, SerfQueue};
+use crate::broadcast::{Envelope, SerfQueue};
 use crate::command::{CommandError, Size};
 use crate::cx::Cx;
 use crate::limits;
@@ -73,9 +73,9 @@ impl Serf {
 
     /// Queues an event for gossip, or only its announcement if the event fits into no packet.
     pub(super) fn spread_event(&mut self, event: &UserEvent<'_>, cx: &mut Cx<'_>) {
-        self.spoken.say(&Message::Serf(SerfMessage::UserEvent(event.clone())));
+        self.spoken.set(&Message::Serf(SerfMessage::UserEvent(event.clone())));
         if self.spoken.len() - USER_KIND > self.settings.gossip_room && self.home.versions.are_native() {
-            self.spoken.say(&Message::Serf(SerfMessage::Offer(Offer::of(event))));
+            self.spoken.set(&Message::Serf(SerfMessage::Offer(Offer::of(event))));
         }
         self.spread_spoken(SerfQueue::Events, None, cx);
         self.count_early_mention(event, cx);
@@ -87,7 +87,7 @@ impl Serf {
             return self.on_past(offer.ltime, cx);
         }
         if self.events.take_first_gossip(offer) {
-            self.spoken.say(&Message::Serf(SerfMessage::Offer(offer)));
+            self.spoken.set(&Message::Serf(SerfMessage::Offer(offer)));
             return self.spread_spoken(SerfQueue::Events, None, cx);
         }
         self.fetch(offer, from, cx);
@@ -116,7 +116,7 @@ impl Serf {
             && self.fetching.grant(to, offer, cx.now)
         {
             crate::wire::serf::encode_serf(&SerfMessage::UserEvent(event), &mut body);
-            cx.broadcasts.post(Letter { to, body: body.into() });
+            cx.broadcasts.post(Envelope { to, body: body.into() });
         }
     }
 }

@@ -8,7 +8,7 @@ use super::clock::Clock;
 use super::filters;
 use super::internal::is_harmful;
 use super::ring::{Heard, Ring};
-use crate::broadcast::{Letter, SerfQueue};
+use crate::broadcast::{Envelope, SerfQueue};
 use crate::command::{CommandError, Reply, Size};
 use crate::cx::Cx;
 use crate::excerpt;
@@ -35,7 +35,7 @@ const LONGEST: Duration = Duration::from_hours(24);
 
 /// The asking node, to which answers to a query go.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Asker {
+pub(super) struct QuerySource {
     pub(super) key: QueryKey,
     pub(super) addr: WireAddr,
     pub(super) port: u16,
@@ -45,7 +45,7 @@ pub(super) struct Asker {
     pub(super) wants_failures: bool,
 }
 
-impl Asker {
+impl QuerySource {
     fn socket_addr(&self) -> SocketAddr {
         SocketAddr::new(self.addr.ip(), self.port)
     }
@@ -54,14 +54,14 @@ impl Asker {
 /// A query that was given to the application.
 #[derive(Clone, Debug)]
 struct Pending {
-    asker: Asker,
+    asker: QuerySource,
     deadline: Instant,
     answered: bool,
 }
 
 /// The query clock, the queries of the last Lamport times, and those that the application may answer.
 #[derive(Clone, Debug)]
-pub(super) struct Answering {
+pub(super) struct IncomingQueries {
     pub(super) clock: Clock,
     /// Queries of earlier times are not answered.
     min_time: u64,
@@ -71,9 +71,9 @@ pub(super) struct Answering {
     order: BTreeSet<(Instant, QueryKey)>,
 }
 
-impl Answering {
-    pub(super) fn new() -> Answering {
-        Answering {
+impl IncomingQueries {
+    pub(super) fn new() -> IncomingQueries {
+        IncomingQueries {
             clock: Clock::new("query"),
             min_time: 0,
             ring: Ring::new(),
@@ -112,7 +112,7 @@ impl Answering {
 
     /// Remembers a query for its answer, and forgets queries whose time is over. Without room, the query whose time
     /// ends last is dropped. The queries of a flood would ask for much time, while people wait for seconds.
-    fn expect(&mut self, asker: Asker, deadline: Instant, now: Instant) {
+    fn expect(&mut self, asker: QuerySource, deadline: Instant, now: Instant) {
         while let Some((first, key)) = self.order.first().copied()
             && first < now
         {
@@ -129,7 +129,7 @@ impl Answering {
     }
 
     /// The asking node, if the query may be answered at `now`.
-    fn asker(&self, key: QueryKey, now: Instant) -> Result<Asker, CommandError> {
+    fn asker(&self, key: QueryKey, now: Instant) -> Result<QuerySource, CommandError> {
         let pending = self.pending.get(&key).ok_or(CommandError::UnknownQuery)?;
         if pending.answered {
             return Err(CommandError::AlreadyResponded);
@@ -175,7 +175,7 @@ impl Serf {
             Err(note) => return cx.note(note),
         }
         self.snapshot.on_query(query.ltime, cx.now);
-        let asker = Asker {
+        let asker = QuerySource {
             key: QueryKey { ltime: query.ltime, id: query.id },
             addr,
             port: query.port,
@@ -259,7 +259,7 @@ impl Serf {
     /// Sends an answer if it is short enough: in a datagram, or over a stream if the asking node supports that.
     pub(super) fn answer(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         payload: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
@@ -269,13 +269,13 @@ impl Serf {
     /// Sends as much of an answer as the asking node accepts. Returns the number of bytes.
     fn answer_in_part(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         output: &[u8],
         length: u64,
         cx: &mut Cx<'_>,
     ) -> Result<usize, CommandError> {
         let limit = self.answer_limit(asker, cx);
-        if self.takes_letters(asker) {
+        if self.takes_envelopes(asker) {
             let part = excerpt::beginning(output, limit);
             return self.send_answer(asker, flags::CUT, part, cx).map(|()| part.len());
         }
@@ -289,9 +289,9 @@ impl Serf {
 
     /// Largest size of an answer to this node, in bytes: of the encoded response in a datagram, or of the payload in a
     /// letter.
-    fn answer_limit(&self, asker: &Asker, cx: &Cx<'_>) -> usize {
+    fn answer_limit(&self, asker: &QuerySource, cx: &Cx<'_>) -> usize {
         let limit = self.settings.query_response_size_limit;
-        if self.takes_letters(asker) {
+        if self.takes_envelopes(asker) {
             limits::ANSWER.max(limit)
         } else {
             limit.min(limits::DATAGRAM - USER_KIND - cx.codec.overhead())
@@ -300,18 +300,18 @@ impl Serf {
 
     fn send_answer(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         flags: u32,
         payload: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
-        let (takes_letters, limit) = (self.takes_letters(asker), self.answer_limit(asker, cx));
+        let (takes_letters, limit) = (self.takes_envelopes(asker), self.answer_limit(asker, cx));
         let response = self.response(asker.key, flags, Some(payload));
         let may_be_relayed = response.len() <= self.settings.query_response_size_limit;
         // A datagram that the network must split is lost if any of its pieces is lost.
         let is_letter = takes_letters && !(may_be_relayed && response.len() <= self.settings.gossip_room);
         let outcome = if is_letter && payload.len() <= limit {
-            let letter = Letter { to: asker.socket_addr(), body: Box::from(&response[..]) };
+            let letter = Envelope { to: asker.socket_addr(), body: Box::from(&response[..]) };
             if cx.broadcasts.post(letter) { Ok(()) } else { Err(CommandError::Busy) }
         } else if !is_letter && response.len() <= limit {
             send_user(asker.socket_addr(), &response, cx);
@@ -328,7 +328,7 @@ impl Serf {
     }
 
     /// Whether the asking node speaks the native dialect with this one, so that it accepts letters.
-    fn takes_letters(&self, asker: &Asker) -> bool {
+    fn takes_envelopes(&self, asker: &QuerySource) -> bool {
         let known =
             self.members.get(&asker.node).filter(|(known, _)| known.socket_addr() == asker.socket_addr());
         self.home.versions.are_native() && known.is_some_and(|(known, _)| known.versions().are_native())
@@ -342,13 +342,13 @@ impl Serf {
     }
 
     /// Sends a response directly, and through as many members as the asking node wants.
-    fn send_response(&mut self, asker: &Asker, response: &[u8], cx: &mut Cx<'_>) {
+    fn send_response(&mut self, asker: &QuerySource, response: &[u8], cx: &mut Cx<'_>) {
         send_user(asker.socket_addr(), response, cx);
         self.have_relayed(asker, response, cx);
     }
 
     /// Sends a response through as many members as the asking node wants.
-    fn have_relayed(&mut self, asker: &Asker, response: &[u8], cx: &mut Cx<'_>) {
+    fn have_relayed(&mut self, asker: &QuerySource, response: &[u8], cx: &mut Cx<'_>) {
         let to = asker.socket_addr();
         let wanted = usize::from(asker.relay_factor);
         if wanted == 0 || self.members.len() <= wanted {
@@ -412,8 +412,8 @@ mod tests {
         QueryKey { ltime, id: 1 }
     }
 
-    fn asker(ltime: u64) -> Asker {
-        Asker {
+    fn asker(ltime: u64) -> QuerySource {
+        QuerySource {
             key: key(ltime),
             addr: WireAddr::from_ip([127, 0, 0, 1].into()),
             port: 7946,
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn a_query_is_news_once() {
-        let mut answering = Answering::new();
+        let mut answering = IncomingQueries::new();
         let rows = [((5, 1), true), ((5, 1), false), ((5, 2), true), ((6, 1), true), ((1, 1), true)];
         for ((ltime, id), news) in rows {
             assert_eq!(answering.hear(&query(ltime, id)), Ok(news), "{ltime} {id}");
@@ -455,7 +455,7 @@ mod tests {
     #[test]
     fn an_answer_is_in_order_once_and_in_time() {
         let at = Instant::from_nanos;
-        let mut answering = Answering::new();
+        let mut answering = IncomingQueries::new();
         answering.expect(asker(5), at(100), at(1));
         assert_eq!(answering.asker(key(6), at(1)), Err(CommandError::UnknownQuery));
         assert_eq!(answering.asker(key(5), at(100)), Ok(asker(5)));
@@ -466,7 +466,7 @@ mod tests {
 
     #[test]
     fn oversized_queries_are_refused() {
-        let mut answering = Answering::new();
+        let mut answering = IncomingQueries::new();
         let payload = vec![0; limits::USER_EVENT];
         let long = Query { name: b"", payload: Some(&payload), ..query(3, 1) };
         assert_eq!(answering.hear(&long), Ok(true));
@@ -477,7 +477,7 @@ mod tests {
     #[test]
     fn a_query_is_forgotten_after_its_time() {
         let at = Instant::from_nanos;
-        let mut answering = Answering::new();
+        let mut answering = IncomingQueries::new();
         answering.expect(asker(1), at(100), at(1));
         answering.expect(asker(2), at(20), at(1));
         answering.expect(asker(3), at(100), at(20));
@@ -489,7 +489,7 @@ mod tests {
 
     #[test]
     fn the_query_that_ends_last_gives_way() {
-        let mut answering = Answering::new();
+        let mut answering = IncomingQueries::new();
         let flood = limits::PENDING_ANSWERS as u64;
         for ltime in 0..flood {
             answering.expect(asker(ltime), Instant::NEVER, Instant::ORIGIN);

@@ -33,7 +33,7 @@ pub(super) enum By {
 /// leave, which is also the time that others give to a leave that they only conclude from a state. They must not take
 /// the node for leaving.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Said {
+pub(super) struct IntentTime {
     pub(super) ltime: u64,
     pub(super) by: By,
 }
@@ -42,7 +42,7 @@ pub(super) struct Said {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Intent {
     pub(super) kind: Kind,
-    pub(super) said: Said,
+    pub(super) said: IntentTime,
     heard: Instant,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Intents {
 }
 
 impl Intents {
-    pub(super) fn upsert(&mut self, name: &[u8], kind: Kind, said: Said, now: Instant) -> Upsert {
+    pub(super) fn upsert(&mut self, name: &[u8], kind: Kind, said: IntentTime, now: Instant) -> Upsert {
         match self.by_name.get(name) {
             Some(known) if said <= known.said => return Upsert::Old,
             None if self.by_name.len() >= limits::RECENT_INTENTS => return Upsert::Full,
@@ -107,8 +107,8 @@ mod tests {
 
     const T: [Instant; 3] = [Instant::from_nanos(1), Instant::from_nanos(2), Instant::from_nanos(3)];
 
-    fn at(ltime: u64) -> Said {
-        Said { ltime, by: By::Message }
+    fn at(ltime: u64) -> IntentTime {
+        IntentTime { ltime, by: By::Message }
     }
 
     #[test]
@@ -120,13 +120,13 @@ mod tests {
         assert_eq!(intents.oldest(), Some(T[1]));
         assert_eq!(intents.take(b"a"), Some(Intent { kind: Kind::Leave, said: at(5), heard: T[1] }));
         assert_eq!((intents.take(b"a"), intents.oldest()), (None, None));
-        let said = |by| Said { ltime: 5, by };
+        let said = |by| IntentTime { ltime: 5, by };
         assert_eq!(intents.upsert(b"a", Kind::Leave, said(By::Conclusion), T[1]), Upsert::New);
         assert_eq!(intents.upsert(b"a", Kind::Join, said(By::State), T[1]), Upsert::New);
         assert_eq!(intents.upsert(b"a", Kind::Leave, said(By::Message), T[1]), Upsert::New);
         assert_eq!(intents.upsert(b"a", Kind::Join, said(By::State), T[1]), Upsert::Old);
         assert_eq!(
-            intents.upsert(b"a", Kind::Leave, Said { ltime: 6, by: By::Conclusion }, T[1]),
+            intents.upsert(b"a", Kind::Leave, IntentTime { ltime: 6, by: By::Conclusion }, T[1]),
             Upsert::New
         );
     }

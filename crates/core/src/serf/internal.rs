@@ -4,7 +4,7 @@
 
 use super::Serf;
 use super::conflict::{CONFLICT, vote};
-use super::incoming_queries::Asker;
+use super::incoming_queries::QuerySource;
 use super::keys::{self, KeyOperation};
 use crate::cx::Cx;
 use crate::note::Note;
@@ -51,7 +51,7 @@ impl Serf {
     /// Answers an internal query that is meant for this node.
     pub(super) fn on_internal_query(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         name: &Text,
         payload: Option<&[u8]>,
         deadline: Instant,
@@ -78,7 +78,7 @@ impl Serf {
         }
     }
 
-    fn list_keys(&mut self, asker: &Asker, cx: &mut Cx<'_>) -> Option<Vec<u8>> {
+    fn list_keys(&mut self, asker: &QuerySource, cx: &mut Cx<'_>) -> Option<Vec<u8>> {
         if cx.codec.keyring().is_some() {
             cx.note(Note::KeyQuery { name: "list-keys" });
         }

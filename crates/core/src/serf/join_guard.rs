@@ -55,7 +55,7 @@ impl From<&[(Text, SocketAddr)]> for Answers {
 
 impl Serf {
     /// Exchanges states with the node at an address that this node remembers, unless it is a stranger.
-    pub(super) fn approach(&self, to: SocketAddr, purpose: Purpose, swim: &mut Swim, cx: &mut Cx<'_>) {
+    pub(super) fn join_guarded(&self, to: SocketAddr, purpose: Purpose, swim: &mut Swim, cx: &mut Cx<'_>) {
         let is_alone = !swim.others_live() && self.members.awaited() == 0;
         let is_untried = matches!(purpose, Purpose::Join(_)) && self.answered.name_at(to).is_none();
         if is_alone || is_untried {

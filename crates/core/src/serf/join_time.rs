@@ -109,14 +109,14 @@ impl Serf {
 
     /// From now on, events from before `ltime` count as old if they come from a state.
     pub(super) fn begin_at(&mut self, ltime: u64, now: Instant) {
-        self.events.ignore_told_before(ltime);
+        self.events.ignore_gossip_before(ltime);
         // Then a restarted node does not deliver them either.
         self.snapshot.on_event(ltime.saturating_sub(1), now);
     }
 
     /// Tells the nodes that were with this one before it found a cluster whose event clock shows `ltime`. That cluster
     /// may know them from before a restart.
-    pub(super) fn tell_companions(&self, ltime: u64, cx: &mut Cx<'_>) {
+    pub(super) fn notify_companions(&self, ltime: u64, cx: &mut Cx<'_>) {
         let just_met = self.beginning.strangers.iter().filter(|(met, _)| *met == cx.now);
         let just_met: BTreeSet<&[u8]> = just_met.map(|(_, node)| node.name()).collect();
         let is_companion = |node: &Identity, status| {

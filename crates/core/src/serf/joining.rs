@@ -113,7 +113,7 @@ impl Serf {
         let number = self.joining.begin(id, &addrs, ignore_old);
         for to in addrs {
             if are_seeds {
-                self.approach(to, Purpose::Join(number), swim, cx);
+                self.join_guarded(to, Purpose::Join(number), swim, cx);
             } else {
                 swim.exchange(to, Purpose::Join(number), cx);
             }
@@ -165,7 +165,7 @@ impl Serf {
         let member = self.members.failed().nth(chosen).expect("the choice is below the length");
         let addr = member.socket_addr();
         cx.note(Note::Reconnecting { name: member.name().into(), addr });
-        self.approach(addr, Purpose::Reconnect, swim, cx);
+        self.join_guarded(addr, Purpose::Reconnect, swim, cx);
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) struct Newcomers {
 
 impl Newcomers {
     /// Sends them the query that all other members get by gossip.
-    pub(super) fn tell(&self, query: &[u8], cx: &mut Cx<'_>) {
+    pub(super) fn send_query(&self, query: &[u8], cx: &mut Cx<'_>) {
         for to in &self.at {
             send_user_with(Some(&self.old), *to, query, cx);
         }

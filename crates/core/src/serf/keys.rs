@@ -6,7 +6,7 @@
 //! it: Serf's agents crash on a list query if their list does not fit into an answer (gossip.md 20.1).
 
 use super::Serf;
-use super::incoming_queries::Asker;
+use super::incoming_queries::QuerySource;
 use crate::command::CommandError;
 use crate::crypto::{Key, Keyring};
 use crate::cx::Cx;
@@ -70,7 +70,7 @@ struct Failure {
 /// Answers that wait until a changed keyring has been saved.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsavedKeyrings {
-    held: BTreeMap<u64, (Asker, KeyOperation, Instant)>,
+    held: BTreeMap<u64, (QuerySource, KeyOperation, Instant)>,
     count: u64,
 }
 
@@ -78,7 +78,7 @@ impl UnsavedKeyrings {
     /// Returns a new token, and whether the answer is held until the token comes back.
     fn hold(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         operation: KeyOperation,
         deadline: Instant,
         now: Instant,
@@ -157,7 +157,7 @@ impl Serf {
     /// Changes the keyring at the request of another node, and answers: at once, or when the change has been saved.
     pub(super) fn change_keys(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         operation: KeyOperation,
         request: &[u8],
         deadline: Instant,
@@ -200,7 +200,7 @@ impl Serf {
 
     fn confirm(
         &mut self,
-        asker: &Asker,
+        asker: &QuerySource,
         operation: KeyOperation,
         outcome: &Result<(), String>,
         cx: &mut Cx<'_>,
@@ -410,7 +410,7 @@ mod tests {
     #[test]
     fn answers_are_held_until_their_time_is_over() {
         let at = Instant::from_nanos;
-        let asker = Asker {
+        let asker = QuerySource {
             key: crate::member::QueryKey { ltime: 1, id: 1 },
             addr: crate::member::WireAddr::from_ip([127, 0, 0, 1].into()),
             port: 7946,

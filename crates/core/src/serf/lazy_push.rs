@@ -21,7 +21,7 @@ pub(super) type Mentions = BTreeMap<Offer, (SocketAddr, Instant)>;
 impl Serf {
     pub(super) fn on_mention(&mut self, offer: Offer, from: SocketAddr, cx: &mut Cx<'_>) {
         if let Some(event) = self.events.find(offer) {
-            self.spoken.say(&Message::Serf(SerfMessage::UserEvent(event)));
+            self.spoken.set(&Message::Serf(SerfMessage::UserEvent(event)));
             cx.broadcasts.hear_mention(&self.spoken);
         } else if self.events.lacks(offer) && self.mentions.len() < limits::MENTIONS {
             let due = cx.now + self.settings.gossip_interval * PATIENCE;

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 
 /// Members with changes that have not been reported.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemberNews {
+pub(super) struct MemberChanges {
     /// Members as the application knows them. A member that it does not know is kept as it was when it came.
     known: BTreeMap<Identity, Known>,
     /// Number of changes so far.
@@ -68,7 +68,7 @@ impl Turn {
     }
 }
 
-impl MemberNews {
+impl MemberChanges {
     /// Records a change of a member; `before` is the member before the change. Its status is [`Status::None`] if it was
     /// not a member.
     pub(super) fn hold(&mut self, kind: MemberEventKind, before: MemberSnapshot) {
@@ -100,15 +100,15 @@ impl MemberNews {
     }
 
     /// Reports all differences to the application.
-    pub(super) fn tell(&mut self, members: &Members, out: &mut Outbox) {
-        let MemberNews { known, .. } = std::mem::take(self);
+    pub(super) fn report(&mut self, members: &Members, out: &mut Outbox) {
+        let MemberChanges { known, .. } = std::mem::take(self);
         let last_went = known.values().filter_map(|known| known.went).map(|(_, at)| at).max();
-        let mut telling = Telling::default();
+        let mut telling = PendingEvents::default();
         for (identity, known) in known {
             telling.weigh(identity, known, members);
         }
         telling.place_newcomers(last_went);
-        telling.recall(members);
+        telling.repeat(members);
         for (turn, members) in telling.turns {
             let members = members.iter().map(|(identity, status)| identity.member(*status)).collect();
             out.event(Event::Members { kind: turn.kind(), members });
@@ -118,7 +118,7 @@ impl MemberNews {
 
 /// A delivery that is being put together.
 #[derive(Debug, Default)]
-struct Telling {
+struct PendingEvents {
     turns: BTreeMap<Turn, BTreeMap<Identity, Status>>,
     /// Members that are here now and were not, with the numbers of their last changes.
     newcomers: Vec<(Identity, u32)>,
@@ -126,7 +126,7 @@ struct Telling {
     left: BTreeSet<SocketAddr>,
 }
 
-impl Telling {
+impl PendingEvents {
     /// Compares a member as the application knows it with the member as it is now.
     fn weigh(&mut self, identity: Identity, known: Known, members: &Members) {
         let Known { status: before, at, went } = known;
@@ -185,7 +185,7 @@ impl Telling {
 
     /// Reports a member again if it shares its address with a member that went later. Lists of addresses lack it now.
     /// This happens when a member crashes and another one takes its place.
-    fn recall(&mut self, members: &Members) {
+    fn repeat(&mut self, members: &Members) {
         if self.left.is_empty() {
             return;
         }

@@ -7,7 +7,7 @@
 use super::clock::Clock;
 use super::departed::Gone;
 use super::entry::{Entry, Memory, Phase};
-use super::intents::{By, Intents, Kind, Said, Upsert};
+use super::intents::{By, IntentTime, Intents, Kind, Upsert};
 use crate::identity::Identity;
 use crate::limits;
 use crate::member::{Member, Status};
@@ -89,7 +89,7 @@ impl Members {
         let mut members = Members::new();
         let mut entries = Vec::new();
         for identity in identities {
-            let said = Said { ltime: members.clock.tick(), by: By::Message };
+            let said = IntentTime { ltime: members.clock.tick(), by: By::Message };
             let entry = Entry::new(Status::Alive, Memory::Found, Kind::Join, said);
             members.sum ^= entry.fingerprint(identity.name(), false);
             entries.push((identity.clone(), entry));
@@ -176,7 +176,7 @@ impl Members {
         let memory = if plain.is_here() { Memory::Old } else { Memory::Found };
         self.awaited += usize::from(plain.is_here());
         self.changes += 1;
-        let mut entry = Entry::new(plain, memory, Kind::Join, Said::default());
+        let mut entry = Entry::new(plain, memory, Kind::Join, IntentTime::default());
         entry.phase = phase;
         entry.show();
         if let Some(list) = self.list(&entry) {
@@ -257,7 +257,7 @@ impl Members {
     pub(super) fn leave_intent(
         &mut self,
         node: &[u8],
-        said: Said,
+        said: IntentTime,
         stays: Option<&[u8]>,
         now: Instant,
     ) -> Result<Verdict, Note> {
@@ -285,7 +285,7 @@ impl Members {
     pub(super) fn join_intent(
         &mut self,
         node: &[u8],
-        said: Said,
+        said: IntentTime,
         stays: Option<&[u8]>,
         now: Instant,
     ) -> Result<Verdict, Note> {
@@ -318,14 +318,14 @@ impl Members {
                 let Some((identity, entry)) = known.peek() else { return true };
                 match identity.name().cmp(name) {
                     Ordering::Less => known.next(),
-                    Ordering::Equal => return Said { ltime: *ltime, by: By::State } > entry.said(),
+                    Ordering::Equal => return IntentTime { ltime: *ltime, by: By::State } > entry.said(),
                     Ordering::Greater => return true,
                 };
             }
         });
     }
 
-    fn remember(&mut self, name: &[u8], kind: Kind, said: Said, now: Instant) -> Verdict {
+    fn remember(&mut self, name: &[u8], kind: Kind, said: IntentTime, now: Instant) -> Verdict {
         match self.intents.upsert(name, kind, said, now) {
             Upsert::New => Verdict::Remembered,
             Upsert::Old => Verdict::Old,
@@ -365,7 +365,8 @@ impl Members {
             return false;
         }
         let intent = self.intents.take(identity.name());
-        let (kind, said) = intent.map_or((Kind::Join, Said::default()), |intent| (intent.kind, intent.said));
+        let (kind, said) =
+            intent.map_or((Kind::Join, IntentTime::default()), |intent| (intent.kind, intent.said));
         let plain = if kind == Kind::Leave { Status::Leaving } else { Status::Alive };
         let entry = Entry::new(plain, Memory::Found, kind, said);
         self.changes += 1;
@@ -454,16 +455,16 @@ mod tests {
         identity(name, 7946)
     }
 
-    fn at(ltime: u64) -> Said {
-        Said { ltime, by: By::Message }
+    fn at(ltime: u64) -> IntentTime {
+        IntentTime { ltime, by: By::Message }
     }
 
-    fn in_state(ltime: u64) -> Said {
-        Said { ltime, by: By::State }
+    fn in_state(ltime: u64) -> IntentTime {
+        IntentTime { ltime, by: By::State }
     }
 
-    fn concluded(ltime: u64) -> Said {
-        Said { ltime, by: By::Conclusion }
+    fn concluded(ltime: u64) -> IntentTime {
+        IntentTime { ltime, by: By::Conclusion }
     }
 
     /// A table in which `b` has `status`, with an intent of Lamport time 5 accepted.

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const COMPARING: u32 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Latecomer {
+pub(super) struct MissedAbsences {
     /// End of the time in which words may still be on their way.
     pub(super) until: Instant,
     /// Members that have gone in that time.

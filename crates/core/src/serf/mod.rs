@@ -49,7 +49,7 @@ mod tests;
 use self::conflict::Tenure;
 pub(crate) use self::join_guard::Answers;
 use crate::Stats;
-use crate::broadcast::{SerfQueue, Spoken, Token};
+use crate::broadcast::{Encoded, SerfQueue, Token};
 use crate::config::Config;
 use crate::cx::Cx;
 use crate::io::Outbox;
@@ -67,9 +67,9 @@ use coalesce::Delivery;
 use conflict::Rival;
 use departure::Departure;
 use events::{Events, Waiting};
-use failure_reports::Witness;
+use failure_reports::FailureReporter;
 use fetching::Fetching;
-use incoming_queries::Answering;
+use incoming_queries::IncomingQueries;
 use join_time::Beginning;
 use joining::Joining;
 use key_handover::Newcomers;
@@ -78,8 +78,8 @@ use lazy_push::Mentions;
 use leaving::Leaving;
 use members::MemberSnapshot;
 pub(crate) use members::Members;
-use missed_absences::Latecomer;
-use outgoing_queries::Asking;
+use missed_absences::MissedAbsences;
+use outgoing_queries::OutgoingQueries;
 use presence::Source;
 use reaping::Pruning;
 use rejoining::Rejoining;
@@ -156,8 +156,8 @@ pub(crate) struct Serf {
     unfired: VecDeque<Waiting>,
     fetching: Fetching,
     mentions: Mentions,
-    answering: Answering,
-    asking: Asking,
+    answering: IncomingQueries,
+    asking: OutgoingQueries,
     rotation: Rotation,
     unkept: UnsavedKeyrings,
     beginning: Beginning,
@@ -167,7 +167,7 @@ pub(crate) struct Serf {
     strangers: Answers,
     leaving: Leaving,
     absences: Absences,
-    latecomer: Latecomer,
+    latecomer: MissedAbsences,
     /// The absence that this node has announced.
     departure: Option<Departure>,
     pruning: Pruning,
@@ -176,7 +176,7 @@ pub(crate) struct Serf {
     snapshot: SnapshotWriter,
     rejoining: Rejoining,
     sweep: Sweep,
-    witness: Witness,
+    witness: FailureReporter,
     /// Contents of the snapshot until the first input, with notes that are reported before everything else.
     past: Option<Box<Restored>>,
     timers: Timers<Due>,
@@ -186,7 +186,7 @@ pub(crate) struct Serf {
     /// Time of the last measurement of the queues.
     queues_measured: Instant,
     /// Memory for encoding messages.
-    spoken: Spoken,
+    spoken: Encoded,
     /// Memory for encoding answers; empty between uses.
     scratch: Vec<u8>,
 }
@@ -211,8 +211,8 @@ impl Serf {
             unfired: VecDeque::new(),
             fetching: Fetching::default(),
             mentions: Mentions::default(),
-            answering: Answering::new(),
-            asking: Asking::new(),
+            answering: IncomingQueries::new(),
+            asking: OutgoingQueries::new(),
             rotation: Rotation::default(),
             unkept: UnsavedKeyrings::default(),
             beginning: Beginning::new(config.replay, &restored),
@@ -222,7 +222,7 @@ impl Serf {
             tenure: Tenure::default(),
             leaving: Leaving::new(),
             absences: Absences::default(),
-            latecomer: Latecomer::default(),
+            latecomer: MissedAbsences::default(),
             departure: None,
             pruning: Pruning::new(),
             sequence: Sequence::default(),
@@ -230,12 +230,12 @@ impl Serf {
             snapshot: SnapshotWriter::new(config, &restored, now),
             rejoining: Rejoining::new(&restored, &config.name, home_addr),
             sweep: Sweep::default(),
-            witness: Witness::default(),
+            witness: FailureReporter::default(),
             past: None,
             timers: Timers::new(),
             rival: Rival::default(),
             queues_measured: now,
-            spoken: Spoken::default(),
+            spoken: Encoded::default(),
             scratch: Vec::new(),
         };
         let clocks = [
@@ -335,7 +335,7 @@ impl Serf {
             }
             Notice::Peeked { purpose, to, nodes } => self.on_peeked((to, purpose), &nodes, swim, cx),
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
-            Notice::Knocked { node, result } => self.on_knocked(&node, &result, swim, cx),
+            Notice::Knocked { node, result } => self.on_restart_probed(&node, &result, swim, cx),
             Notice::Swept { node, result } => self.on_swept(&node, &result, swim, cx),
             Notice::User(body) => self.on_message(None, &body, cx),
             Notice::ExchangeDone { purpose: Purpose::Join(number), to, result } => {
@@ -484,7 +484,7 @@ impl Serf {
     /// Queues a message for gossip. A message that fits into no packet would stay in the queue forever, so it is left
     /// to the full exchanges, and its token never finishes.
     fn spread(&mut self, queue: SerfQueue, message: SerfMessage<'_>, token: Option<Token>, cx: &mut Cx<'_>) {
-        self.spoken.say(&Message::Serf(message));
+        self.spoken.set(&Message::Serf(message));
         self.spread_spoken(queue, token, cx);
     }
 

@@ -28,7 +28,7 @@ const QUERY_PROTOCOL: u8 = 4;
 
 /// The queries of this node, by Lamport time.
 #[derive(Clone, Debug)]
-pub(super) struct Asking {
+pub(super) struct OutgoingQueries {
     running: BTreeMap<u64, OpenQuery>,
     /// Queries that ended before their time: the id, and the time until which answers may still come.
     ended: BTreeMap<u64, (u32, Instant)>,
@@ -48,9 +48,9 @@ pub(super) enum Client {
 
 impl Client {
     /// Sends the encoded query to nodes that cannot read the gossip of the members, if it is for such nodes.
-    fn tell_newcomers(&self, query: &[u8], cx: &mut Cx<'_>) {
+    fn send_to_newcomers(&self, query: &[u8], cx: &mut Cx<'_>) {
         if let Client::Keys(tally) = self {
-            tally.tell_newcomers(query, cx);
+            tally.send_to_newcomers(query, cx);
         }
     }
 }
@@ -72,7 +72,7 @@ struct OpenQuery {
 
 impl OpenQuery {
     /// Records a response. Returns whether it was the last one that was awaited.
-    fn settle(&mut self, from: &Text) -> bool {
+    fn record_response(&mut self, from: &Text) -> bool {
         let has_all =
             self.answered.contains(from) && self.acked.as_ref().is_none_or(|acked| acked.contains(from));
         has_all && self.awaited.remove(from) && self.awaited.is_empty()
@@ -92,9 +92,9 @@ enum Collected {
     Unexpected,
 }
 
-impl Asking {
-    pub(super) fn new() -> Asking {
-        Asking { running: BTreeMap::new(), ended: BTreeMap::new() }
+impl OutgoingQueries {
+    pub(super) fn new() -> OutgoingQueries {
+        OutgoingQueries { running: BTreeMap::new(), ended: BTreeMap::new() }
     }
 
     /// Whether a vote about this node's name is running.
@@ -197,7 +197,7 @@ impl Serf {
         if let Client::Application(command) = client {
             cx.out.reply(command, Reply::QueryStarted { key });
         }
-        client.tell_newcomers(&bytes, cx);
+        client.send_to_newcomers(&bytes, cx);
         let awaited = match client {
             Client::Vote(_) => Ok(BTreeSet::new()),
             Client::Application(_) | Client::Keys(_) => addressed(params, &self.members),
@@ -275,7 +275,7 @@ impl Serf {
             Client::Keys(tally) if running.awaited.contains(&from) => tally.count(from.clone(), payload),
             Client::Keys(_) => {}
         }
-        if running.settle(&from) {
+        if running.record_response(&from) {
             self.timers.set(Due::Query(ltime), running.deadline.min(cx.now + running.linger));
         }
     }
@@ -332,8 +332,8 @@ mod tests {
 
     const NOW: Instant = Instant::from_nanos(50);
 
-    fn asking(acks: bool) -> Asking {
-        let mut asking = Asking::new();
+    fn asking(acks: bool) -> OutgoingQueries {
+        let mut asking = OutgoingQueries::new();
         let running = OpenQuery {
             id: 7,
             deadline: Instant::from_nanos(100),
@@ -385,7 +385,7 @@ mod tests {
             asking.running.get_mut(&3).unwrap().awaited = ["a".into(), "b".into()].into();
             let mut is_over = |response: &Response<'_>| {
                 asking.collect(response, NOW);
-                asking.running.get_mut(&3).unwrap().settle(&response.from.into())
+                asking.running.get_mut(&3).unwrap().record_response(&response.from.into())
             };
             assert!(!is_over(&response("a", 0)));
             assert!(!is_over(&response("a", flags::ACK)));

@@ -4,7 +4,7 @@
 //! goes through [`Serf::changing`], so the application hears of exactly the changes that it can see.
 
 use super::entry::Phase;
-use super::intents::{By, Said};
+use super::intents::{By, IntentTime};
 use super::members::{MemberSnapshot, Verdict};
 use super::{Due, Serf};
 use crate::broadcast::SerfQueue;
@@ -91,7 +91,7 @@ impl Serf {
             let unknown = || MemberSnapshot { status: Status::None, ..seen.clone() };
             self.report_change(before.unwrap_or_else(unknown), &seen, cx);
         }
-        self.keep_absence(&seen, cx);
+        self.store_absence(&seen, cx);
         result
     }
 
@@ -150,7 +150,7 @@ impl Serf {
     pub(super) fn on_leave_intent(&mut self, intent: &LeaveIntent<'_>, source: Source, cx: &mut Cx<'_>) {
         let home = self.home.name.clone();
         let by = if matches!(source, Source::State) { By::Conclusion } else { By::Message };
-        let said = Said { ltime: intent.ltime, by };
+        let said = IntentTime { ltime: intent.ltime, by };
         let stays = self.leaving.is_here().then_some(&*home);
         let verdict = self.changing(intent.node, cx, |serf, cx| {
             let verdict = serf.members.leave_intent(intent.node, said, stays, cx.now)?;
@@ -190,7 +190,7 @@ impl Serf {
     pub(super) fn on_join_intent(&mut self, intent: &JoinIntent<'_>, source: Source, cx: &mut Cx<'_>) {
         let home = self.home.name.clone();
         let by = if matches!(source, Source::State) { By::State } else { By::Message };
-        let said = Said { ltime: intent.ltime, by };
+        let said = IntentTime { ltime: intent.ltime, by };
         let stays = (by == By::State && self.leaving.is_here()).then_some(&*home);
         match self
             .changing(intent.node, cx, |serf, cx| serf.members.join_intent(intent.node, said, stays, cx.now))

@@ -144,7 +144,7 @@ impl Serf {
             if is_each_said {
                 cx.note(Note::Rejoining { name, addr });
             }
-            self.approach(addr, Purpose::Rejoin, swim, cx);
+            self.join_guarded(addr, Purpose::Rejoin, swim, cx);
         }
     }
 
@@ -159,7 +159,7 @@ impl Serf {
         }
         trying.push((name.clone(), addr));
         cx.note(Note::Rejoining { name, addr });
-        self.approach(addr, Purpose::Rejoin, swim, cx);
+        self.join_guarded(addr, Purpose::Rejoin, swim, cx);
     }
 
     /// Records that this node has found another one, or was found. Members that had failed are tried like all others.

@@ -21,20 +21,20 @@ const ANSWERED: u32 = 2;
 
 impl Serf {
     /// Time between two knocks at a host that answers.
-    pub(super) fn knock_pause(&self) -> Duration {
+    pub(super) fn restart_probe_interval(&self) -> Duration {
         self.settings.probe_interval.saturating_mul(self.members.len().div_ceil(limits::KNOCKS).max(1) as u32)
     }
 
     /// Knocks at the host of a member, or plans that for later if there is no room.
-    pub(super) fn knock(&mut self, name: &[u8], swim: &mut Swim, cx: &mut Cx<'_>) {
+    pub(super) fn probe_restarting(&mut self, name: &[u8], swim: &mut Swim, cx: &mut Cx<'_>) {
         let to = self.members.get(name).map(|(identity, _)| identity.socket_addr());
         let end = cx.now + self.settings.knock_timeout;
-        let has_begun = to.is_some_and(|to| swim.knock(to, name.into(), end, cx));
+        let has_begun = to.is_some_and(|to| swim.ping_for_serf(to, name.into(), end, cx));
         self.plan_step(name, if has_begun { Instant::NEVER } else { end });
     }
 
     /// Weighs the result of a knock.
-    pub(super) fn on_knocked(
+    pub(super) fn on_restart_probed(
         &mut self,
         name: &[u8],
         result: &Result<(), ExchangeError>,
@@ -59,7 +59,7 @@ impl Serf {
             Err(ExchangeError::ConnectTimedOut) => Duration::ZERO,
             // A router that knows no way answers at once.
             _ if is_silent => self.settings.knock_timeout,
-            _ => self.knock_pause(),
+            _ => self.restart_probe_interval(),
         };
         self.plan_step(name, cx.now + pause);
     }

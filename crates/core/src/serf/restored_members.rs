@@ -31,7 +31,7 @@ const FIRST_DATE: u64 = 1_577_836_800;
 
 impl Serf {
     /// Takes the members of the snapshot into the table, once, and reports the notes about the snapshot.
-    pub(crate) fn recall(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn restore_members(&mut self, cx: &mut Cx<'_>) {
         let Some(past) = self.past.take() else { return };
         let Restored { alive, failed, away, details, oddities, .. } = *past;
         for note in oddities {
@@ -104,7 +104,7 @@ impl Serf {
     }
 
     /// Handles the news that a member has left. If it is still awaited, it will not be found.
-    pub(super) fn on_told_left(&mut self, name: &[u8], cx: &mut Cx<'_>) {
+    pub(super) fn on_reported_left(&mut self, name: &[u8], cx: &mut Cx<'_>) {
         if self.awaits(name) && self.members.plain(name) == Status::Leaving {
             self.on_gone(name, cx);
         }

@@ -53,9 +53,9 @@ impl Tally {
     }
 
     /// Sends the encoded query to nodes that cannot read the gossip of the members.
-    pub(super) fn tell_newcomers(&self, query: &[u8], cx: &mut Cx<'_>) {
+    pub(super) fn send_to_newcomers(&self, query: &[u8], cx: &mut Cx<'_>) {
         if let Party::Newcomers(newcomers) = &self.party {
-            newcomers.tell(query, cx);
+            newcomers.send_query(query, cx);
         }
     }
 

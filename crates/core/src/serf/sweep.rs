@@ -104,7 +104,7 @@ impl Serf {
         if !self.leaving.is_here() {
             return;
         }
-        let contact = self.sweep.contact.filter(|_| swim.others_live() && !swim.hears_few());
+        let contact = self.sweep.contact.filter(|_| swim.others_live() && !swim.is_in_minority());
         match (result, contact) {
             _ if !self.awaits(name) => {}
             (Ok(()), _) => self.rejoin_first(name, swim, cx),

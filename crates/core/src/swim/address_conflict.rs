@@ -24,7 +24,7 @@ use std::net::SocketAddr;
 
 /// A claim for a name that has a live holder.
 #[derive(Clone, Debug)]
-pub(super) struct Contest {
+pub(super) struct ConflictCheck {
     /// The claimant as it announces itself.
     claim: Entry,
     /// Peer that reported the claim when it was asked for its state.
@@ -35,7 +35,7 @@ pub(super) struct Contest {
 
 impl Swim {
     /// Handles a claim for a taken name: begins a contest, or tells the claimant which incarnation it must exceed.
-    pub(super) fn contest(
+    pub(super) fn on_conflicting_claim(
         &mut self,
         idx: MemberIdx,
         claim: Entry,
@@ -59,7 +59,7 @@ impl Swim {
         if !is_own && !is_tested {
             return self.report_conflict(idx, &claim, asked, cx);
         }
-        self.begin_contest(idx, claim, asked, cx);
+        self.begin_conflict(idx, claim, asked, cx);
     }
 
     /// Asks whether the other claimant of this node's name is at this address. The answer is [`Notice::Conflict`] or
@@ -71,10 +71,10 @@ impl Swim {
             identity: Identity::new(self.name.as_bytes(), addr, at.port(), self.versions, &[]),
             ..self.table.get(me).clone()
         };
-        self.begin_contest(me, claim, None, cx);
+        self.begin_conflict(me, claim, None, cx);
     }
 
-    fn begin_contest(&mut self, idx: MemberIdx, claim: Entry, asked: Option<SocketAddr>, cx: &mut Cx<'_>) {
+    fn begin_conflict(&mut self, idx: MemberIdx, claim: Entry, asked: Option<SocketAddr>, cx: &mut Cx<'_>) {
         let sequence = self.next_sequence();
         self.timers.set(Timer::Contest(idx), cx.now + self.awareness.stretch(self.profile.probe_timeout));
         if claim.identity.name() == self.name.as_bytes() {
@@ -82,7 +82,7 @@ impl Swim {
         } else {
             self.ping_by_name(&self.table.get(idx).identity.clone(), sequence, cx);
         }
-        self.contests.insert(idx, Contest { claim, asked, sequence });
+        self.contests.insert(idx, ConflictCheck { claim, asked, sequence });
     }
 
     /// Pings a node by its name.
@@ -122,31 +122,31 @@ impl Swim {
     pub(super) fn on_own_ping(&mut self, sequence: u32, cx: &mut Cx<'_>) {
         let found = self.contests.iter().find(|(_, contest)| contest.sequence == sequence);
         let Some(idx) = found.map(|(idx, _)| *idx) else { return };
-        let Contest { claim, .. } = self.drop_contest(idx).expect("the contest was just found");
+        let ConflictCheck { claim, .. } = self.drop_conflict(idx).expect("the contest was just found");
         cx.note(Note::OldAddress { at: claim.identity.socket_addr() });
         self.incarnation = self.incarnation.max(claim.incarnation);
         self.quit_address(cx);
     }
 
     /// Handles an ack that belongs to no probe. Returns whether it belongs to a contest.
-    pub(super) fn on_contest_ack(&mut self, sequence: u32, cx: &mut Cx<'_>) -> bool {
+    pub(super) fn on_conflict_ack(&mut self, sequence: u32, cx: &mut Cx<'_>) -> bool {
         let found = self.contests.iter().find(|(_, contest)| contest.sequence == sequence);
         let Some(idx) = found.map(|(idx, _)| *idx) else { return false };
-        let Contest { claim, asked, .. } = self.drop_contest(idx).expect("the contest was just found");
+        let ConflictCheck { claim, asked, .. } = self.drop_conflict(idx).expect("the contest was just found");
         self.report_conflict(idx, &claim, asked, cx);
         true
     }
 
     /// Handles the silence of a holder or claimant, or judges a claim again after the holder is gone.
-    pub(super) fn on_contest_due(&mut self, idx: MemberIdx, cx: &mut Cx<'_>) {
-        let Some(Contest { claim, .. }) = self.contests.get(&idx) else { return };
+    pub(super) fn on_conflict_due(&mut self, idx: MemberIdx, cx: &mut Cx<'_>) {
+        let Some(ConflictCheck { claim, .. }) = self.contests.get(&idx) else { return };
         let identity = claim.identity.clone();
         // The list reset may have forgotten a holder that is gone.
         let holder = self.table.find(identity.name()).filter(|idx| self.table.get(*idx).state.is_live());
         if holder.is_some() && identity.name() != self.name.as_bytes() {
             return self.suspect_holder(idx, cx);
         }
-        let Contest { claim, .. } = self.drop_contest(idx).expect("the contest was just found");
+        let ConflictCheck { claim, .. } = self.drop_conflict(idx).expect("the contest was just found");
         if holder.is_some() {
             return cx.notices.push(Notice::ClaimantSilent { at: identity.socket_addr() });
         }
@@ -173,7 +173,7 @@ impl Swim {
 
     /// Ends the suspicion of a holder that this node has tested in vain. No others need to confirm it, because another
     /// node has the name and answers.
-    pub(super) fn end_contested(&mut self, idx: MemberIdx, cx: &Cx<'_>) {
+    pub(super) fn fail_unreachable_holder(&mut self, idx: MemberIdx, cx: &Cx<'_>) {
         let has_failed = |suspicion: &super::Suspicion| suspicion.check.is_some_and(Check::has_failed);
         if self.contests.contains_key(&idx) && self.suspicions.get(&idx).is_some_and(has_failed) {
             self.timers.set(Timer::Suspicion(idx), cx.now);
@@ -193,7 +193,7 @@ impl Swim {
         self.contests.get(&idx).map(|contest| &contest.claim.identity)
     }
 
-    pub(super) fn drop_contest(&mut self, idx: MemberIdx) -> Option<Contest> {
+    pub(super) fn drop_conflict(&mut self, idx: MemberIdx) -> Option<ConflictCheck> {
         let contest = self.contests.remove(&idx)?;
         self.timers.cancel(Timer::Contest(idx));
         Some(contest)

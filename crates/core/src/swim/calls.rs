@@ -109,12 +109,12 @@ impl Swim {
     }
 
     /// Says something in a call. Has no effect if the call is over.
-    pub(crate) fn say(&mut self, id: StreamId, body: Box<[u8]>, cx: &mut Cx<'_>) {
+    pub(crate) fn send_in_call(&mut self, id: StreamId, body: Box<[u8]>, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.open.get_mut(&id) else { return };
         if call.theirs.is_none() {
             call.waiting.push(body);
         } else {
-            self.send_words(id, &body, cx);
+            self.send_call_message(id, &body, cx);
         }
     }
 
@@ -145,7 +145,7 @@ impl Swim {
         }
         self.read_call(id, cx);
         if self.calls.has(id) {
-            self.send_words(id, &[], cx);
+            self.send_call_message(id, &[], cx);
         }
     }
 
@@ -153,7 +153,7 @@ impl Swim {
     pub(super) fn on_call(&mut self, id: StreamId, event: StreamEvent<'_>, cx: &mut Cx<'_>) {
         match event {
             StreamEvent::Accepted { .. } => {}
-            StreamEvent::Connected => self.send_words(id, &[], cx),
+            StreamEvent::Connected => self.send_call_message(id, &[], cx),
             StreamEvent::Data(bytes) => {
                 let Some(call) = self.calls.open.get_mut(&id) else { return };
                 if call.reader.held() + bytes.len() > limits::CALL_HELD || call.reader.push(bytes).is_err() {
@@ -185,7 +185,7 @@ impl Swim {
             return self.lose_call(id, ExchangeError::TimedOut, cx);
         }
         if cx.now.since(call.said_at) >= CALL_SIGN {
-            self.send_words(id, &[], cx);
+            self.send_call_message(id, &[], cx);
         } else {
             self.watch_call(id);
         }
@@ -199,7 +199,7 @@ impl Swim {
         }
     }
 
-    fn send_words(&mut self, id: StreamId, body: &[u8], cx: &mut Cx<'_>) {
+    fn send_call_message(&mut self, id: StreamId, body: &[u8], cx: &mut Cx<'_>) {
         let Some(call) = self.calls.open.get_mut(&id) else { return };
         call.sent += 1;
         call.said_at = cx.now;
@@ -241,7 +241,7 @@ impl Swim {
             }
             call.reader = reader.next_from(side);
             for body in std::mem::take(&mut call.waiting) {
-                self.send_words(id, &body, cx);
+                self.send_call_message(id, &body, cx);
             }
             self.watch_call(id);
         }

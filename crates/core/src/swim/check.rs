@@ -249,7 +249,7 @@ impl Swim {
         let me = self.name.clone();
         self.suspect(&Accusation { incarnation, node: identity.name(), from: &me }, cx);
         self.await_end(idx, cx);
-        self.end_contested(idx, cx);
+        self.fail_unreachable_holder(idx, cx);
     }
 
     /// Sets the timer of a suspicion whose end may have changed.

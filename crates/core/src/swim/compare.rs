@@ -110,7 +110,7 @@ impl Swim {
     }
 
     /// Handles a doubt, after new messages have had time to arrive.
-    pub(super) fn on_doubt_due(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn on_mismatch_due(&mut self, cx: &mut Cx<'_>) {
         let Some(Mismatch { with, view }) = self.agreement.doubt.take() else { return };
         let Agreement { next, pause, .. } = &mut self.agreement;
         // Something has arrived since, and the next probe shows whether it was the missing message. But where messages

@@ -9,7 +9,7 @@
 use super::merge::Origin;
 use super::verify::verify;
 use super::{Extent, Notice, Swim, Timer};
-use crate::broadcast::Letter;
+use crate::broadcast::Envelope;
 use crate::crypto::Key;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
@@ -82,7 +82,7 @@ pub(super) enum Role {
     Peek(Purpose),
     /// This node sends a message for the layer above.
     Letter(Box<[u8]>),
-    /// This node pings the peer: for a probe or a test, or as a [knock](Swim::knock) of the layer above.
+    /// This node pings the peer: for a probe or a test, or as a [knock](Swim::ping_for_serf) of the layer above.
     Ping { node: Text, sequence: u32, is_knock: bool },
     /// This node pings the address that it remembers for a node. The ping has no names, because a stranger may be there.
     Sweep { node: Text, sequence: u32 },
@@ -243,7 +243,13 @@ impl Swim {
     }
 
     /// Pings a node over TCP for the layer above, which gets [`Notice::Knocked`] by `end`. Returns whether there was room.
-    pub(crate) fn knock(&mut self, to: SocketAddr, node: Text, end: Instant, cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn ping_for_serf(
+        &mut self,
+        to: SocketAddr,
+        node: Text,
+        end: Instant,
+        cx: &mut Cx<'_>,
+    ) -> bool {
         let has_room = self.streams.has_room();
         if has_room {
             let sequence = self.next_sequence();
@@ -261,9 +267,9 @@ impl Swim {
     }
 
     /// Sends messages that fit into no datagram, as far as streams may be opened.
-    pub(super) fn send_letters(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn send_envelopes(&mut self, cx: &mut Cx<'_>) {
         while self.streams.has_room() {
-            let Some(Letter { to, body }) = cx.broadcasts.next_letter() else { return };
+            let Some(Envelope { to, body }) = cx.broadcasts.next_envelope() else { return };
             self.dial(to, Role::Letter(body), cx.now + self.profile.tcp_timeout, cx);
         }
     }

@@ -80,7 +80,7 @@ pub(super) struct FirstTargets {
 
 impl Swim {
     /// Sends new messages, and those that clients wait for, as far as the pace allows.
-    pub(super) fn on_news(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn forward_new(&mut self, cx: &mut Cx<'_>) {
         if cx.broadcasts.is_empty() {
             return;
         }
@@ -90,12 +90,12 @@ impl Swim {
             // earlier.
             cx.broadcasts.age_events();
         }
-        if cx.broadcasts.has_serf_news() {
+        if cx.broadcasts.has_unsent_serf() {
             self.pace.held = self.pace.held.min(cx.now);
         }
         while cx.broadcasts.holds_news && cx.broadcasts.is_urgent() && self.pace.next(cx.now) <= cx.now {
-            if cx.broadcasts.has_news() {
-                self.tell_news(cx);
+            if cx.broadcasts.has_unsent() {
+                self.forward_packet(cx);
             } else {
                 self.gossip(cx);
             }
@@ -123,9 +123,9 @@ impl Swim {
         }
     }
 
-    /// Time at which [`on_news`](Swim::on_news) must be called if there is something urgent.
-    pub(super) fn news_due(&self, now: Instant, broadcasts: &Broadcasts) -> Option<Instant> {
-        let pace = if broadcasts.has_serf_news() { Pace { held: now, ..self.pace } } else { self.pace };
+    /// Time at which [`forward_new`](Swim::forward_new) must be called if there is something urgent.
+    pub(super) fn forward_deadline(&self, now: Instant, broadcasts: &Broadcasts) -> Option<Instant> {
+        let pace = if broadcasts.has_unsent_serf() { Pace { held: now, ..self.pace } } else { self.pace };
         self.is_prompt().then(|| pace.next(now))
     }
 
@@ -136,27 +136,27 @@ impl Swim {
     }
 
     /// Sends as many new messages as fit into one packet.
-    fn tell_news(&mut self, cx: &mut Cx<'_>) {
+    fn forward_packet(&mut self, cx: &mut Cx<'_>) {
         if self.listeners.as_of != Some(self.table.changes()) {
             self.listeners = self.choose_listeners(cx);
         }
         let FirstTargets { all, tellers, dialect, .. } = &self.listeners;
         cx.broadcasts.expect(*tellers);
-        cx.broadcasts.take_news(packet_room(self.udp_buffer_size, cx.codec), *dialect);
+        cx.broadcasts.take_unsent(packet_room(self.udp_buffer_size, cx.codec), *dialect);
         // Nodes that understand the same get the same packet, which is sealed and encrypted once.
         let mut sealed = None;
         let can_be_brief = cx.broadcasts.can_be_brief();
         for Listener { peer, crc, is_spare } in all {
             let brief = can_be_brief && *is_spare;
             let kind = (peer.dialect, *crc, brief);
-            cx.count_news(peer.dialect);
+            cx.count_forwarded(peer.dialect);
             if sealed == Some(kind) {
                 let length = cx.out.send_again(peer.addr);
                 cx.count(Metric::UdpSent, length as f64);
                 continue;
             }
             cx.out.batch.speak(peer.dialect);
-            cx.broadcasts.say(&mut cx.out.batch, brief);
+            cx.broadcasts.add_taken(&mut cx.out.batch, brief);
             sealed = (flush(peer.addr, *crc, cx) > 0).then_some(kind);
         }
         cx.broadcasts.put_back(all.len() as u32);
@@ -165,7 +165,7 @@ impl Swim {
 
     fn choose_listeners(&mut self, cx: &mut Cx<'_>) -> FirstTargets {
         let degree = self.profile.gossip_nodes.max(2);
-        let tellers = self.table.first_told(&self.name, degree, cx.rng, &mut self.chosen) as u32;
+        let tellers = self.table.first_targets(&self.name, degree, cx.rng, &mut self.chosen) as u32;
         let spare = self.table.spare(&self.name, degree).filter(|_| self.table.is_prompt());
         let mut all = std::mem::take(&mut self.listeners.all);
         all.clear();

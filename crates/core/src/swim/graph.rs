@@ -66,7 +66,7 @@ impl Graph {
 
     /// Puts the nodes that this node, called `me`, tells first into `told`: `degree` nodes of the graph, and up to as
     /// many others. Returns the number of nodes of the graph that tell this one.
-    pub(super) fn first_told(
+    pub(super) fn first_targets(
         &self,
         slots: &[Option<Entry>],
         me: &[u8],
@@ -182,7 +182,7 @@ mod tests {
             .collect();
         let (mut rng, mut told) = (Rng::new([6; 32]), Vec::new());
         let tells = |name: &String| {
-            let tellers = table.first_told(name.as_bytes(), degree, &mut rng, &mut told);
+            let tellers = table.first_targets(name.as_bytes(), degree, &mut rng, &mut told);
             let name_of = |idx: &MemberIdx| table.get(*idx).identity.name().to_vec();
             let told = told.iter().map(|idx| String::from_utf8(name_of(idx)).unwrap()).collect();
             (name.clone(), told, tellers)
@@ -267,7 +267,7 @@ mod tests {
         let idx = table.find(b"p2").unwrap();
         table.set(idx, node("p2", Versions::native(5), State::Left));
         let mut told = Vec::new();
-        table.first_told(b"p2", 3, &mut Rng::new([1; 32]), &mut told);
+        table.first_targets(b"p2", 3, &mut Rng::new([1; 32]), &mut told);
         assert!(told.len() == 3 && !told.contains(&idx));
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! The invariant: a node has a suspicion and a suspicion timer exactly while it is suspect.
 
-use super::rules::{Claim, Known, State, Subject, Verdict, judge, refutation};
+use super::rules::{Claim, Known, State, Subject, Verdict, evaluate, refutation};
 use super::suspicion::{Pace, Suspicion};
 use super::table::{Entry, MemberIdx};
 use super::verify::admit;
@@ -65,7 +65,7 @@ impl Swim {
             }),
             own: matches!(origin, Origin::Own(_)),
         };
-        match judge(known.map(|entry| self.known(entry, cx.now)), claim, self.subject(alive.node)) {
+        match evaluate(known.map(|entry| self.known(entry, cx.now)), claim, self.subject(alive.node)) {
             Verdict::Accept(_) => {
                 let alive = Alive { port, ..alive.clone() };
                 self.accept_alive(idx, &alive, (addr, versions), origin, cx);
@@ -82,7 +82,7 @@ impl Swim {
                     state: State::Alive,
                 };
                 let asked = if let Origin::Asked(peer) = origin { Some(peer) } else { None };
-                self.contest(idx, claim, asked, cx);
+                self.on_conflicting_claim(idx, claim, asked, cx);
             }
             Verdict::Ignore => self.remind(idx, None, cx),
             Verdict::Confirm | Verdict::Raise => {}
@@ -93,7 +93,7 @@ impl Swim {
     pub(super) fn suspect(&mut self, claim: &Accusation<'_>, cx: &mut Cx<'_>) {
         let Some(idx) = self.table.find(claim.node) else { return };
         let judged = Claim::Suspect { incarnation: claim.incarnation };
-        match judge(Some(self.known(self.table.get(idx), cx.now)), judged, self.subject(claim.node)) {
+        match evaluate(Some(self.known(self.table.get(idx), cx.now)), judged, self.subject(claim.node)) {
             Verdict::Accept(_) => {
                 let pace = Pace {
                     mult: self.profile.suspicion_mult,
@@ -128,7 +128,7 @@ impl Swim {
     pub(super) fn dead(&mut self, claim: &Accusation<'_>, token: Option<Token>, cx: &mut Cx<'_>) {
         let Some(idx) = self.table.find(claim.node) else { return };
         let judged = Claim::Dead { incarnation: claim.incarnation, left: claim.node == claim.from };
-        match judge(Some(self.known(self.table.get(idx), cx.now)), judged, self.subject(claim.node)) {
+        match evaluate(Some(self.known(self.table.get(idx), cx.now)), judged, self.subject(claim.node)) {
             Verdict::Accept(state) => {
                 self.drop_suspicion(idx);
                 self.table.set_state(idx, state, claim.incarnation, cx.now);
@@ -152,7 +152,7 @@ impl Swim {
     pub(super) fn merge(&mut self, nodes: &[PushNode<'_>], origin: Origin, cx: &mut Cx<'_>) {
         let me = self.name.clone();
         for node in nodes {
-            if self.says_the_same(node) {
+            if self.is_unchanged(node) {
                 continue;
             }
             let &PushNode { incarnation, name, addr, port, meta, vsn, .. } = node;
@@ -181,7 +181,7 @@ impl Swim {
     /// Whether a peer's entry says nothing new: the node is there, unchanged, at the known incarnation or an earlier
     /// one. Among thousands of nodes that know each other, nearly all entries of a state are like this, and have no
     /// effect.
-    fn says_the_same(&self, node: &PushNode<'_>) -> bool {
+    fn is_unchanged(&self, node: &PushNode<'_>) -> bool {
         let Some(idx) = self.table.find(node.name) else { return false };
         let Entry { identity, incarnation, state, .. } = self.table.get(idx);
         node.state == State::Alive as i64
@@ -242,7 +242,7 @@ impl Swim {
             let idx = self.table.insert(claimed, cx.rng);
             self.watch(cx.now);
             self.reminded.remove(&idx);
-            self.drop_contest(idx);
+            self.drop_conflict(idx);
             cx.broadcasts.nodes = self.table.len();
             cx.count(Metric::MsgAlive, 1.0);
             self.gossip_about(idx, &Message::Alive(alive.clone()), token, cx);
@@ -252,7 +252,7 @@ impl Swim {
         self.drop_suspicion(idx);
         self.reminded.remove(&idx);
         if !matches!(origin, Origin::Own(_)) {
-            self.drop_contest(idx);
+            self.drop_conflict(idx);
         }
         let known = self.table.get(idx);
         if known.state == State::Suspect {
@@ -362,7 +362,7 @@ impl Swim {
         token: Option<Token>,
         cx: &mut Cx<'_>,
     ) {
-        self.spoken.say(message);
+        self.spoken.set(message);
         let length = self.spoken.len();
         if length + COMPOUND_ENTRY > packet_room(self.udp_buffer_size, cx.codec) {
             return cx.note(Note::TooLongToGossip { queue: "Membership", length });

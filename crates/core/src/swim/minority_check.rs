@@ -23,7 +23,7 @@ const BELIEF: u32 = 30;
 
 /// A member that is asked.
 #[derive(Clone, Debug)]
-struct Called {
+struct Pinged {
     identity: Identity,
     sequence: u32,
     answers: bool,
@@ -31,14 +31,14 @@ struct Called {
 
 /// Questions to other members whether they are there.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RollCall {
-    called: Vec<Called>,
+pub(super) struct MinorityCheck {
+    called: Vec<Pinged>,
     pings: u32,
     /// Time since which less than half have answered.
     few_since: Option<Instant>,
 }
 
-impl RollCall {
+impl MinorityCheck {
     /// Whether the last complete round found a minority.
     pub(super) fn found_few(&self) -> bool {
         self.few_since.is_some()
@@ -59,7 +59,7 @@ impl RollCall {
 
 impl Swim {
     /// Whether less than half of the other members have answered when this node asked them.
-    pub(crate) fn hears_few(&self) -> bool {
+    pub(crate) fn is_in_minority(&self) -> bool {
         self.roll_call.found_few()
     }
 
@@ -77,18 +77,18 @@ impl Swim {
         }
         let called: Vec<Identity> =
             self.chosen.iter().map(|idx| self.table.get(*idx).identity.clone()).collect();
-        let called = called.into_iter().map(|identity| Called {
+        let called = called.into_iter().map(|identity| Pinged {
             identity,
             sequence: self.next_sequence(),
             answers: false,
         });
-        self.roll_call = RollCall { called: called.collect(), ..RollCall::default() };
+        self.roll_call = MinorityCheck { called: called.collect(), ..MinorityCheck::default() };
         self.on_roll_call_due(cx);
     }
 
     /// Pings the members that have not answered, or counts those that have.
     pub(super) fn on_roll_call_due(&mut self, cx: &mut Cx<'_>) {
-        let Swim { roll_call: RollCall { called, pings, few_since }, profile, .. } = self;
+        let Swim { roll_call: MinorityCheck { called, pings, few_since }, profile, .. } = self;
         let silent: Vec<(Identity, u32)> = called
             .iter()
             .filter(|called| !called.answers)
@@ -106,7 +106,7 @@ impl Swim {
         let since = *few_since.get_or_insert(cx.now);
         let belief: Duration = profile.probe_interval.saturating_mul(BELIEF);
         if !is_minority || cx.now.since(since) >= belief {
-            self.roll_call = RollCall::default();
+            self.roll_call = MinorityCheck::default();
             return;
         }
         for called in called {
@@ -118,7 +118,7 @@ impl Swim {
 
     /// Ends the questions without a result, because this node did not run and has missed answers.
     pub(super) fn drop_roll_call(&mut self) {
-        self.roll_call = RollCall::default();
+        self.roll_call = MinorityCheck::default();
         self.timers.cancel(Timer::RollCall);
     }
 }

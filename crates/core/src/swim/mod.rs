@@ -37,7 +37,7 @@ pub use self::rules::State;
 pub(crate) use self::table::{Entry, MemberIdx, Table};
 pub(crate) use self::verify::admit;
 
-use self::address_conflict::Contest;
+use self::address_conflict::ConflictCheck;
 use self::awareness::Awareness;
 use self::calls::Calls;
 use self::check::Check;
@@ -46,14 +46,14 @@ use self::exchange::Streams;
 use self::forwarding::{FirstTargets, Pace};
 use self::gossip::GossipTimer;
 use self::merge::Origin;
-use self::minority_check::RollCall;
+use self::minority_check::MinorityCheck;
 use self::other_keys::Strangers;
 use self::probe::Probe;
 use self::relay::Relay;
 use self::rounds::Rounds;
 use self::suspicion::Suspicion;
 use self::table::Deck;
-use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Spoken, Token};
+use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Encoded, Token};
 use crate::config::{Config, Profile};
 use crate::crypto::Key;
 use crate::cx::Cx;
@@ -216,13 +216,13 @@ pub(crate) struct Swim {
     /// Suspicions by suspect. Every suspect has one, and no other node has.
     suspicions: BTreeMap<MemberIdx, Suspicion>,
     /// Claims for the names of live nodes, by the holder of the name.
-    contests: BTreeMap<MemberIdx, Contest>,
+    contests: BTreeMap<MemberIdx, ConflictCheck>,
     /// Times at which nodes that are gone were last told that they count as gone.
     reminded: BTreeMap<MemberIdx, Instant>,
     /// Order in which nodes get gossip.
     deck: Deck,
     awareness: Awareness,
-    roll_call: RollCall,
+    roll_call: MinorityCheck,
     /// Time at which a host last refused a datagram, which proves that the network works.
     pub(crate) last_refusal: Option<Instant>,
     /// Running probes for other nodes. The list is short, or at least bounded, and keeps its memory.
@@ -231,7 +231,7 @@ pub(crate) struct Swim {
     calls: Calls,
     strangers: Strangers,
     /// Memory for encoding one message.
-    spoken: Spoken,
+    spoken: Encoded,
     /// Memory for encoding a payload.
     scratch: Vec<u8>,
     /// Memory for the result of a random choice.
@@ -273,14 +273,14 @@ impl Swim {
             rounds: Rounds::new(config.profile.probe_interval, Instant::ORIGIN),
             probe: None,
             probe_missed: false,
-            roll_call: RollCall::default(),
+            roll_call: MinorityCheck::default(),
             last_refusal: None,
             relays: Vec::new(),
             streams: Streams::default(),
             calls: Calls::default(),
             strangers: Strangers::default(),
             agreement: Agreement::default(),
-            spoken: Spoken::default(),
+            spoken: Encoded::default(),
             scratch: Vec::new(),
             chosen: Vec::new(),
         }
@@ -337,18 +337,18 @@ impl Swim {
                 Timer::ProbeTimeout => self.on_probe_timeout(cx),
                 Timer::ProbeEnd => self.on_probe_end(cx),
                 Timer::PushPull => self.on_push_pull_due(cx),
-                Timer::Mismatch => self.on_doubt_due(cx),
+                Timer::Mismatch => self.on_mismatch_due(cx),
                 Timer::Suspicion(idx) => self.on_suspicion_due(idx, cx),
                 Timer::Relay(sequence) => self.on_relay_due(sequence, cx),
                 Timer::Stream(id) => self.on_stream_due(id, cx),
                 Timer::Check(idx) => self.on_check_due(idx, cx),
-                Timer::Contest(idx) => self.on_contest_due(idx, cx),
+                Timer::Contest(idx) => self.on_conflict_due(idx, cx),
                 Timer::Return => self.on_return_due(cx),
                 Timer::RollCall => self.on_roll_call_due(cx),
             }
         }
-        self.send_letters(cx);
-        self.on_news(cx);
+        self.send_envelopes(cx);
+        self.forward_new(cx);
         self.on_gossip_tick(cx);
     }
 
@@ -378,7 +378,7 @@ impl Swim {
     /// node to gossip with, is not woken for gossip.
     pub(crate) fn deadline(&self, now: Instant, broadcasts: &Broadcasts) -> Option<Instant> {
         let timer = self.timers.next();
-        if broadcasts.has_letters() && self.streams.has_room() {
+        if broadcasts.has_envelopes() && self.streams.has_room() {
             return Some(now);
         }
         // Most of the time there is nothing to gossip.
@@ -386,7 +386,7 @@ impl Swim {
             return timer;
         }
         let gossip = self.metronome.due().unwrap_or(now);
-        let news = if broadcasts.is_urgent() { self.news_due(now, broadcasts) } else { None };
+        let news = if broadcasts.is_urgent() { self.forward_deadline(now, broadcasts) } else { None };
         earlier(timer, earlier(Some(gossip), news))
     }
 

@@ -192,7 +192,7 @@ impl Swim {
         let Some(probe) = self.probe.take_if(|probe| probe.sequence == ack.seq) else {
             if !self.on_check_ack(ack.seq)
                 && !self.roll_call.hear(ack.seq)
-                && !self.on_contest_ack(ack.seq, cx)
+                && !self.on_conflict_ack(ack.seq, cx)
             {
                 self.on_relayed_ack(from.addr, ack.seq, cx);
             }
@@ -275,13 +275,13 @@ impl Swim {
         }
         let ack = Ack { seq: ping.seq, payload: locates.then_some(&self.scratch[..]), view: cx.view };
         self.send(answer_to(from, &ping.source), &Message::Ack(ack), cx);
-        self.tell_of_suspects(from, cx);
+        self.send_suspicions(from, cx);
         self.probe_while_awake(cx);
     }
 
     /// Tells a prober at an unknown address who is suspected. It may be one of them, behind a router that lets only answers
     /// in, and has no other way to hear that it must refute.
-    fn tell_of_suspects(&self, prober: Peer, cx: &mut Cx<'_>) {
+    fn send_suspicions(&self, prober: Peer, cx: &mut Cx<'_>) {
         if self.suspicions.is_empty()
             || !self.checks_suspects()
             || self.table.iter().any(|(_, entry)| entry.identity.socket_addr() == prober.addr)
@@ -339,7 +339,7 @@ impl Swim {
         let mut source = self.source(to.dialect);
         if to.dialect == Dialect::Native {
             // Without an address, the port says in which round this node is.
-            source.port = self.rounds.told(cx.now);
+            source.port = self.rounds.announced(cx.now);
         }
         let ping = Ping { seq: sequence, node, source, view: cx.view };
         self.send(to, &Message::Ping(ping), cx);

@@ -30,7 +30,7 @@ impl Rounds {
     }
 
     /// The count for other members; 0 before there is one.
-    pub(super) fn told(&self, now: Instant) -> u16 {
+    pub(super) fn announced(&self, now: Instant) -> u16 {
         if self.shy_until.is_some_and(|end| now < end) { 0 } else { self.at(now) }
     }
 
@@ -93,11 +93,11 @@ mod tests {
         let second = Duration::from_secs(1);
         let at = |tenths: u64| Instant::from_nanos(tenths * 100_000_000);
         let (mut one, mut other) = (Rounds::new(second, at(0)), Rounds::new(second, at(0)));
-        assert_eq!([one.told(at(159)), one.told(at(160))], [0, 17]);
+        assert_eq!([one.announced(at(159)), one.announced(at(160))], [0, 17]);
         one.hear(60_000, at(5));
         assert_eq!(one.at(at(5)), 60_000, "a new member follows any");
         one.hear(59_999, at(5));
-        assert_eq!(one.told(at(5)), 60_000, "that is the past");
+        assert_eq!(one.announced(at(5)), 60_000, "that is the past");
         one.hear(100, at(5));
         assert_eq!([4, 5, 14, 15].map(|tenths| one.at(at(tenths))), [99, 100, 100, 101]);
         other.hear(one.at(at(12)), at(12));

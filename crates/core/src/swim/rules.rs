@@ -93,10 +93,10 @@ pub(super) enum Verdict {
 }
 
 /// Judges a claim. Total and pure.
-pub(super) fn judge(known: Option<Known>, claim: Claim, subject: Subject) -> Verdict {
+pub(super) fn evaluate(known: Option<Known>, claim: Claim, subject: Subject) -> Verdict {
     match claim {
         Claim::Alive { incarnation, address_differs, attributes_differ, own } => {
-            judge_alive(known, (incarnation, address_differs, attributes_differ, own), subject)
+            evaluate_alive(known, (incarnation, address_differs, attributes_differ, own), subject)
         }
         Claim::Suspect { incarnation } => {
             let Some(known) = known.filter(|known| incarnation >= known.incarnation) else {
@@ -132,7 +132,7 @@ fn accused_again(known: Known, incarnation: u32, subject: Subject) -> Verdict {
     }
 }
 
-fn judge_alive(
+fn evaluate_alive(
     known: Option<Known>,
     (incarnation, address_differs, attributes_differ, own): (u32, bool, bool, bool),
     subject: Subject,
@@ -285,7 +285,7 @@ mod tests {
             (known(Left, 3), left(4), Raise),
         ];
         for (known, claim, verdict) in rows {
-            assert_eq!(judge(known, claim, Other), verdict, "{known:?} {claim:?}");
+            assert_eq!(evaluate(known, claim, Other), verdict, "{known:?} {claim:?}");
         }
     }
 
@@ -318,7 +318,7 @@ mod tests {
             (known(Left, 3), dead(9), ME_LEAVING, Ignore),
         ];
         for (known, claim, subject, verdict) in rows {
-            assert_eq!(judge(known, claim, subject), verdict, "{known:?} {claim:?} {subject:?}");
+            assert_eq!(evaluate(known, claim, subject), verdict, "{known:?} {claim:?} {subject:?}");
         }
     }
 
@@ -327,21 +327,21 @@ mod tests {
     fn the_worked_cases() {
         // A node restarts while others know it as alive at 5. They ignore its new life, and a push/pull makes it
         // refute.
-        assert_eq!(judge(known(Alive, 5), alive(1), Other), Ignore);
-        assert_eq!(judge(known(Alive, 1), alive(5), ME), Refute);
+        assert_eq!(evaluate(known(Alive, 5), alive(1), Other), Ignore);
+        assert_eq!(evaluate(known(Alive, 1), alive(5), ME), Refute);
         assert_eq!(refutation(1, 5), Some(6));
-        assert_eq!(judge(known(Alive, 5), alive(6), Other), Accept(Alive));
+        assert_eq!(evaluate(known(Alive, 5), alive(6), Other), Accept(Alive));
         // The node restarts after it was declared dead at 5. Others tell it that it is suspect.
-        assert_eq!(judge(known(Alive, 1), suspect(5), ME), Refute);
-        assert_eq!(judge(known(Dead, 5), alive(6), Other), Accept(Alive));
+        assert_eq!(evaluate(known(Alive, 1), suspect(5), ME), Refute);
+        assert_eq!(evaluate(known(Dead, 5), alive(6), Other), Accept(Alive));
         // The node restarts after it left at 5. Others tell it that it has left.
-        assert_eq!(judge(known(Alive, 1), left(5), ME), Refute);
-        assert_eq!(judge(known(Left, 5), alive(6), Other), Accept(Alive));
+        assert_eq!(evaluate(known(Alive, 1), left(5), ME), Refute);
+        assert_eq!(evaluate(known(Left, 5), alive(6), Other), Accept(Alive));
         // Two addresses claim one name.
-        assert_eq!(judge(known(Alive, 1), moved(1), Other), Conflict);
+        assert_eq!(evaluate(known(Alive, 1), moved(1), Other), Conflict);
         // A suspect and an alive message race.
-        assert_eq!(judge(known(Suspect, 5), alive(5), Other), Ignore);
-        assert_eq!(judge(known(Alive, 5), suspect(5), Other), Accept(Suspect));
+        assert_eq!(evaluate(known(Suspect, 5), alive(5), Other), Ignore);
+        assert_eq!(evaluate(known(Alive, 5), suspect(5), Other), Accept(Suspect));
         assert_eq!(refutation(5, 5), Some(6));
     }
 
@@ -376,7 +376,7 @@ mod tests {
 
     /// The table's knowledge after a claim.
     fn after(known: Option<Known>, claim: Claim) -> Option<Known> {
-        match judge(known, claim, Other) {
+        match evaluate(known, claim, Other) {
             Accept(state) => Some(Known { state, incarnation: incarnation_of(claim), is_old: false }),
             Raise | Confirm => known.map(|known| Known { incarnation: incarnation_of(claim), ..known }),
             Ignore | Conflict | Refute => known,
@@ -391,7 +391,7 @@ mod tests {
             let once = after(known(state, incarnation), claim);
             // The address that was accepted is the known one from then on.
             let again = match claim {
-                Claim::Alive { incarnation, .. } if judge(known(state, incarnation), claim, Other) != Conflict => {
+                Claim::Alive { incarnation, .. } if evaluate(known(state, incarnation), claim, Other) != Conflict => {
                     alive(incarnation)
                 }
                 other => other,
@@ -458,7 +458,7 @@ mod tests {
         fn oneself_is_never_held_for_gone_nor_loses_a_refutation(
             own_incarnation in 1u32..6, claim in any_claim(),
         ) {
-            match judge(known(Alive, own_incarnation), claim, ME) {
+            match evaluate(known(Alive, own_incarnation), claim, ME) {
                 Refute => prop_assert!(refutation(own_incarnation, incarnation_of(claim)) > Some(incarnation_of(claim).max(own_incarnation))),
                 verdict => prop_assert!(matches!(verdict, Ignore | Conflict)),
             }

@@ -230,7 +230,7 @@ impl Table {
 
     /// Puts the nodes to which this node, called `me`, sends new messages first into `told`; see
     /// [`graph`](super::graph). Returns the number of nodes that send new messages to this one first.
-    pub(super) fn first_told(
+    pub(super) fn first_targets(
         &mut self,
         me: &[u8],
         degree: usize,
@@ -238,7 +238,7 @@ impl Table {
         told: &mut Vec<MemberIdx>,
     ) -> usize {
         let (graph, slots) = self.graph();
-        graph.first_told(slots, me, degree, rng, told)
+        graph.first_targets(slots, me, degree, rng, told)
     }
 
     /// The node that the one called `me` tells on a spare way of the graph.

@@ -87,7 +87,7 @@ pub fn decode_absentees(rest: &[u8]) -> Absentees<'_> {
 
 /// What the sender of a state knows about members that are not among its live nodes (native.md 10).
 #[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
-pub(crate) struct Testimony<'a> {
+pub(crate) struct FailureReport<'a> {
     /// Names of the members that have failed.
     #[serde(borrow)]
     pub(crate) failed: Vec<&'a [u8]>,
@@ -97,8 +97,8 @@ pub(crate) struct Testimony<'a> {
 }
 
 /// Appends everything that follows a state. Release 0.3 reads the absent members and ignores the rest.
-pub(crate) fn encode_trailer(absentees: &Absentees<'_>, testimony: &Testimony<'_>, out: &mut Vec<u8>) {
-    if *testimony == Testimony::default() {
+pub(crate) fn encode_trailer(absentees: &Absentees<'_>, testimony: &FailureReport<'_>, out: &mut Vec<u8>) {
+    if *testimony == FailureReport::default() {
         return encode_absentees(absentees, out);
     }
     out.push(VERSION);
@@ -106,7 +106,7 @@ pub(crate) fn encode_trailer(absentees: &Absentees<'_>, testimony: &Testimony<'_
 }
 
 /// Decodes the bytes behind a state. A part that is missing or malformed is empty.
-pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, Testimony<'_>) {
+pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, FailureReport<'_>) {
     let first = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::take_from_bytes(body).ok());
     let (absentees, rest) = first.unwrap_or_default();
     (absentees, postcard::from_bytes(rest).unwrap_or_default())
@@ -315,14 +315,14 @@ mod tests {
 
     #[test]
     fn a_testimony_follows_the_list_that_earlier_releases_read() {
-        let testimony = Testimony { failed: vec![b"a"], restarting: Vec::new() };
+        let testimony = FailureReport { failed: vec![b"a"], restarting: Vec::new() };
         let mut bytes = Vec::new();
         encode_trailer(&Absentees::default(), &testimony, &mut bytes);
         assert_eq!(bytes, [VERSION, 0, 1, 1, b'a', 0]);
         assert_eq!(postcard::from_bytes(&bytes[1..]), Ok(Absentees::default()));
         assert_eq!(decode_trailer(&bytes).1, testimony);
         for cut in 0..bytes.len() {
-            assert_eq!(decode_trailer(&bytes[..cut]).1, Testimony::default(), "{cut}");
+            assert_eq!(decode_trailer(&bytes[..cut]).1, FailureReport::default(), "{cut}");
         }
     }
 }

@@ -1,10 +1,10 @@
-//! The last events, for clients that were away for a moment and go on where they stopped.
+//! The most recent events, so that a client that reconnects can resume its stream.
 //!
-//! An identifier is `LIFE-NUMBER`. The numbers go on over a restart: an agent that ends writes its journal beside the
-//! snapshot, and the next one takes the file away, so that a crash leaves none that lacks events. `LIFE` names the node
-//! and the start of its agent, so an identifier is never used twice.
+//! An event ID is `RUN-NUMBER`. The numbers continue over a restart: an agent that exits writes this log beside the
+//! snapshot, and the next one removes the file, so a crash never leaves one that lacks events. `RUN` names the node and the
+//! start of its agent, so no ID is used twice.
 //!
-//! Invariant: the journal is bounded in records and in bytes, and a client that may have missed an event is told so.
+//! Invariant: the log is bounded in records and in bytes, and a client that may have missed an event is notified.
 
 use super::records::line;
 use crate::cx::Cx;

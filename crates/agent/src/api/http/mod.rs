@@ -1,6 +1,6 @@
-//! HTTP for people and programs: members, events, queries, metrics, and a page to look at.
+//! HTTP for people and programs: members, events, queries, metrics, and the web UI.
 //!
-//! This file holds all connections and passes each event to the right one. [`routes`] says what a path answers, and
+//! This file holds all connections and passes each event to the right one. [`routes`] says what a path returns, and
 //! [`access`] who may ask. Bytes come in and bytes go out, as on the RPC port. Invariant: a client costs only its own
 //! connection, and a bounded amount.
 

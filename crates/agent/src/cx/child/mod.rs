@@ -1,4 +1,4 @@
-//! A command of the operator's configuration for which a part of the agent waits. Unlike a handler it gets no event.
+//! A configured command that a feature runs with a timeout, such as a check. Unlike a handler it gets no event.
 
 pub(crate) mod output;
 pub(crate) mod timeout;

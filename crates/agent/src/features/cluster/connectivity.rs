@@ -1,16 +1,15 @@
-//! Whether this agent sees its cluster, so that what it knows of the members can be trusted.
+//! Whether this agent is connected to its cluster, and so whether its member list can be trusted.
 //!
-//! An agent that has not yet found the members that it is to join knows only itself, and one that is cut off takes all
-//! others for failed. In both cases a file or a name made of its members would be wrong. One that was restarted
-//! knows the members of before, and uses them for files and names as soon as any member has answered. An agent that is cut off hears
-//! nothing before the first member counts as failed, because a suspicion lasts longer than [`SILENT_PROBES`] probes. If
-//! there was only one other member, its failure looks the same, and is believed. An agent whose packets are all refused
-//! by its own host hears the others, and takes them for failed because they cannot hear it. An agent on the smaller side of
-//! a split network hears some others; its node asks all of them as soon as one is silent.
+//! An agent that has not joined yet knows only itself, and a partitioned one marks all others as failed. Files and DNS
+//! answers made from such a list would be wrong. A restarted agent uses the members from its snapshot as soon as any member
+//! has answered.
 //!
-//! The log and the handlers are told when the agent is cut off, and when it knows its cluster again.
+//! A partition shows as silence before the first member is marked as failed, because a suspicion lasts longer than
+//! [`SILENT_PROBES`] probes. With only one other member, its failure looks the same, and is believed. An agent whose host
+//! refuses all outgoing packets hears the others, yet marks them as failed because they cannot hear it. An agent on the
+//! minority side of a partition hears some members; its node pings all of them as soon as one is unreachable.
 //!
-//! Invariant: while this agent hears two or more others, it is not cut off.
+//! Invariant: an agent that hears two or more others is not fully partitioned.
 
 use crate::config::Config;
 use crate::cx::Cx;

@@ -107,7 +107,7 @@ impl Joins {
             join.targets.push(Attempt { text: text.clone(), found });
         }
         self.running.insert(number, join);
-        self.go_on(number, cx);
+        self.advance(number, cx);
     }
 
     /// Whether another join may start. The agent's own joins always may, because they run one at a time.
@@ -126,11 +126,11 @@ impl Joins {
         let Some(join) = self.running.get_mut(&number) else { return };
         join.targets[index].found = result.map(<[SocketAddr]>::to_vec).map_err(str::to_owned);
         join.lookups -= 1;
-        self.go_on(number, cx);
+        self.advance(number, cx);
     }
 
     /// Starts as many lookups as may run at once, or contacts all addresses when no lookup is left.
-    fn go_on(&mut self, number: u64, cx: &mut Cx<'_>) {
+    fn advance(&mut self, number: u64, cx: &mut Cx<'_>) {
         let Some(join) = self.running.get_mut(&number) else { return };
         while join.lookups < JOIN_LOOKUPS
             && let Some((index, target)) = join.to_look_up.pop_front()

@@ -1,7 +1,7 @@
-//! Life cycle from the start to the exit: banner, start join, signals, leave, exit status (agent.md 1, 8.1 and 10).
+//! The life cycle from start to exit: banner, start join, signals, leave, exit status (agent.md 1, 8.1 and 10).
 //!
-//! Decides when the agent ends and with which status; the node performs the leave itself. Before that the duties of this
-//! host end, or are left to the next agent ([`ending`]), and an agent that is to come back tells the members so.
+//! Decides when the agent exits and with which status; the node performs the leave itself. Before that the duties of this
+//! host are stopped or left to the next agent ([`shutdown`]), and an agent that will come back announces it.
 //! Invariant: after [`Phase::Done`] the agent prints and does nothing more.
 
 use crate::config::entry::join;
@@ -34,14 +34,14 @@ enum Phase {
     Starting,
     Running,
     /// systemd is asked what this signal means.
-    Asking {
+    AskingSystemd {
         signal: Signal,
         leaves: bool,
         question: ChildId,
         until: Instant,
     },
     /// The duties of this host end. Then the agent announces its `outage`, if there is one.
-    Clearing {
+    StoppingDuties {
         outage: Option<Outage>,
         leaves: bool,
         clients: Vec<RequestId>,
@@ -92,8 +92,8 @@ impl Lifecycle {
         match self.phase {
             Phase::Starting => LifecycleState::Starting,
             Phase::Running => LifecycleState::Running,
-            Phase::Asking { .. } | Phase::Announcing { .. } => LifecycleState::Stopping,
-            Phase::Clearing { .. } => LifecycleState::StoppingDuties,
+            Phase::AskingSystemd { .. } | Phase::Announcing { .. } => LifecycleState::Stopping,
+            Phase::StoppingDuties { .. } => LifecycleState::StoppingDuties,
             Phase::Leaving { until, .. } => LifecycleState::Leaving { until },
             Phase::Done => LifecycleState::Done,
         }
@@ -185,12 +185,12 @@ impl Lifecycle {
         let (question, program) = (cx.ids.new_child(ChildOwner::Lifecycle), shutdown::question(service));
         cx.out.run(question, program);
         let until = cx.clock.now + ENDING_QUESTION;
-        self.phase = Phase::Asking { signal, leaves: graceful, question, until };
+        self.phase = Phase::AskingSystemd { signal, leaves: graceful, question, until };
     }
 
     /// Handles the end of a program, which may be the question to systemd.
     pub(crate) fn on_program(&mut self, id: ChildId, output: &Printed<'_>, cx: &mut Cx<'_>) {
-        if let Phase::Asking { signal, leaves, question, .. } = self.phase
+        if let Phase::AskingSystemd { signal, leaves, question, .. } = self.phase
             && question == id
         {
             let answer = [output.first, output.last].concat();
@@ -210,13 +210,13 @@ impl Lifecycle {
             Ending::Shutdown if !cx.config.away_time.is_zero() => Some(Outage::Shutdown(cx.config.away_time)),
             Ending::Shutdown | Ending::Stop => None,
         };
-        self.phase = Phase::Clearing { outage, leaves, clients: client.into_iter().collect() };
+        self.phase = Phase::StoppingDuties { outage, leaves, clients: client.into_iter().collect() };
         cx.emit(Effect::Transition(Transition::Depart(departure)));
     }
 
     /// Goes on when the duties of this host have ended, or are left to the next agent.
-    pub(crate) fn on_cleared(&mut self, cx: &mut Cx<'_>) {
-        let Phase::Clearing { outage, leaves, clients } = &mut self.phase else { return };
+    pub(crate) fn on_duties_stopped(&mut self, cx: &mut Cx<'_>) {
+        let Phase::StoppingDuties { outage, leaves, clients } = &mut self.phase else { return };
         let outage = *outage;
         self.phase = Phase::Announcing { leaves: *leaves, clients: std::mem::take(clients) };
         cx.emit(Effect::Transition(Transition::Stop));
@@ -242,7 +242,7 @@ impl Lifecycle {
     pub(crate) fn on_leave_wanted(&mut self, client: RequestId, cx: &mut Cx<'_>) {
         match &mut self.phase {
             Phase::Leaving { clients, .. } => clients.push(client),
-            Phase::Clearing { outage, leaves, clients } => {
+            Phase::StoppingDuties { outage, leaves, clients } => {
                 (*outage, *leaves) = (None, true);
                 clients.push(client);
             }
@@ -251,7 +251,7 @@ impl Lifecycle {
                 clients.push(client);
             }
             Phase::Done => {}
-            Phase::Starting | Phase::Running | Phase::Asking { .. } => {
+            Phase::Starting | Phase::Running | Phase::AskingSystemd { .. } => {
                 let stop = Departure { ending: Ending::Stop, spares_others: true };
                 self.depart(stop, true, Some(client), cx);
             }
@@ -281,7 +281,7 @@ impl Lifecycle {
 
     /// Gives up a question or a leave that takes too long.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        if let Phase::Asking { signal, leaves, question, until } = self.phase
+        if let Phase::AskingSystemd { signal, leaves, question, until } = self.phase
             && until <= cx.clock.now
         {
             cx.out.kill(question, Kill::AtOnce);
@@ -301,7 +301,7 @@ impl Lifecycle {
     /// Time at which a question or a leave is given up.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Asking { until, .. } | Phase::Leaving { until, .. } => Some(until),
+            Phase::AskingSystemd { until, .. } | Phase::Leaving { until, .. } => Some(until),
             _ => None,
         }
     }

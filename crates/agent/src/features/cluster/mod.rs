@@ -175,7 +175,7 @@ impl Cluster {
             Input::Signal(signal) => self.lifecycle.on_signal(signal, cx),
             Input::Child(id, output) => self.lifecycle.on_program(id, output, cx),
             Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
-            Input::DutiesStopped => self.lifecycle.on_cleared(cx),
+            Input::DutiesStopped => self.lifecycle.on_duties_stopped(cx),
             Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
             Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
             Input::NameLost { matching, responses } => self.lifecycle.on_name_lost(matching, responses, cx),
@@ -235,7 +235,7 @@ impl Cluster {
         }
         self.lifecycle.on_tick(cx);
         self.seeds.on_tick(cx);
-        self.connectivity.poll(self.send_failures.is_mute(), cx);
+        self.connectivity.poll(self.send_failures.cannot_send(), cx);
     }
 
     fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, cx: &mut Cx<'_>) {

@@ -1,8 +1,8 @@
-//! Tags that were set or deleted by command: the snapshot keeps them for the next agent.
+//! Tags that were set or deleted by command. The snapshot stores them for the next agent.
 //!
-//! Each one is kept with the value that the configuration gave it then. The next agent takes it up unless its
-//! configuration says something else by now. A reload sets all tags of the configuration anew, as with Serf. With a tags
-//! file nothing is kept here, because that file has all tags. Invariant: a kept tag differs from the configured one.
+//! Each is stored with the value that the configuration gave it at the time. The next agent restores it unless that
+//! configured value has changed. A reload resets all configured tags, as with Serf. With a tags file nothing is stored here,
+//! because that file has all tags. Invariant: a stored tag differs from the configured one.
 
 use crate::config::Config;
 use crate::cx::Cx;

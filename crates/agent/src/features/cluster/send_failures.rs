@@ -45,7 +45,7 @@ impl SendFailures {
     }
 
     /// Whether nothing can be sent, which the log has told.
-    pub(crate) fn is_mute(&self) -> bool {
+    pub(crate) fn cannot_send(&self) -> bool {
         self.said_at.is_some()
     }
 
@@ -61,7 +61,7 @@ impl SendFailures {
     pub(crate) fn on_failed(&mut self, to: SocketAddr, why: &str, cx: &mut Cx<'_>) {
         let why = escape::line(why.as_bytes());
         cx.log(Level::Debug, "memberlist", &format!("failed to send to {to}: {why}"));
-        if self.is_remark_due(cx.clock.now, to) {
+        if self.is_warning_due(cx.clock.now, to) {
             let text = format!(
                 "nothing can be sent from {} (last to {to}: {why}): this host may be cut off, or may no longer have \
                  the address; if it has another one for good, restart the agent",
@@ -100,7 +100,7 @@ impl SendFailures {
         }
     }
 
-    fn is_remark_due(&mut self, now: Instant, to: SocketAddr) -> bool {
+    fn is_warning_due(&mut self, now: Instant, to: SocketAddr) -> bool {
         if to == self.own {
             return false;
         }
@@ -151,7 +151,7 @@ mod tests {
         for &to in peers {
             reach.on_sent(now, to);
         }
-        peers.iter().filter(|&&to| reach.is_remark_due(now, to)).count()
+        peers.iter().filter(|&&to| reach.is_warning_due(now, to)).count()
     }
 
     #[test]

@@ -66,14 +66,14 @@ impl Zone {
         let mut answer = Answer::new(question, &self.domain, limit);
         let outcome = match question.fault {
             Some(fault) => fault,
-            None => self.tell(question, index, &mut answer),
+            None => self.fill(question, index, &mut answer),
         };
         // Over TCP there is nothing better to ask for.
         answer.is_cut &= is_datagram;
         answer.finish(outcome)
     }
 
-    fn tell(&self, question: &Question<'_>, index: Option<&Index>, answer: &mut Answer<'_>) -> Outcome {
+    fn fill(&self, question: &Question<'_>, index: Option<&Index>, answer: &mut Answer<'_>) -> Outcome {
         let subject = self.subject(&question.labels);
         let is_transfer = matches!(question.kind, kind::AXFR | kind::IXFR);
         if subject == Subject::Foreign || is_transfer || !matches!(question.class, IN | kind::ANY) {
@@ -81,7 +81,7 @@ impl Zone {
         }
         if subject == Subject::Domain {
             answer.is_authoritative = true;
-            self.tell_domain(question.kind, index, answer);
+            self.add_domain(question.kind, index, answer);
             return Outcome::Answered;
         }
         let Some(index) = index else { return Outcome::Unsure };
@@ -89,15 +89,15 @@ impl Zone {
             Subject::Member(label) => {
                 let host = index.named(label);
                 if let Some(host) = host {
-                    tell_hosts(question.kind, [host].into_iter(), answer);
-                    tell_tags(question.kind, &host.tags, answer);
+                    add_hosts(question.kind, [host].into_iter(), answer);
+                    add_tags(question.kind, &host.tags, answer);
                 }
                 // Names below this one exist, so it exists too (RFC 8020).
                 host.is_some() || index.has_tag(label)
             }
             Subject::Tag { name, value } => {
                 let hosts = index.tagged(name, value);
-                tell_hosts(question.kind, hosts.clone(), answer);
+                add_hosts(question.kind, hosts.clone(), answer);
                 hosts.count() > 0
             }
             Subject::Address(ip) => {
@@ -105,7 +105,7 @@ impl Zone {
                 if hosts.peek().is_none() {
                     return Outcome::Refused;
                 }
-                tell_names(question.kind, hosts, answer);
+                add_names(question.kind, hosts, answer);
                 true
             }
             Subject::Nothing | Subject::Domain | Subject::Foreign => false,
@@ -113,7 +113,7 @@ impl Zone {
         answer.is_authoritative = true;
         if answer.is_empty() && !answer.is_cut {
             let is_address = matches!(subject, Subject::Address(_));
-            self.tell_start(Section::Authority, if is_address { Name::Asked } else { Name::Domain }, answer);
+            self.add_soa(Section::Authority, if is_address { Name::Asked } else { Name::Domain }, answer);
         }
         if exists { Outcome::Answered } else { Outcome::NoSuchName }
     }
@@ -129,22 +129,22 @@ impl Zone {
     }
 
     /// Answers a question about the domain itself.
-    fn tell_domain(&self, asked: u16, index: Option<&Index>, answer: &mut Answer<'_>) {
+    fn add_domain(&self, asked: u16, index: Option<&Index>, answer: &mut Answer<'_>) {
         match asked {
-            kind::SOA | kind::ANY => self.tell_start(Section::Answer, Name::Domain, answer),
+            kind::SOA | kind::ANY => self.add_soa(Section::Answer, Name::Domain, answer),
             kind::NS => {
                 answer.record(Section::Answer, (Name::Asked, kind::NS, TTL), |answer| {
                     answer.name(self.server());
                 });
                 let own = self.own.as_deref().and_then(|own| index?.named(own));
-                own.map(|own| tell_address(Section::Additional, self.server(), kind::ANY, own, answer));
+                own.map(|own| add_address(Section::Additional, self.server(), kind::ANY, own, answer));
             }
-            _ => self.tell_start(Section::Authority, Name::Domain, answer),
+            _ => self.add_soa(Section::Authority, Name::Domain, answer),
         }
     }
 
     /// Adds the record with which a domain starts (SOA). It says for how long an answer without records is valid.
-    fn tell_start(&self, section: Section, owner: Name<'_>, answer: &mut Answer<'_>) {
+    fn add_soa(&self, section: Section, owner: Name<'_>, answer: &mut Answer<'_>) {
         answer.record(section, (owner, kind::SOA, TTL), |answer| {
             answer.name(self.server());
             answer.name(Name::Below(b"hostmaster"));
@@ -162,10 +162,10 @@ impl Zone {
 
 /// Adds addresses and services of hosts, as far as they were asked for. The first ones are the nearest, so if not all
 /// of them fit, the best ones do.
-fn tell_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, answer: &mut Answer<'_>) {
+fn add_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, answer: &mut Answer<'_>) {
     if asked != kind::SRV {
         for host in hosts.filter(|host| is_asked(asked, host.ip)).take(DNS_RECORDS) {
-            if !tell_address(Section::Answer, Name::Asked, asked, host, answer) {
+            if !add_address(Section::Answer, Name::Asked, asked, host, answer) {
                 answer.is_cut = true;
                 return;
             }
@@ -187,7 +187,7 @@ fn tell_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, ans
     }
     for (host, label, _) in services {
         // Resolvers ask for the addresses that are missing.
-        if !tell_address(Section::Additional, Name::Below(label), kind::ANY, host, answer) {
+        if !add_address(Section::Additional, Name::Below(label), kind::ANY, host, answer) {
             return;
         }
     }
@@ -200,7 +200,7 @@ fn is_asked(asked: u16, ip: IpAddr) -> bool {
 }
 
 /// Adds the address of a host, if it was asked for. Returns whether there was room.
-fn tell_address(section: Section, owner: Name<'_>, asked: u16, host: &Host, answer: &mut Answer<'_>) -> bool {
+fn add_address(section: Section, owner: Name<'_>, asked: u16, host: &Host, answer: &mut Answer<'_>) -> bool {
     !is_asked(asked, host.ip)
         || match host.ip {
             IpAddr::V4(ip) => {
@@ -214,7 +214,7 @@ fn tell_address(section: Section, owner: Name<'_>, asked: u16, host: &Host, answ
 
 /// Adds the tags of a member, each as one string, if they were asked for. A tag that is too long for a string is left
 /// out.
-fn tell_tags(asked: u16, tags: &Tags, answer: &mut Answer<'_>) {
+fn add_tags(asked: u16, tags: &Tags, answer: &mut Answer<'_>) {
     let strings = tags.iter().map(|(name, value)| [name, &b"="[..], value].concat());
     let mut strings = strings.filter(|string| string.len() <= STRING).peekable();
     if asked == kind::TXT && strings.peek().is_some() {
@@ -226,7 +226,7 @@ fn tell_tags(asked: u16, tags: &Tags, answer: &mut Answer<'_>) {
 }
 
 /// Adds the names of the members at an address.
-fn tell_names<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host>, answer: &mut Answer<'_>) {
+fn add_names<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host>, answer: &mut Answer<'_>) {
     if !matches!(asked, kind::PTR | kind::ANY) {
         return;
     }

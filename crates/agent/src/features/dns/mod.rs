@@ -1,10 +1,10 @@
-//! Answers DNS from the member table (`dns_addr` in the configuration).
+//! A DNS server for the member list (`dns_addr` in the configuration).
 //!
-//! This part keeps the index of the members and the connections of resolvers. [`answer`] decides what a name means, and
-//! [`message`] how it is said. The index is made anew only when a question comes and the members have changed, or the
-//! distances to them may have.
+//! This file holds the index of the members and the connections of resolvers. [`answer`] decides what a name means, and
+//! [`message`] encodes it. The index is rebuilt only when a question arrives and the members have changed, or the distances
+//! to them may have.
 //!
-//! Invariant: while the agent cannot know its members, no member is said to exist or not to exist.
+//! Invariant: while the member list is incomplete, no answer says that a member exists or does not exist.
 
 mod answer;
 mod index;

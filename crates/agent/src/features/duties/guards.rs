@@ -18,7 +18,7 @@ use villein_rpc::response::LeaseRecord;
 pub(super) struct Guards(BTreeMap<Conn, (RequestId, LockState)>);
 
 impl Guards {
-    fn hear(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
+    fn record(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
         let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, told)| told.state);
         let name = escape::line(&told.name).into_owned();
         if before != told.state {
@@ -44,7 +44,7 @@ impl Guards {
     }
 
     /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
-    pub(super) fn hindrance(&self, name: &Text) -> Option<(&[u8], bool)> {
+    pub(super) fn blocker(&self, name: &Text) -> Option<(&[u8], bool)> {
         let all = self.0.values().map(|(_, told)| told).filter(|told| told.name == *name);
         let worst = all.max_by_key(|told| told.state).filter(|told| told.state != Ability::Able)?;
         Some((&worst.why, worst.state != Ability::Unable))
@@ -65,9 +65,9 @@ impl Duties {
     /// Takes note of what a guard says of itself.
     pub(super) fn on_state(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
         if told.duty != 0 {
-            self.supervisor.on_asked(client, (&told.name, told.duty), cx);
+            self.supervisor.on_guard_request(client, (&told.name, told.duty), cx);
         }
-        self.guards.hear(client, told, cx);
+        self.guards.record(client, told, cx);
     }
 
     /// Passes on to the guards of this lease that an operator has confirmed its end. It fails if no guard waits for that.

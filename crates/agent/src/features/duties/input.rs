@@ -71,7 +71,7 @@ impl Duties {
             Input::Boottime(ahead) => self.on_clock(ahead, cx),
             Input::InService(is_in_service) => self.is_in_service = is_in_service,
             Input::Lock(client, lock) => self.lock(client, lock, cx),
-            Input::Release(client) => self.give_back(client, cx),
+            Input::Release(client) => self.release(client, cx),
             Input::GuardState(client, state) => self.on_state(client, state, cx),
             Input::ConfirmEnded(client, name) => self.confirm_ended(client, name, cx),
             Input::List(client) => {

@@ -1,12 +1,12 @@
-//! One host at a time: the leases of this host, and its vote on those of others.
+//! Failover: the leases of this host, and its vote on those of others.
 //!
-//! [`Leases`] decides. This part carries its messages, which go directly from agent to agent, keeps its numbers on the
-//! disk, and tells clients what has become of the leases that they want. What is done under a lease runs in a guard, a
-//! process of its own and the client of this part (`villein lock`); `offered` starts one for each duty of the
-//! configuration. `listing` asks the voters what they know, and `disk` keeps what a voter must not forget.
+//! [`Leases`] decides. This feature carries its messages directly from agent to agent, stores its fencing tokens, and
+//! notifies clients about their leases. A job runs under a guard, which is a separate process and a client of this feature
+//! (`villein lock`). `supervisor` starts one for each duty of the configuration, `listing` asks the voters what they know,
+//! and `storage` persists what a voter must not forget.
 //!
-//! Invariant: a lease is given back only when its client says that nothing is done under it any more. A client that is
-//! gone without that word leaves a lease that runs out.
+//! Invariant: a lease is released only when its client confirms that nothing runs under it any more. If a client disconnects
+//! without doing so, the lease expires.
 
 mod broadcast;
 pub(crate) mod guard;
@@ -140,7 +140,7 @@ impl Duties {
         if cx.config.lease_voters.is_empty() {
             return;
         }
-        if let Some((what, remedy)) = forgetful(cx) {
+        if let Some((what, remedy)) = stateless_voter_warning(cx) {
             cx.log(Level::Warn, "agent", &format!("{what}. Remedy: {remedy}"));
         }
         self.missing_voters.poll(cx);
@@ -196,7 +196,7 @@ impl Duties {
         self.clients
             .insert(id, Client { request: ticket, name: lock.name.clone(), held: None, blocker: None });
         if lock.duty != 0 {
-            self.supervisor.on_asked(ticket, (&lock.name, lock.duty), cx);
+            self.supervisor.on_guard_request(ticket, (&lock.name, lock.duty), cx);
         }
         let Lock { name, at_most, priority, take_back: takes_back, wait: waits, ends_in, resume, .. } = lock;
         for voter in resume.iter().flat_map(|lease| &lease.voters) {
@@ -232,7 +232,7 @@ impl Duties {
     }
 
     /// Gives a lease back: its client does nothing under it any more.
-    fn give_back(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
+    fn release(&mut self, ticket: RequestId, cx: &mut Cx<'_>) {
         self.early.retain(|(early, _)| *early != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
             if let Some((name, held)) = self.remove(id) {
@@ -395,7 +395,7 @@ impl Duties {
                 }
                 self.drive(lease::Input::Message { from, bytes: message }, cx);
             }
-            Some(PeerMessage::Offers { from, sum, offers }) => self.offers.hear(from, sum, offers, cx),
+            Some(PeerMessage::Offers { from, sum, offers }) => self.offers.receive(from, sum, offers, cx),
             _ => {}
         }
     }
@@ -423,7 +423,7 @@ impl Duties {
             self.drive(lease::Input::Tick, cx);
         }
         self.supervisor.on_tick(self.is_in_service, cx);
-        self.tell_offers(self.is_in_service, cx);
+        self.send_offers(self.is_in_service, cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);
         }
@@ -460,7 +460,7 @@ impl Duties {
 }
 
 /// Says so, with the remedy, if this host votes and keeps nothing on its disk.
-pub(crate) fn forgetful(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
+pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
     let votes = cx.config.lease_voters.iter().any(|voter| **voter == *cx.node.name());
     let what = "this voter keeps nothing over a restart: it then abstains, forgets the time of ends_in, and takes the numbers of leases from its clock";
     (votes && cx.config.sources.merged.snapshot_path.is_none()).then_some((what, "set snapshot_path"))

@@ -1,13 +1,13 @@
-//! Duties that hosts have in their configuration, and why they cannot do them.
+//! The duties that hosts have configured, and why they cannot run them.
 //!
-//! A host that cannot do a duty asks for no lease, so the leases alone would not show it. Each host tells the voters its
-//! offers when they change, and when a voter tells its list: at its start and every minute. Invariant: offers are only
-//! shown; no lease depends on them.
+//! A host that cannot run a duty asks for no lease, so the leases alone would not show it. Each host sends the voters its
+//! offers when they change, and whenever a voter announces its list: at its start and every minute. Invariant: offers are
+//! only displayed; no lease depends on them.
 
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{FINDING_NAMES, LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE};
+use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFER_SILENCE, OFFERS, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
 use std::collections::BTreeMap;
 use villein_core::command::Command;
@@ -35,11 +35,11 @@ impl Offers {
     /// Tells the offers of this host once more, if there are any and this node is a voter.
     pub(super) fn repeat(&self, node: &[u8], cx: &mut Cx<'_>) {
         if !self.own.is_empty() && cx.config.lease_voters.iter().any(|voter| **voter == *node) {
-            self.tell(node, cx);
+            self.send(node, cx);
         }
     }
 
-    fn tell(&self, voter: &[u8], cx: &mut Cx<'_>) {
+    fn send(&self, voter: &[u8], cx: &mut Cx<'_>) {
         let from = cx.node.name().to_vec();
         let member = cx.node.member(voter).filter(|member| member.versions.can_heed() && *voter != *from);
         let Some(to) = member.as_ref().map(address) else { return };
@@ -54,7 +54,7 @@ impl Offers {
         }
     }
 
-    pub(super) fn hear(&mut self, from: &[u8], sum: u32, offers: Vec<Offer>, cx: &Cx<'_>) {
+    pub(super) fn receive(&mut self, from: &[u8], sum: u32, offers: Vec<Offer>, cx: &Cx<'_>) {
         let mut heard = self.heard.remove(from).filter(|heard| heard.sum == sum).unwrap_or_default();
         let kept: usize = self.heard.values().chain([&heard]).map(|heard| heard.offers.len()).sum();
         let is_sound = |offer: &Offer| offer.name.len() <= LEASE_NAME && offer.why.len() <= OFFER_REASON;
@@ -91,7 +91,7 @@ impl Offers {
             let count = alike.entry((offer.name.clone(), offer.why.clone())).or_default();
             *count += 1;
             // One more than is shown tells the reader that there are others.
-            *count <= FINDING_NAMES + 1
+            *count <= PROBLEM_NAMES + 1
         });
         all.truncate(LEASES_LISTED);
         all
@@ -100,14 +100,14 @@ impl Offers {
 
 impl Duties {
     /// Tells the voters if the offers of this host have changed.
-    pub(super) fn tell_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
+    pub(super) fn send_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
         let mut names: Vec<&Text> = cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()).collect();
         names.extend(self.guards.stuck());
         names.sort();
         names.dedup();
         let offer = |name: &Text| {
             let refused = || self.clients.values().find(|client| client.name == *name)?.blocker.as_deref();
-            let (why, is_stuck) = match self.guards.hindrance(name) {
+            let (why, is_stuck) = match self.guards.blocker(name) {
                 Some(hindrance) => hindrance,
                 None if !takes_work => (&b"no work is taken (a drain, or a check of the host)"[..], false),
                 None => (refused().unwrap_or_default(), false),
@@ -118,7 +118,7 @@ impl Duties {
         if own != self.offers.own {
             self.offers.own = own;
             for voter in &cx.config.lease_voters {
-                self.offers.tell(voter, cx);
+                self.offers.send(voter, cx);
             }
         }
     }

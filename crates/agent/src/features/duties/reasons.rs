@@ -1,4 +1,4 @@
-//! Reasons why a lease cannot be had, in words for people.
+//! Explanations for clients of why a lease cannot be acquired.
 
 use crate::cx::Cx;
 use crate::text::escape;

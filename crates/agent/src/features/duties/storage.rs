@@ -1,8 +1,8 @@
-//! Files in which a voter keeps what its next life must know, beside the snapshot.
+//! The files in which a voter persists its state, beside the snapshot.
 //!
-//! One holds a bound above the numbers of all leases, the other the longest time for which the voter has granted one. The
-//! first one is as release 0.2.0 wrote it. A third one, in the run folder, has all that the voter has granted. A voter that
-//! ends in order writes it, and the next one takes it away before it votes.
+//! One holds a bound above all fencing tokens, in the format of release 0.2.0. Another holds the longest lease time that the
+//! voter has granted. A third, in the run directory, has all its grants: a voter writes it at an orderly exit, and the next
+//! one removes it before it votes.
 
 use crate::config::Config;
 use crate::cx::Cx;

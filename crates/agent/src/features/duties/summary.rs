@@ -4,7 +4,7 @@
 
 use super::reasons;
 use crate::cx::Cx;
-use crate::limits::FINDING_NAMES;
+use crate::limits::PROBLEM_NAMES;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -91,10 +91,10 @@ fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
         hosts.entry(&offer.why).or_default().push(node.to_string());
     }
     let told = |(why, hosts): (&Text, Vec<String>)| {
-        let more = if hosts.len() > FINDING_NAMES { " and others" } else { "" };
-        format!("on {}{more}: {why}", hosts[..hosts.len().min(FINDING_NAMES)].join(", "))
+        let more = if hosts.len() > PROBLEM_NAMES { " and others" } else { "" };
+        format!("on {}{more}: {why}", hosts[..hosts.len().min(PROBLEM_NAMES)].join(", "))
     };
-    duty.why = hosts.into_iter().take(FINDING_NAMES).map(told).collect::<Vec<_>>().join("; ").into();
+    duty.why = hosts.into_iter().take(PROBLEM_NAMES).map(told).collect::<Vec<_>>().join("; ").into();
 }
 
 /// Sums up what several voters know of a lease.

@@ -1,12 +1,11 @@
-//! Duties that this host offers (`duties` in the configuration): one guard for each.
+//! Starts and stops one guard for each duty of this host (`duties` in the configuration).
 //!
-//! A guard is a process of its own, made of the same program as the agent. It asks this agent for the lease, and does what
-//! the duty says while it has it. One that has a lease outlives its agent, and connects to the next one by itself. Here is
-//! only decided when there is one.
+//! A guard is a separate process of the agent's binary. It asks this agent for the lease, and runs the duty while it holds
+//! it. A guard with a lease outlives its agent, and connects to the next one by itself.
 //!
-//! Invariants: a duty has one guard at most, also while it has not connected yet: it has a lock on a file, and before each
-//! start somebody looks for that. The guard of a duty that is not wanted any more is asked to end once, and never killed: it
-//! must first end what it runs. If a guard may have left something, another one ends that, also on a host that takes no work.
+//! Invariants: a duty has at most one guard, even before that has connected: a guard locks a file, which is checked before
+//! each start. The guard of a removed duty is asked to stop once, and is never killed, because it must first stop its job.
+//! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
 use crate::config::table::{Record, Slot};
 use crate::config::{Config, DutySpec};
@@ -199,7 +198,12 @@ impl Supervisor {
     }
 
     /// Takes note of a guard that speaks to this agent. It may be one that an earlier agent has started.
-    pub(super) fn on_asked(&mut self, client: RequestId, (name, mark): (&Text, u64), cx: &mut Cx<'_>) {
+    pub(super) fn on_guard_request(
+        &mut self,
+        client: RequestId,
+        (name, mark): (&Text, u64),
+        cx: &mut Cx<'_>,
+    ) {
         let known = self.duties.iter().position(|duty| duty.name == *name && duty.fingerprint == mark);
         let at = known.unwrap_or_else(|| {
             self.duties.push(Duty::new(name.clone(), mark, None, cx));

@@ -1,4 +1,4 @@
-//! One file that follows the cluster: what it holds, and what the operator hears of it.
+//! One generated file: its contents, its state, and what is logged about it.
 
 use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
 use super::round::{Change, End, fingerprint};

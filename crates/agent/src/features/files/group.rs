@@ -123,7 +123,7 @@ impl Group {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
             && let Some(result) = command.on_tick(cx)
         {
-            self.go_on(Answer::Ran(result), record, cx);
+            self.advance(Answer::Ran(result), record, cx);
         }
     }
 
@@ -138,7 +138,7 @@ impl Group {
                 self.files.iter_mut().for_each(|file| file.hold(HoldReason::Stale(reason), cx));
             }
             Some(_) if is_look => self.look = now + FILE_LOOK,
-            None if is_due && self.schedule.has_news() => self.begin(Purpose::Follow, record, cx),
+            None if is_due && self.schedule.has_changes() => self.begin(Purpose::Follow, record, cx),
             None if is_due => self.begin(Purpose::Retry, record, cx),
             None if is_look => self.begin(Purpose::Look, record, cx),
             _ => {}
@@ -157,7 +157,7 @@ impl Group {
 
     /// The pause after one file's failure may last minutes, and must not keep another file from coming back.
     fn next_look(&self) -> Option<Instant> {
-        (!self.schedule.has_news()).then_some(self.look)
+        (!self.schedule.has_changes()).then_some(self.look)
     }
 
     fn begin(&mut self, purpose: Purpose, record: &mut Manifest, cx: &mut Cx<'_>) {
@@ -189,7 +189,7 @@ impl Group {
     ) {
         match &self.running {
             Some(OpenRound { awaited: Awaited::File(awaited), .. }) if *awaited == id => {
-                self.go_on(Answer::Done(result.clone()), record, cx);
+                self.advance(Answer::Done(result.clone()), record, cx);
             }
             Some(OpenRound { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
                 let Step::Make(path, now) = round.wish() else { return };
@@ -197,7 +197,7 @@ impl Group {
                     Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
                     None => Err(FORGOTTEN.to_owned()),
                 };
-                self.go_on(Answer::Made(made), record, cx);
+                self.advance(Answer::Made(made), record, cx);
             }
             _ => {}
         }
@@ -218,12 +218,12 @@ impl Group {
                 log_unredacted("a file's check or reload command", status, output, cx);
                 explained(ending, &redacted(status, output))
             });
-            self.go_on(Answer::Ran(result), record, cx);
+            self.advance(Answer::Ran(result), record, cx);
         }
     }
 
     /// Gives the round an answer, and does what it wants next.
-    fn go_on(&mut self, answer: Answer, record: &mut Manifest, cx: &mut Cx<'_>) {
+    fn advance(&mut self, answer: Answer, record: &mut Manifest, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
         match running.round.answer(answer) {
             Some(ends) => self.end(ends, running.purpose == Purpose::Look, record, cx),
@@ -251,7 +251,7 @@ impl Group {
                     },
                 };
                 self.running = Some(running);
-                return self.go_on(Answer::Made(made), record, cx);
+                return self.advance(Answer::Made(made), record, cx);
             }
             Step::Run(line) => Awaited::Command(Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx)),
             Step::File(path, op) => {

@@ -1,6 +1,6 @@
-//! All groups of files, with those at work and those that are next: an input costs nothing for the others.
+//! All groups of files, with the busy ones and a queue of the others, so that an input costs nothing for idle groups.
 //!
-//! Invariant: a group is at work, waits in the queue, is held by a doubt, or has no files.
+//! Invariant: a group is busy, queued, held because the member list is stale, or empty.
 
 use super::file::GeneratedFile;
 use super::group::{Group, Reader};

@@ -1,7 +1,7 @@
-//! Which files this agent has written. It keeps the list beside its snapshot, because a file that is not in it may be
-//! somebody else's, and because whoever removes the program wants to know.
+//! The list of files that this agent has written. It is stored beside the snapshot, because a file that is not in it may
+//! belong to somebody else, and because whoever uninstalls the agent wants to know.
 //!
-//! Invariant: no file is written before the list was read.
+//! Invariant: no file is written before the list has been read.
 
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;

@@ -1,11 +1,10 @@
-//! Files that follow the cluster (`files` in the configuration): when each is written, and what the operator hears.
+//! Generated files (`files` in the configuration): when each is written.
 //!
-//! The contents of a file follow from the whole member table, never from single events. [`contents`] makes it, and a
-//! [`round`] replaces it, together with the others that the same service reads. This part decides when: not before the
-//! agent has reached its cluster, not while it is cut off or leaves, and not with fewer members than the operator wants.
-//! Then the last good file stays.
+//! The contents of a file come from the whole member list, never from single events. [`render`](crate::render) makes them,
+//! and a [`round`] replaces the file together with the others that the same service reads. Nothing is written before the
+//! agent has joined, while it is partitioned or leaves, or with fewer members than `at_least`. The last good file stays then.
 //!
-//! Invariant: after the last change of the members or a failure another round follows.
+//! Invariant: the last change of the members, and each failure, is followed by another round.
 
 pub(crate) mod departed;
 mod file;
@@ -43,7 +42,7 @@ use villein_core::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     groups: Groups,
-    record: Manifest,
+    manifest: Manifest,
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
     /// Why no file may be written from the member list.
@@ -108,7 +107,7 @@ impl Files {
             Input::Hurry(member) => self.hurry(member, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
             Input::Child(id, status, output) => {
-                self.groups.advance(|group| group.on_child((id, status), output, &mut self.record, cx));
+                self.groups.advance(|group| group.on_child((id, status), output, &mut self.manifest, cx));
             }
         }
     }
@@ -141,22 +140,22 @@ impl Files {
         }
         self.groups.restart(files, cx.clock.now);
         if self.has_files() {
-            self.record.begin(cx);
+            self.manifest.begin(cx);
         }
     }
 
     /// Begins the rounds that are due.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        self.groups.advance(|group| group.on_tick(&mut self.record, cx));
+        self.groups.advance(|group| group.on_tick(&mut self.manifest, cx));
         if self.may_begin() {
             self.expire(cx);
             self.poll(cx);
-            self.groups.begin_due(self.stale, &mut self.record, cx);
+            self.groups.begin_due(self.stale, &mut self.manifest, cx);
         }
     }
 
     fn may_begin(&self) -> bool {
-        self.is_running && self.record.is_read()
+        self.is_running && self.manifest.is_read()
     }
 
     /// Schedules the hosts files when the grace period of a member that has left is over.
@@ -227,8 +226,8 @@ impl Files {
     /// Handles the end of an operation on a file.
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
-        self.record.on_file(id, &result, cx);
-        self.groups.advance(|group| group.on_file(id, &result, &mut self.record, cx));
+        self.manifest.on_file(id, &result, cx);
+        self.groups.advance(|group| group.on_file(id, &result, &mut self.manifest, cx));
     }
 }
 

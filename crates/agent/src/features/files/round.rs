@@ -263,16 +263,16 @@ impl Round {
     /// Takes the new contents of a file for good. They are written when those of all others are there.
     fn accept(&mut self) -> Stage {
         self.files[self.at].state = State::Ready;
-        self.go_on()
+        self.advance()
     }
 
     fn end_file(&mut self, change: Result<Change, String>) -> Stage {
         self.files[self.at].state = State::Over(change);
-        self.go_on()
+        self.advance()
     }
 
     /// Turns to the next file, or to the service if there is none.
-    fn go_on(&mut self) -> Stage {
+    fn advance(&mut self) -> Stage {
         if self.turn_to(|part| part.state == State::Fresh) {
             return Stage::Look;
         }

@@ -1,9 +1,8 @@
-//! When the files of a service are written: so soon that a host that serves nobody gets no work, and so seldom that many
-//! changes are one.
+//! When the files of a service are written: soon enough that an unhealthy host gets no traffic, and seldom enough that many
+//! changes become one.
 //!
-//! The first failure counts at once, and so does the first host that is drained. What follows waits until it is quiet
-//! for a while: hosts often die together. Invariant: each change is followed by a round, after ten times `settle` at the
-//! latest.
+//! The first failure and the first drain count at once. Later changes wait for a quiet period, because hosts often fail
+//! together. Invariant: each change is followed by a round, after ten times `settle` at the latest.
 
 use crate::limits::{FILE_PAUSES, SETTLE_MAX};
 use villein_core::time::{Duration, Instant};
@@ -95,7 +94,7 @@ impl Schedule {
     }
 
     /// Whether the next round is more than another attempt after a failure.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_changes(&self) -> bool {
         self.has_news
     }
 

@@ -58,7 +58,7 @@ impl Handlers {
             Input::Child(id, status, output) => self.on_child((id, status), output.last, output.total, cx),
             Input::Responded { query, length, reply } => responses::on_reply(query, length, reply, cx),
             Input::EventsFile(file) => self.restore(file, cx),
-            Input::EventsFileFailed(why) => self.on_keep_failed(why, cx),
+            Input::EventsFileFailed(why) => self.on_events_file_failed(why, cx),
             Input::Close => self.close(cx),
         }
     }

@@ -25,7 +25,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, RequestKind, Response};
 use crate::io::{ChildId, ChildStatus};
-use crate::limits::WORK_RETRY;
+use crate::limits::HEALTH_PUBLISH_RETRY;
 use crate::model::drain::Drain;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
@@ -248,7 +248,7 @@ impl Health {
                 let why = escape::line(why.to_string().as_bytes()).into_owned();
                 let text = format!("the cluster cannot be told whether this host takes work: {why}");
                 cx.log(Level::Err, "agent", &text);
-                self.retry = Some(cx.clock.now + WORK_RETRY);
+                self.retry = Some(cx.clock.now + HEALTH_PUBLISH_RETRY);
             }
             // The state may have changed meanwhile.
             _ => self.publish(cx),

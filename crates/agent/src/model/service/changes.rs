@@ -1,6 +1,6 @@
-//! The event `service-change`: the difference between what was told of the services of members, and what they are now.
+//! The event `service-change`: the difference between the services of members as last published, and as they are now.
 //!
-//! Invariant: whoever applies all changes in their order has the services of the members, as events have told them.
+//! Invariant: applying all changes in order yields the services of the members, as of the last member event.
 
 use super::instance::{self, Instance, state};
 use crate::model::records;

@@ -1,7 +1,7 @@
-//! Services of all members: how they travel, and how a member looks to those who want one of them.
+//! The services of all members: how they are announced, and how a member appears as an instance of one.
 //!
-//! A host tells its services in the one tag [`SERVICES`] (`work` sets it). Everything else follows from the member table, so it
-//! needs no message of its own, and Serf's agents pass it on.
+//! A host announces its services in the one tag [`SERVICES`], which the health feature sets. Everything else is derived from
+//! the member list, so it needs no message of its own, and Serf's agents pass it on.
 
 pub(crate) mod changes;
 pub(crate) mod instance;

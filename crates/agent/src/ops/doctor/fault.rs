@@ -78,7 +78,7 @@ impl Fault {
     }
 
     /// The fault in words, and the remedy.
-    pub(super) fn told(&self, ends: Ends<'_>) -> (String, String) {
+    pub(super) fn describe(&self, ends: Ends<'_>) -> (String, String) {
         let Ends { own, here, other, there } = ends;
         let (from, to, at) = match self.way {
             Way::Out | Way::Both => (own, other, there),
@@ -170,7 +170,7 @@ mod tests {
             let here = SocketAddr::from(([10, 0, 0, 1], 7946));
             let ends = Ends { own: "a", here, other: "b", there: Some(here) };
             let kind = Kind::of(&got, unconnected);
-            let told = kind.map(|kind| Fault { way: Way::Out, kind }.told(ends).0);
+            let told = kind.map(|kind| Fault { way: Way::Out, kind }.describe(ends).0);
             assert_eq!(told.is_some(), expected.is_some(), "{got:?}: {told:?}");
             assert!(told.unwrap_or_default().starts_with(expected.unwrap_or_default()), "{got:?}");
         }

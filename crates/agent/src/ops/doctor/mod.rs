@@ -1,12 +1,12 @@
-//! `villein doctor`: two agents test the network between them, in both directions. What is wrong on the hosts comes from
-//! [`status`](crate::ops::status).
+//! `villein doctor`: two agents test the network between them, in both directions. The problems of the hosts themselves come
+//! from [`status`](crate::ops::status).
 //!
-//! The agent that is asked for it begins a `test` with each member. Both ends send small and large packets
-//! and make a connection to the other. What arrived is told in a call; if no call comes through, another member passes
-//! the question on. `fault` makes sentences with remedies of it and `findings` puts them
-//! together. The agent also tests members by itself when there are signs of a fault (`watch`), for the log.
+//! The agent that gets the request starts a [`probe`] with each member. Both ends send small and large packets and connect to
+//! each other. They exchange the results in a call; if none gets through, a third member relays it. [`fault`] describes what
+//! is broken, with a remedy, and [`problems`] combines the results. The agent also tests a member by itself when there are
+//! signs of a network fault ([`watch`]), and logs the result.
 //!
-//! Invariant: each request of a client is answered once, when all of its tests are over.
+//! Invariant: each request is answered once, when all of its tests are over.
 
 mod fault;
 mod probe;
@@ -15,7 +15,7 @@ mod settings;
 mod watch;
 
 use self::probe::{Test, Visit};
-use self::problems::{Finding, Hosts};
+use self::problems::{Diagnosis, Hosts};
 use self::watch::Watch;
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
@@ -76,7 +76,7 @@ enum Asker {
 #[derive(Debug)]
 struct Round {
     asker: Asker,
-    findings: Vec<Finding>,
+    findings: Vec<Diagnosis>,
     hosts: Hosts,
     /// Number of its tests.
     tests: usize,
@@ -108,7 +108,7 @@ impl Doctor {
         cx: &mut Cx<'_>,
     ) {
         let own = cx.node.name().to_vec();
-        let mut findings = self.settings.findings(*may_change, cx);
+        let mut findings = self.settings.diagnoses(*may_change, cx);
         let mut members: Vec<Member> = cx.node.members().filter(|member| *member.name != *own).collect();
         let all = members.len();
         members.retain(|member| names.is_empty() || names.contains(&member.name));
@@ -120,12 +120,12 @@ impl Doctor {
         for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
                 let what = "this agent knows no live or failed member of that name";
-                findings.push(Finding::new(Severity::Warning, name, what, "'villein members' lists them"));
+                findings.push(Diagnosis::new(Severity::Warning, name, what, "'villein members' lists them"));
             }
         }
         if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
             let what = "too many tests are under way";
-            findings.push(Finding::new(Severity::Info, &own[..].into(), what, "ask again later"));
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, "ask again later"));
             members.clear();
         }
         self.rng.shuffle(&mut members);
@@ -133,7 +133,7 @@ impl Doctor {
         if members.len() > EXAM_MEMBERS {
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Finding::new(Severity::Info, &own[..].into(), &what, "name others to test them"));
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, "name others to test them"));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
@@ -161,7 +161,7 @@ impl Doctor {
     }
 
     /// Tests a member for the log.
-    fn look_at(&mut self, member: &Member, cx: &mut Cx<'_>) {
+    fn test_for_log(&mut self, member: &Member, cx: &mut Cx<'_>) {
         if self.tests.len() >= EXAMS {
             return;
         }
@@ -184,14 +184,14 @@ impl Doctor {
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
-                let found = findings.into_iter().map(Finding::told).collect();
+                let found = findings.into_iter().map(Diagnosis::into_record).collect();
                 cx.respond(client, Response::Body(Body::Findings(found)));
             }
             Asker::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
                     && let Some(member) = cx.node.members().find(|member| member.name == name)
                 {
-                    self.look_at(&member, cx);
+                    self.test_for_log(&member, cx);
                 }
             }
         }
@@ -200,7 +200,7 @@ impl Doctor {
     /// Looks at a note of the node for signs of a fault.
     pub(crate) fn on_note(&mut self, note: &Note, cx: &mut Cx<'_>) {
         if let Some(member) = self.watch.on_note(note, cx) {
-            self.look_at(&member, cx);
+            self.test_for_log(&member, cx);
         }
     }
 
@@ -331,7 +331,7 @@ impl Doctor {
             self.answer(round, cx);
         }
         if let Some(member) = self.watch.on_tick(cx) {
-            self.look_at(&member, cx);
+            self.test_for_log(&member, cx);
         }
     }
 
@@ -360,7 +360,7 @@ fn add_known(
     mut known: Vec<Placed>,
     names: &[Text],
     members: &[Member],
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<Diagnosis>,
     own: &[u8],
 ) -> Vec<Text> {
     let is_tested = |(host, finding): &Placed| {
@@ -373,6 +373,6 @@ fn add_known(
     });
     let overloaded = known.iter().filter(|(_, finding)| finding.kind == kind::OVERLOAD);
     let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
-    findings.extend(folded(known).into_iter().map(|(hosts, finding)| Finding::of_status(&hosts, &finding)));
+    findings.extend(folded(known).into_iter().map(|(hosts, finding)| Diagnosis::of_status(&hosts, &finding)));
     overloaded
 }

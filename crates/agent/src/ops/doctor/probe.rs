@@ -54,7 +54,7 @@ impl Packets {
     }
 
     /// Says something in a datagram.
-    fn tell(&self, words: &PeerMessage<'_>, cx: &mut Cx<'_>) {
+    fn send_datagram(&self, words: &PeerMessage<'_>, cx: &mut Cx<'_>) {
         let body = [&self.number.to_be_bytes()[..], &words.encode()].concat();
         cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: body.into() });
     }
@@ -149,7 +149,7 @@ impl Test {
             .collect();
         rng.shuffle(&mut others);
         let question = Examine { node: &self.name, from: cx.node.name(), test: self.number };
-        self.packets.tell(&PeerMessage::Examine(question), cx);
+        self.packets.send_datagram(&PeerMessage::Examine(question), cx);
         let body = PeerMessage::PassOn { node: &self.name, question }.encode();
         for other in others.iter().take(2) {
             let to = SocketAddr::new(other.addr.ip(), other.port);
@@ -219,7 +219,9 @@ impl Visit {
                     cx.command(ReplyTo::Nobody, Command::Say { call, body });
                 }
                 // Other findings would not fit into a datagram.
-                None => self.packets.tell(&PeerMessage::Examined(Examined { own: Vec::new(), ..answer }), cx),
+                None => self
+                    .packets
+                    .send_datagram(&PeerMessage::Examined(Examined { own: Vec::new(), ..answer }), cx),
             }
             if let Some(greeting) = self.greeting {
                 cx.hang_up(greeting);

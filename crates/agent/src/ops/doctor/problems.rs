@@ -1,12 +1,12 @@
-//! Sentences about what is wrong, each with its remedy.
+//! Turns the results of network tests into diagnoses, each with its remedy.
 //!
-//! A test knows of each direction whether small packets, large packets and connections arrive. Invariant: one cause makes
-//! one finding.
+//! A test knows for each direction whether small packets, large packets and connections arrive. Invariant: one cause makes
+//! one diagnosis.
 
 use super::fault::{Ends, Fault, Kind, Way};
 use super::probe::Test;
 use crate::cx::Cx;
-use crate::limits::{CLOCK_DIFFERENCE, FINDING_NAMES};
+use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use crate::model::contact::ConnectFailure;
 use crate::model::peer::{Examined, Got};
 use crate::model::problem::{self, Severity, listed};
@@ -22,8 +22,8 @@ use villein_rpc::response;
 
 /// Something that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) weight: Severity,
+pub(super) struct Diagnosis {
+    pub(super) severity: Severity,
     /// Node that it is about.
     pub(super) about: Text,
     pub(super) what: String,
@@ -32,28 +32,28 @@ pub(super) struct Finding {
     pub(super) fault: Option<Fault>,
 }
 
-impl Finding {
-    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: &str) -> Finding {
+impl Diagnosis {
+    pub(super) fn new(weight: Severity, about: &Text, what: &str, remedy: &str) -> Diagnosis {
         let (what, remedy) = (what.to_owned(), remedy.to_owned());
-        Finding { weight, about: about.clone(), what, remedy, fault: None }
+        Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None }
     }
 
     /// A finding of the status that these hosts have.
-    pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Finding {
+    pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Diagnosis {
         let others =
             if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
-        Finding::new(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
+        Diagnosis::new(finding.severity, &hosts[0], &(finding.sentence() + &others), &finding.remedy)
     }
 
     /// Position among others: the worst first, then by name.
     pub(super) fn order(&self) -> (Severity, &Text) {
-        (self.weight, &self.about)
+        (self.severity, &self.about)
     }
 
     /// The finding for the client.
-    pub(super) fn told(self) -> response::Finding {
+    pub(super) fn into_record(self) -> response::Finding {
         let (what, remedy) = (self.what.into(), self.remedy.into());
-        response::Finding { weight: self.weight.word().into(), node: self.about, what, remedy }
+        response::Finding { weight: self.severity.word().into(), node: self.about, what, remedy }
     }
 }
 
@@ -67,15 +67,15 @@ pub(super) struct Hosts {
 }
 
 /// About a member that has said why it went, and still has time to come back.
-pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Finding> {
+pub(super) fn expected(member: &Member, cx: &Cx<'_>) -> Option<Diagnosis> {
     let absence = cx.node.absence(&member.name).filter(|absence| absence::is_expected(Some(*absence)))?;
-    Some(Finding::new(Severity::Info, &member.name, absence::describe(absence).1, ""))
+    Some(Diagnosis::new(Severity::Info, &member.name, absence::describe(absence).1, ""))
 }
 
 /// About a member whose agent cannot be asked.
-pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
+pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     if let Some(failure) = absence::failure(&member.name, cx) {
-        return Finding::new(
+        return Diagnosis::new(
             Severity::Critical,
             &member.name,
             &failure,
@@ -84,11 +84,11 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Finding {
     }
     let what = "large packets, connections and each direction apart could not be tested: its agent is one of Serf, or a \
                 Villein before 0.2";
-    Finding::new(Severity::Info, &member.name, what, "")
+    Diagnosis::new(Severity::Info, &member.name, what, "")
 }
 
 /// Findings of a test. `got` are the packets that arrived at this agent.
-pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
+pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Diagnosis> {
     if view.features.cluster.report().lost_address.is_some() {
         // That explains every fault, and is a finding of its own.
         return Vec::new();
@@ -100,26 +100,26 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
     let own = String::from_utf8_lossy(cx.node.name());
     let here = cx.config.advertised();
     let ends = Ends { own: &own, here, other: &test.name.to_string(), there: Some(test.addr) };
-    let mut found: Vec<Finding> = faults(test, answer, got, here)
+    let mut found: Vec<Diagnosis> = faults(test, answer, got, here)
         .into_iter()
         .map(|fault| {
-            let (what, remedy) = fault.told(ends);
+            let (what, remedy) = fault.describe(ends);
             let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
             let remedy = busy.map_or(remedy, |host| {
                 format!("{host} is overloaded, which looks the same: test again when that is over")
             });
-            Finding { fault: Some(fault), ..Finding::new(Severity::Critical, &test.name, &what, &remedy) }
+            Diagnosis { fault: Some(fault), ..Diagnosis::new(Severity::Critical, &test.name, &what, &remedy) }
         })
         .collect();
     let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
     if apart >= CLOCK_DIFFERENCE {
         let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
-        let (what, remedy) = fault.told(ends);
-        let odd = Finding::new(Severity::Warning, &test.name, &what, &remedy);
-        found.push(Finding { fault: Some(fault), ..odd });
+        let (what, remedy) = fault.describe(ends);
+        let odd = Diagnosis::new(Severity::Warning, &test.name, &what, &remedy);
+        found.push(Diagnosis { fault: Some(fault), ..odd });
     }
     let own =
-        answer.own.iter().map(|(what, remedy)| Finding::new(Severity::Warning, &test.name, what, remedy));
+        answer.own.iter().map(|(what, remedy)| Diagnosis::new(Severity::Warning, &test.name, what, remedy));
     found.extend(own.filter(|_| !hosts.reported.contains(&test.name)));
     found
 }
@@ -157,8 +157,8 @@ fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fa
     between.into_iter().flatten().chain(address).collect()
 }
 
-fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Finding {
-    let bad = |what: String, remedy: String| Finding::new(Severity::Critical, &test.name, &what, &remedy);
+fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
+    let bad = |what: String, remedy: String| Diagnosis::new(Severity::Critical, &test.name, &what, &remedy);
     let why = test.unconnected.clone().unwrap_or_default();
     let connect = why.0.as_ref().and_then(ConnectFailure::of);
     let (addr, ip) = (test.addr, test.addr.ip());
@@ -207,30 +207,31 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Finding {
 }
 
 /// Makes one finding about this host of those that it has with most of the `tested` others, because it is their cause.
-pub(super) fn folded(findings: &[Finding], tested: usize, own: &Text, here: SocketAddr) -> Vec<Finding> {
-    let mut left: Vec<Finding> = Vec::new();
+pub(super) fn folded(findings: &[Diagnosis], tested: usize, own: &Text, here: SocketAddr) -> Vec<Diagnosis> {
+    let mut left: Vec<Diagnosis> = Vec::new();
     for finding in findings {
         let Some(fault) = &finding.fault else {
             left.push(finding.clone());
             continue;
         };
-        let is_like = |other: &&Finding| other.fault.as_ref().is_some_and(|other| other.is_like(fault));
-        let alike: Vec<&Finding> = findings.iter().filter(is_like).collect();
+        let is_like = |other: &&Diagnosis| other.fault.as_ref().is_some_and(|other| other.is_like(fault));
+        let alike: Vec<&Diagnosis> = findings.iter().filter(is_like).collect();
         // The fault lies with those hosts if this one reaches the rest.
         let is_theirs = fault.way == Way::Out && alike.len() < tested;
         if alike.len() < 2 || 2 * alike.len() <= tested || is_theirs {
             left.push(finding.clone());
         } else if !left.iter().any(|known| known.about == *own && is_like(&known)) {
             let names: Vec<String> =
-                alike.iter().take(FINDING_NAMES).map(|finding| finding.about.to_string()).collect();
+                alike.iter().take(PROBLEM_NAMES).map(|finding| finding.about.to_string()).collect();
             let others = alike.len() - names.len();
             let more = if others > 0 { format!(" and {others} more") } else { String::new() };
             let other = names.join(", ") + &more;
-            let (what, remedy) = fault.told(Ends { own: &own.to_string(), here, other: &other, there: None });
+            let (what, remedy) =
+                fault.describe(Ends { own: &own.to_string(), here, other: &other, there: None });
             let remedy =
                 format!("look at {own} first, because it is so with {} hosts; {remedy}", alike.len());
-            let common = Finding::new(finding.weight, own, &what, &remedy);
-            left.push(Finding { fault: Some(fault.clone()), ..common });
+            let common = Diagnosis::new(finding.severity, own, &what, &remedy);
+            left.push(Diagnosis { fault: Some(fault.clone()), ..common });
         }
     }
     left
@@ -243,11 +244,11 @@ mod tests {
     #[test]
     fn a_fault_with_most_hosts_is_one_of_this_host() {
         let here = SocketAddr::from(([10, 0, 0, 1], 7946));
-        let find = |about: &str, way| Finding {
+        let find = |about: &str, way| Diagnosis {
             fault: Some(Fault { way, kind: Kind::Udp }),
-            ..Finding::new(Severity::Critical, &about.into(), "alone", "")
+            ..Diagnosis::new(Severity::Critical, &about.into(), "alone", "")
         };
-        let other = Finding::new(Severity::Warning, &"b".into(), "other", "");
+        let other = Diagnosis::new(Severity::Warning, &"b".into(), "other", "");
         let (back, out) = (Way::Back, Way::Out);
         let findings = vec![find("b", back), find("b", out), other.clone(), find("c", back), find("d", back)];
         let told = |tested| -> Vec<(String, String)> {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
 
-use super::problems::Finding;
+use super::problems::Diagnosis;
 use crate::config::decode::place_of;
 use crate::cx::Cx;
 use crate::limits::VOTER_UNKNOWN;
@@ -40,12 +40,12 @@ impl Settings {
     }
 
     /// The remarks. They may quote commands, so a client without the right to change only learns where they are.
-    pub(super) fn findings(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Finding> {
+    pub(super) fn diagnoses(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Diagnosis> {
         let own = cx.node.name().into();
         let finding = |remark: &String| {
             let place = place_of(remark).unwrap_or("the configuration");
             let brief = format!("{place} has a warning, which 'sudo villein doctor' shows");
-            Finding::new(
+            Diagnosis::new(
                 Severity::Info,
                 &own,
                 if may_change { remark } else { &brief },

@@ -5,7 +5,7 @@
 //! Invariant: each fault is told once in [`WATCH_REMINDER`], and a member is tested at most twice in [`WATCH_PAUSE`].
 
 use super::fault::{Fault, Kind};
-use super::problems::Finding;
+use super::problems::Diagnosis;
 use crate::cx::Cx;
 use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
 use crate::text::escape;
@@ -86,7 +86,7 @@ impl Watch {
     }
 
     /// Handles the findings of a test. Returns whether the member must be tested again.
-    pub(super) fn on_tested(&mut self, name: &Text, findings: &[Finding], cx: &mut Cx<'_>) -> bool {
+    pub(super) fn on_tested(&mut self, name: &Text, findings: &[Diagnosis], cx: &mut Cx<'_>) -> bool {
         let is_of_network = |fault: &Fault| !matches!(fault.kind, Kind::Clock(_));
         let faults: Vec<Fault> =
             findings.iter().filter_map(|finding| finding.fault.clone()).filter(is_of_network).collect();

@@ -1,7 +1,8 @@
-//! The side of the host: asks every live member whether it has followed, and answers its clients when all have.
+//! The side of the drained host: asks every live member whether it has applied the change, and answers its clients when all
+//! have.
 //!
-//! Agents of Serf and of older releases cannot say, so they get a time ([`HEED_MUTE`]). Invariant: each client is answered
-//! once, when its time is over at the latest.
+//! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`DRAIN_UNCONFIRMED`]). Invariant: each client is
+//! answered once, at its timeout at the latest.
 
 use super::{Announcement, HealthTags};
 use crate::cx::Cx;
@@ -10,7 +11,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::features::Features;
 use crate::features::health;
 use crate::io::Conn;
-use crate::limits::{HEED_CALLS, HEED_LAG, HEED_MUTE, HEED_NAMED, HEED_RETRY};
+use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_RETRY, DRAIN_UNCONFIRMED};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::collections::BTreeMap;
@@ -98,7 +99,7 @@ impl Barrier {
         let other = self.inquiry.as_mut().and_then(|inquiry| inquiry.others.get_mut(name));
         match (other.filter(|other| other.step == Step::Calling), reply) {
             (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
-            (Some(other), _) => other.step = Step::Waiting(cx.clock.now + HEED_RETRY),
+            (Some(other), _) => other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY),
             // What this host says has changed meanwhile.
             (None, Reply::Calling { call }) => cx.hang_up(*call),
             (None, _) => {}
@@ -125,7 +126,7 @@ impl Barrier {
             Some(None) => other.step = Step::Applied,
             None => {
                 "does not answer".clone_into(&mut other.why);
-                other.step = Step::Waiting(cx.clock.now + HEED_RETRY);
+                other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY);
             }
         }
         cx.hang_up(call);
@@ -154,7 +155,7 @@ impl Barrier {
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
-            let left = left.into_iter().map(finding).take(HEED_NAMED).collect();
+            let left = left.into_iter().map(finding).take(DRAIN_NAMED).collect();
             cx.respond(client, Response::Body(Body::Findings(left)));
         }
     }
@@ -221,7 +222,7 @@ impl Inquiry {
         }
         self.call(cx);
         let is_behind = |other: &Other| match other.step {
-            Step::Unsupported => now < self.began + HEED_MUTE,
+            Step::Unsupported => now < self.began + DRAIN_UNCONFIRMED,
             step => step != Step::Applied,
         };
         let behind = self.others.iter().filter(|(_, other)| is_behind(other));
@@ -235,7 +236,7 @@ impl Inquiry {
         }
         let applied_at = *self.applied_at.get_or_insert(now);
         let is_alone = self.others.is_empty() && !features.files.report().has_files();
-        if is_alone || applied_at + HEED_LAG <= now {
+        if is_alone || applied_at + DRAIN_LAG <= now {
             return Vec::new();
         }
         vec![(self.announcement.node.clone(), "services and resolvers may still follow".to_owned())]
@@ -244,7 +245,7 @@ impl Inquiry {
     fn call(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_called = |other: &&Other| matches!(other.step, Step::Calling | Step::Asked(_));
-        let room = HEED_CALLS.saturating_sub(self.others.values().filter(is_called).count());
+        let room = DRAIN_CALLS.saturating_sub(self.others.values().filter(is_called).count());
         let is_due = |other: &Other| matches!(other.step, Step::Waiting(at) if at <= now);
         for (name, other) in self.others.iter_mut().filter(|(_, other)| is_due(other)).take(room) {
             other.step = Step::Calling;
@@ -266,11 +267,11 @@ impl Inquiry {
     fn next_poll(&self, now: Instant) -> Option<Instant> {
         let due = |other: &Other| match other.step {
             Step::Waiting(at) => Some(at),
-            Step::Unsupported => Some(self.began + HEED_MUTE),
+            Step::Unsupported => Some(self.began + DRAIN_UNCONFIRMED),
             _ => None,
         };
         // A member that waits for a free call gets it when another one has ended.
         let others = self.others.values().filter_map(due);
-        others.chain(self.applied_at.map(|applied_at| applied_at + HEED_LAG)).filter(|at| *at > now).min()
+        others.chain(self.applied_at.map(|applied_at| applied_at + DRAIN_LAG)).filter(|at| *at > now).min()
     }
 }

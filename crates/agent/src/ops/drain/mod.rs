@@ -1,10 +1,11 @@
-//! `drain` returns when it is true: every member has followed what this host says of its work.
+//! The drain barrier: `drain` returns only when every member has applied the health of this host.
 //!
-//! A host and its services take work or not, and it says so in its tags. A member has followed when its files are written, their
-//! service has read them, and its DNS answers accordingly. `asking` is the side of the host, which calls each live member;
-//! `answering` that of the members. Both use [`Announcement`], because the host has files of its own as well.
+//! A host announces in its tags whether it and its services are in service. A member has applied that when its generated
+//! files are written, their services have reloaded them, and its DNS answers accordingly. [`barrier`] is the side of the
+//! host, which calls each live member; [`responder`] is the side of the members. Both use [`Announcement`], because the host
+//! has files of its own as well.
 //!
-//! Invariant: no member says that it has followed before it has.
+//! Invariant: no member confirms before it has applied the change.
 
 mod barrier;
 mod responder;

@@ -1,4 +1,4 @@
-//! The side of a member: says when it has followed, and until then what hinders it.
+//! The side of a member: confirms when it has applied another host's health, and until then reports what blocks it.
 
 use super::Announcement;
 use crate::cx::Cx;

@@ -1,6 +1,6 @@
-//! The one list of findings about the cluster: those that the hosts report, and those that only others can see.
+//! The one list of problems in the cluster: those that the hosts report, and those that only others can see.
 //!
-//! Invariant: one cause makes one finding.
+//! Invariant: one cause makes one problem.
 
 use super::report::{Gathered, is_there};
 use super::{duties, local};
@@ -32,7 +32,7 @@ pub(super) fn problems(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>)
                 .iter()
                 .map(|finding| finding.clone().later(cx.clock.now.since(gathered.at)))
                 .collect(),
-            Some(Err(why)) => vec![silent(why)],
+            Some(Err(why)) => vec![unresponsive(why)],
             None => Vec::new(),
         };
         let is_overloaded = reported.iter().any(|finding| finding.kind == kind::OVERLOAD);
@@ -100,7 +100,7 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
 }
 
 /// A member counts as alive, and has given no report.
-pub(super) fn silent(why: &NoAnswer) -> Problem {
+pub(super) fn unresponsive(why: &NoAnswer) -> Problem {
     let why = match why {
         NoAnswer::TimedOut => String::new(),
         NoAnswer::Lost(error) => error.to_string(),

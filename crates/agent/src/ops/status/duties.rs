@@ -1,4 +1,4 @@
-//! Findings about duties and their voters, from what the voters have told.
+//! Problems of duties and their voters, from the voters' answers.
 
 use crate::cx::Cx;
 use crate::features::duties::Summary;

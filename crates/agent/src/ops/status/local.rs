@@ -3,9 +3,9 @@
 use super::{connectivity, duties};
 use crate::cx::Cx;
 use crate::cx::faults::{Fault, StateFile};
-use crate::features::duties::{Blocked, Cause, forgetful};
+use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::health::{CheckOutcome, CheckResult};
-use crate::limits::{FINDING_NAMES, HANDLER_STILL_RUNNING};
+use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
 use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use crate::ops::View;
@@ -147,7 +147,7 @@ fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
 fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all = Vec::new();
     let strangers: Vec<String> =
-        cx.node.strangers().take(FINDING_NAMES).map(|host| host.to_string()).collect();
+        cx.node.strangers().take(PROBLEM_NAMES).map(|host| host.to_string()).collect();
     if !strangers.is_empty() {
         let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
         all.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
@@ -178,7 +178,7 @@ fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let warning = |what: &str, remedy: &str| Problem::new(Severity::Warning, kind::SETTINGS, what, remedy);
     let mut all: Vec<Problem> =
-        forgetful(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
+        stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
     let old: Vec<Text> = cx.config.lease_voters.iter().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.config.duties.iter().any(|spec| spec.ends_in_ns.is_some_and(|time| time > 0)) {

@@ -1,6 +1,6 @@
 //! The view of one member: its faults, what it is and does, its changes of a day, and the evidence of its last failure.
 
-use super::cluster::{of_member, silent};
+use super::cluster::{of_member, unresponsive};
 use super::history::History;
 use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
 use super::title;
@@ -29,7 +29,7 @@ pub(super) fn describe(
     let (name, known) = (&member.name, report.and_then(|report| report.as_ref().ok()));
     let mut findings: Vec<Problem> = of_member(member, view, cx).into_iter().collect();
     findings.extend(report.into_iter().flat_map(|report| {
-        report.as_ref().map_or_else(|why| vec![silent(why)], |report| report.problems.clone())
+        report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));
     let (faults, notes): (Vec<Problem>, Vec<Problem>) = findings.into_iter().partition(Problem::is_fault);
     let state = match cx.node.absence(name).filter(|absence| absence::is_expected(Some(*absence))) {

@@ -68,7 +68,7 @@ pub(super) fn of_cluster(
     };
     let lists = [
         (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
-        (title::SERVICES, offered(&hosts)),
+        (title::SERVICES, service_counts(&hosts)),
         (title::DUTIES, gathered.map(held).unwrap_or_default()),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
@@ -262,7 +262,7 @@ fn drained_services(
 }
 
 /// For each service the number of hosts on which it gets work.
-fn offered(hosts: &[Member]) -> Vec<StatusItem> {
+fn service_counts(hosts: &[Member]) -> Vec<StatusItem> {
     let hosts: Vec<_> = hosts
         .iter()
         .filter(|host| host.tags.contains_key(service::SERVICES.as_bytes()))

@@ -6,7 +6,7 @@ use super::{details, local, title};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::features::duties::{Listing, Summary};
-use crate::limits::{FINDING_TEXT, REPORT_FINDINGS};
+use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
 use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::kind;
 use crate::ops::View;
@@ -57,16 +57,16 @@ impl HostReport {
 
     fn bounded(mut self) -> HostReport {
         self.problems.sort_by_key(|finding| finding.severity);
-        self.problems.truncate(REPORT_FINDINGS);
+        self.problems.truncate(REPORT_PROBLEMS);
         self.drained_services.retain(|(name, _)| crate::model::service::is_name(name.as_bytes()));
-        self.drained_services.truncate(REPORT_FINDINGS);
+        self.drained_services.truncate(REPORT_PROBLEMS);
         self.drained_services.shrink_to_fit();
         let texts = self
             .problems
             .iter_mut()
             .flat_map(|one| [&mut one.kind, &mut one.subject, &mut one.what, &mut one.why, &mut one.remedy]);
         for text in texts.chain([&mut self.version]) {
-            text.truncate(text.floor_char_boundary(2 * FINDING_TEXT));
+            text.truncate(text.floor_char_boundary(2 * PROBLEM_TEXT));
             text.shrink_to_fit();
         }
         self

@@ -50,7 +50,7 @@ impl Why {
     /// Answers a client; without a name, it wants to know which members stand out.
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         if node.is_empty() {
-            let findings = findings(view, cx);
+            let findings = suspects(view, cx);
             return cx.respond(client, Response::Body(Body::Findings(findings)));
         }
         let (question, others) = self.question(node, view, cx);
@@ -139,7 +139,7 @@ impl Question {
             .failure_times(&self.node, cx.clock.now)
             .filter(|ago| first.is_some_and(|first| *ago > first));
         let seen = |trace: Trace| {
-            record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.told()))
+            record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.describe()))
         };
         let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
         traces.extend(
@@ -155,7 +155,7 @@ impl Question {
             traces.push(record(
                 gone,
                 cx.node.name().into(),
-                (Observation::CalledFailed.kind(), Observation::CalledFailed.told()),
+                (Observation::CalledFailed.kind(), Observation::CalledFailed.describe()),
             ));
         }
         traces.sort_by_key(|trace| trace.at);
@@ -203,7 +203,7 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
 }
 
 /// Members that accuse many others which are there, and members that have failed or are accused by many.
-fn findings(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
+fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
     let mut standouts = view.journal.standouts(many, cx.clock.now);

@@ -25,9 +25,9 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
         compiled => compiled?,
     };
     if let Some(fault) = compiled.undefined(&VARIABLES) {
-        return Err(template.told(&fault));
+        return Err(template.describe(&fault));
     }
-    let mut remarks = template.remarks(&compiled);
+    let mut remarks = template.warnings(&compiled);
     let me = made_up(1);
     let both = vec![me.clone(), made_up(2)];
     let members = both.iter().map(|host| (None, host.clone())).collect();
@@ -36,8 +36,8 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
             Cause::Undefined if !is_misspelt(&fault) => {}
             Cause::Undefined if template.text.contains("from_json") => {}
             Cause::Value | Cause::Comparison if PARSERS.iter().any(|name| template.text.contains(name)) => {}
-            Cause::Comparison => remarks.push(template.told(&fault)),
-            _ => return Err(template.told(&fault)),
+            Cause::Comparison => remarks.push(template.describe(&fault)),
+            _ => return Err(template.describe(&fault)),
         }
     }
     Ok(remarks)

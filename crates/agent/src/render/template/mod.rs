@@ -53,33 +53,33 @@ impl Template {
 
     fn compile(&self) -> Result<villein_template::Template, String> {
         if self.is_empty() {
-            return Err(self.remark(
+            return Err(self.warning(
                 "is empty, as after a broken copy: restore it, or write {# empty #} for an empty file",
             ));
         }
-        villein_template::Template::compile(&self.text).map_err(|fault| self.told(&fault))
+        villein_template::Template::compile(&self.text).map_err(|fault| self.describe(&fault))
     }
 
     /// Remarks about the text, whatever the members are.
-    fn remarks(&self, compiled: &villein_template::Template) -> Vec<String> {
-        let unknown = compiled.unknown().into_iter().map(|fault| self.told(&fault));
-        compiled.remarks().iter().map(|text| self.remark(text)).chain(unknown).collect()
+    fn warnings(&self, compiled: &villein_template::Template) -> Vec<String> {
+        let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
+        compiled.remarks().iter().map(|text| self.warning(text)).chain(unknown).collect()
     }
 
-    fn remark(&self, text: &str) -> String {
+    fn warning(&self, text: &str) -> String {
         escape::line(format!("{}: {text}", self.name).as_bytes()).into_owned()
     }
 
     /// `FILE:LINE: why`, with the name that was probably meant.
-    fn told(&self, fault: &Fault) -> String {
-        let meant = meant(&fault.part).filter(|_| fault.cause == Cause::Undefined);
+    fn describe(&self, fault: &Fault) -> String {
+        let meant = suggest(&fault.part).filter(|_| fault.cause == Cause::Undefined);
         let hint = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
         escape::line(format!("{}:{fault}{hint}", self.name).as_bytes()).into_owned()
     }
 }
 
 /// The variable or key for a misspelt one, or for one of Ansible or Consul, at the beginning of an expression.
-fn meant(expression: &str) -> Option<&'static str> {
+fn suggest(expression: &str) -> Option<&'static str> {
     let path = expression.split([' ', '|', '(']).next()?;
     let mut words = path
         .split(|character: char| !character.is_alphanumeric() && character != '_')
@@ -143,7 +143,7 @@ pub(super) fn render_with(
         .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());
     let all: Vec<Seen<'_>> = kept.iter().map(|(service, host)| (*service, seen(host))).collect();
     let (filled, failed) =
-        blame::fill(&mut compiled, &all, &seen(me)).map_err(|fault| template.told(&fault))?;
+        blame::fill(&mut compiled, &all, &seen(me)).map_err(|fault| template.describe(&fault))?;
     let mut lengths = BTreeMap::<Option<&str>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
@@ -153,7 +153,7 @@ pub(super) fn render_with(
         *length -= 1;
         // A template that works for nobody in a list is itself at fault, and must not empty a balancer.
         if *length == 0 {
-            return Err(template.told(fault));
+            return Err(template.describe(fault));
         }
     }
     let about = |(service, host): (Option<&str>, &Host), why: &str| {
@@ -164,15 +164,15 @@ pub(super) fn render_with(
         odd.iter().map(|host| about(*host, "has a control character in its name or a tag, or no address"));
     let blamed = failed
         .iter()
-        .map(|(place, fault)| about(kept[*place], &format!("fails in {}", template.told(fault))));
+        .map(|(place, fault)| about(kept[*place], &format!("fails in {}", template.describe(fault))));
     Ok(Contents {
         members: lengths.get(&None).copied().unwrap_or(0),
         left_out: odd.chain(blamed).collect(),
         remarks: filled
             .remarks
             .iter()
-            .map(|text| template.remark(text))
-            .chain(template.remarks(&compiled))
+            .map(|text| template.warning(text))
+            .chain(template.warnings(&compiled))
             .collect(),
         bytes: filled.text.into_bytes(),
     })

@@ -11,11 +11,11 @@ use villein_rpc::request::Exec;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Client, Record, Text};
 
-use super::super::{Outcome, failed, remark};
-use super::reserve::Spare;
+use super::super::{Outcome, failed, warn};
+use super::reserve::Reserve;
 use super::results::{Printed, Printer};
 use super::rollout::Rollout;
-use super::targets::Who;
+use super::targets::Targets;
 
 /// Time between two looks at the clock and at Ctrl-C.
 const LOOK: Duration = Duration::from_millis(100);
@@ -32,8 +32,8 @@ pub(super) struct Dispatcher {
     /// Running commands, by the `Seq` of their records.
     pub(super) running: BTreeMap<u64, Run>,
     pub(super) printer: Printer,
-    pub(super) who: Who,
-    pub(super) spare: Spare,
+    pub(super) who: Targets,
+    pub(super) spare: Reserve,
     /// Time of the last look at the members; `None` if another one is due.
     pub(super) looked: Option<Instant>,
     /// Why the next host waits, if the user was told.
@@ -98,7 +98,7 @@ impl Dispatcher {
                 }
                 self.looked = Some(Instant::now());
                 self.spare.look(&members);
-                self.who.look_again(members, &mut self.rollout);
+                self.who.refresh(members, &mut self.rollout);
             }
             // The agent may have taken long to answer.
             if interrupted.load(Ordering::Relaxed) || self.has_to_wait() {
@@ -116,12 +116,12 @@ impl Dispatcher {
     /// Whether the next host has to wait until others take work. The user is told why.
     fn has_to_wait(&mut self) -> bool {
         let running = self.running.values().map(|run| &run.node).collect();
-        let hindrance = self.rollout.peek().and_then(|next| self.spare.hindrance(next, &running));
+        let hindrance = self.rollout.peek().and_then(|next| self.spare.blocker(next, &running));
         if let Some(why) = &hindrance
             && self.hindrance != hindrance
         {
             self.printer.clear();
-            remark(&format!("{why}."));
+            warn(&format!("{why}."));
         }
         let waits = hindrance.is_some();
         self.hindrance = hindrance;

@@ -10,10 +10,10 @@ use villein_rpc::Text;
 use villein_rpc::response::Member;
 
 use super::super::Failure;
-use super::targets::Who;
+use super::targets::Targets;
 
 #[derive(Debug, Default)]
-pub(super) struct Spare {
+pub(super) struct Reserve {
     keep: usize,
     /// All members that match, whether they are asked or not.
     chosen: BTreeSet<Text>,
@@ -21,8 +21,8 @@ pub(super) struct Spare {
     working: BTreeSet<Text>,
 }
 
-impl Spare {
-    pub(super) fn new(keep: i64, who: &Who, members: &[Member]) -> Result<Spare, Failure> {
+impl Reserve {
+    pub(super) fn new(keep: i64, who: &Targets, members: &[Member]) -> Result<Reserve, Failure> {
         let keep = usize::try_from(keep).map_err(|_| Failure::Misuse(Some("-keep cannot be negative")))?;
         let others = who.missing.iter().chain(&who.skipped).map(|(name, _)| name);
         let chosen: BTreeSet<Text> = who.asked.iter().chain(others).cloned().collect();
@@ -30,7 +30,7 @@ impl Spare {
             let text = format!("-keep={keep} needs more than {keep} hosts, and {} match.", chosen.len());
             return Err(Failure::Message(text.into()));
         }
-        let mut spare = Spare { keep, chosen, working: BTreeSet::new() };
+        let mut spare = Reserve { keep, chosen, working: BTreeSet::new() };
         spare.look(members);
         Ok(spare)
     }
@@ -50,7 +50,7 @@ impl Spare {
     }
 
     /// Says why the next host has to wait while these run the command; `None` if it can begin.
-    pub(super) fn hindrance(&self, next: &Text, running: &BTreeSet<&Text>) -> Option<String> {
+    pub(super) fn blocker(&self, next: &Text, running: &BTreeSet<&Text>) -> Option<String> {
         let goes_on = |name: &&Text| *name != next && !running.contains(*name);
         if self.working.iter().filter(goes_on).count() >= self.keep {
             return None;
@@ -76,16 +76,16 @@ mod tests {
             ..Member::default()
         };
         let names = ["a", "b", "c"].map(Text::from);
-        let who = Who { asked: names.to_vec(), ..Who::default() };
+        let who = Targets { asked: names.to_vec(), ..Targets::default() };
         let all = ["a", "b", "c", "other"].map(|name| member(name, "alive", false));
-        let mut spare = Spare::new(1, &who, &all).expect("there are enough");
+        let mut spare = Reserve::new(1, &who, &all).expect("there are enough");
         let running = |names: &[usize]| names.iter().map(|at| &who.asked[*at]).collect::<BTreeSet<_>>();
-        assert_eq!(spare.hindrance(&names[1], &running(&[0])), None);
-        let waits = spare.hindrance(&names[2], &running(&[0, 1])).expect("nobody else works");
+        assert_eq!(spare.blocker(&names[1], &running(&[0])), None);
+        let waits = spare.blocker(&names[2], &running(&[0, 1])).expect("nobody else works");
         assert_eq!(waits, "c waits until 1 of the others take work (not now: a b)");
         spare.look(&[member("a", "alive", true), member("b", "failed", false), member("c", "alive", false)]);
-        assert!(spare.hindrance(&names[2], &running(&[])).is_some());
-        assert_eq!(spare.hindrance(&names[0], &running(&[])), None, "it takes no work anyway");
-        assert!(Spare::new(3, &who, &all).is_err());
+        assert!(spare.blocker(&names[2], &running(&[])).is_some());
+        assert_eq!(spare.blocker(&names[0], &running(&[])), None, "it takes no work anyway");
+        assert!(Reserve::new(3, &who, &all).is_err());
     }
 }

@@ -16,7 +16,7 @@ use villein_rpc::response::ExecEnd;
 
 use super::super::Format;
 use super::NO_ANSWER;
-use super::targets::{Who, order};
+use super::targets::{Targets, order};
 use crate::terminal::{Colour, Terminal};
 
 /// Names of running hosts in the line of progress.
@@ -144,7 +144,7 @@ impl Printer {
     /// Prints everything that is still to be said. Returns the exit status.
     pub(super) fn finish(
         &mut self,
-        who: &Who,
+        who: &Targets,
         left: &[(Text, String)],
         out: &mut impl Write,
     ) -> io::Result<u8> {
@@ -346,7 +346,7 @@ mod tests {
         Printed { output: output.into(), errors: errors.into(), left_out: 0 }
     }
 
-    fn print(format: Format, each: bool, who: &Who) -> (String, u8) {
+    fn print(format: Format, each: bool, who: &Targets) -> (String, u8) {
         let mut printer = Printer::new(format, each, None, 6);
         printer.is_watched = false;
         let mut out = Vec::new();
@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn equal_results_have_one_heading() {
         let missing = vec![("web7".into(), "failed".to_owned()), ("web8".into(), "failed".to_owned())];
-        let (text, status) = print(Format::Text, false, &Who { missing, ..Who::default() });
+        let (text, status) = print(Format::Text, false, &Targets { missing, ..Targets::default() });
         let expected = "web1 web4 (2): active\n\
                         web6: (no output)\n\
                         web2:        exit status 1\n  one\n  two\\x1b[2J\n  ! oh\n\
@@ -380,7 +380,7 @@ mod tests {
                         no answer: web7 web8 (failed)\n\
                         not asked: web9 (it was interrupted)\n";
         assert_eq!((&text[..], status), (expected, 2));
-        let (text, status) = print(Format::Text, true, &Who::default());
+        let (text, status) = print(Format::Text, true, &Targets::default());
         assert!(text.starts_with("web4: active\nweb3: inactive"), "{text}");
         assert_eq!(status, 1);
     }
@@ -388,7 +388,7 @@ mod tests {
     #[test]
     fn results_as_lines_of_json() {
         let skipped = vec![("web0".into(), "drained".to_owned())];
-        let (text, _) = print(Format::Json, false, &Who { skipped, ..Who::default() });
+        let (text, _) = print(Format::Json, false, &Targets { skipped, ..Targets::default() });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines[1],

@@ -18,7 +18,7 @@ use crate::args::ExecArgs;
 
 /// Members that match, each in one of the lists.
 #[derive(Debug, Default)]
-pub(super) struct Who {
+pub(super) struct Targets {
     /// Members that run the command.
     pub(super) asked: Vec<Text>,
     /// Members that cannot answer, with their status.
@@ -32,15 +32,15 @@ pub(super) struct Who {
 }
 
 /// Decision about a member that matches.
-enum Fate {
+enum Decision {
     Asked,
     Missing(String),
     Skipped(String),
 }
 
-impl Who {
+impl Targets {
     /// Finds the members that are meant. A mistake ends the command, because others would run it.
-    pub(super) fn new(args: &ExecArgs, members: Vec<Member>) -> Result<Who, Failure> {
+    pub(super) fn new(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, Failure> {
         for name in &args.nodes {
             if let Some(text) = unknown_member(&members, name) {
                 let pattern = glob(&name.to_string())
@@ -75,7 +75,7 @@ impl Who {
             let hint = proposal(&members, &args.name).filter(|_| is_unknown).map(|text| format!(" {text}"));
             return Err(Failure::Message(format!("No member matches.{}", hint.unwrap_or_default()).into()));
         }
-        let mut who = Who { all: args.all, service: args.service.clone(), ..Who::default() };
+        let mut who = Targets { all: args.all, service: args.service.clone(), ..Targets::default() };
         for member in members.into_iter().filter(matches) {
             who.add(member);
         }
@@ -85,30 +85,30 @@ impl Who {
 
     fn add(&mut self, member: Member) {
         match self.fate(&member) {
-            Fate::Asked => self.asked.push(member.name),
-            Fate::Missing(why) => self.missing.push((member.name, why)),
-            Fate::Skipped(why) => self.skipped.push((member.name, why)),
+            Decision::Asked => self.asked.push(member.name),
+            Decision::Missing(why) => self.missing.push((member.name, why)),
+            Decision::Skipped(why) => self.skipped.push((member.name, why)),
         }
     }
 
-    fn fate(&self, member: &Member) -> Fate {
+    fn fate(&self, member: &Member) -> Decision {
         let drain =
             member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string).filter(|why| is_drain(why));
         let status = member.status.to_string();
         match (&status[..], drain) {
-            ("alive", Some(why)) if !self.all => Fate::Skipped(why),
-            ("alive", _) => Fate::Asked,
+            ("alive", Some(why)) if !self.all => Decision::Skipped(why),
+            ("alive", _) => Decision::Asked,
             // A node that has left is no member any more, only remembered.
-            ("leaving" | "left", _) => Fate::Skipped(status),
-            _ => Fate::Missing(status),
+            ("leaving" | "left", _) => Decision::Skipped(status),
+            _ => Decision::Missing(status),
         }
     }
 
     /// Leaves out members whose turn is still to come, if somebody has drained them meanwhile, or they have gone.
-    pub(super) fn look_again(&mut self, members: Vec<Member>, rollout: &mut Rollout) {
+    pub(super) fn refresh(&mut self, members: Vec<Member>, rollout: &mut Rollout) {
         for member in members {
             let fate = self.fate(&member);
-            if !matches!(fate, Fate::Asked) && rollout.remove(&member.name) {
+            if !matches!(fate, Decision::Asked) && rollout.remove(&member.name) {
                 self.add(member);
             }
         }
@@ -156,7 +156,7 @@ mod tests {
             tags: tags.iter().map(|&(tag, value)| (tag.into(), value.into())).collect::<TextMap>(),
             ..Member::default()
         };
-        let mut who = Who::default();
+        let mut who = Targets::default();
         for (name, status, out) in [
             ("a", "alive", None),
             ("b", "failed", None),

@@ -168,7 +168,7 @@ pub(super) fn descendants(others: &[Found]) -> Vec<Found> {
 }
 
 /// Sends a signal to these processes. Those that are stopped go on, because a stopped one cannot end.
-pub(super) fn tell(processes: &[Found], signal: Signal) {
+pub(super) fn send_signal(processes: &[Found], signal: Signal) {
     for process in processes {
         // The descriptor stays with this process, whoever gets its number later.
         let pid = rustix::process::Pid::from_raw(process.pid);

@@ -9,7 +9,7 @@ use villein_rpc::Client;
 
 /// Something that a thread has done.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum GuardEvent {
     Input(Input),
     /// There is a connection to an agent again.
     Connected(Box<Client>),
@@ -20,29 +20,29 @@ pub(super) enum News {
 /// Receives the news. Its descriptor can be read when there are some.
 #[derive(Debug)]
 pub(super) struct Inbox {
-    news: Receiver<News>,
+    news: Receiver<GuardEvent>,
     bell: PipeReader,
 }
 
 /// Sends news.
 #[derive(Debug)]
-pub(super) struct Teller {
-    news: Sender<News>,
+pub(super) struct EventSender {
+    news: Sender<GuardEvent>,
     bell: PipeWriter,
 }
 
-pub(super) fn channels() -> io::Result<(Teller, Inbox)> {
+pub(super) fn channels() -> io::Result<(EventSender, Inbox)> {
     let ((news, received), (reader, bell)) = (channel(), io::pipe()?);
     rustix::io::ioctl_fionbio(&reader, true)?;
-    Ok((Teller { news, bell }, Inbox { news: received, bell: reader }))
+    Ok((EventSender { news, bell }, Inbox { news: received, bell: reader }))
 }
 
-impl Teller {
-    pub(super) fn try_clone(&self) -> io::Result<Teller> {
-        Ok(Teller { news: self.news.clone(), bell: self.bell.try_clone()? })
+impl EventSender {
+    pub(super) fn try_clone(&self) -> io::Result<EventSender> {
+        Ok(EventSender { news: self.news.clone(), bell: self.bell.try_clone()? })
     }
 
-    pub(super) fn tell(&self, news: News) {
+    pub(super) fn send(&self, news: GuardEvent) {
         // A guard that has ended needs no news.
         if self.news.send(news).is_ok() {
             let _ = (&self.bell).write_all(b"!");
@@ -51,7 +51,7 @@ impl Teller {
 }
 
 impl Inbox {
-    pub(super) fn next(&mut self) -> Option<News> {
+    pub(super) fn next(&mut self) -> Option<GuardEvent> {
         let mut rung = [0; 64];
         while self.bell.read(&mut rung).is_ok_and(|length| length == rung.len()) {}
         self.news.try_recv().ok()

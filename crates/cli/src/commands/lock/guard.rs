@@ -34,13 +34,13 @@ use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
 
 use super::children::{self, Children, Found, Reaped};
-use super::events::{self, Inbox, News, Teller};
+use super::events::{self, EventSender, GuardEvent, Inbox};
 use super::link::{Link, Place};
 use super::signals::{self, Heard, Signals};
-use super::state_file::{About, Traces};
-use super::stderr::Voice;
+use super::state_file::{About, StateFile};
+use super::stderr::Stderr;
 use crate::args::RpcArgs;
-use crate::commands::{Failure, connect, connect_quietly, remark};
+use crate::commands::{Failure, connect, connect_quietly, warn};
 
 /// Time for last words that nobody reads, and last notes on a disk that hangs.
 pub(super) const LAST_WORDS: Duration = Duration::from_millis(500);
@@ -72,7 +72,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
             .map_err(|error| villein_host::internal::os_words(&error)),
     });
     ended.unwrap_or_else(|why| {
-        remark(&why);
+        warn(&why);
         1
     })
 }
@@ -93,10 +93,10 @@ struct Guard {
     /// Process group of the front, if that has a terminal. The command joins it, and so has the terminal as without a
     /// guard, with its keys and in pipelines.
     terminal: Option<Pid>,
-    voice: Voice,
-    traces: Traces,
+    voice: Stderr,
+    traces: StateFile,
     news: Inbox,
-    teller: Teller,
+    teller: EventSender,
     /// Whether others can tell that this guard lives, so that it may outlive its agent.
     is_kept: bool,
     /// Whether somebody is looking for the next agent.
@@ -143,7 +143,7 @@ impl Guard {
         let path = |path: &Option<Text>| path.as_ref().map(|path| OsStr::from_bytes(path).into());
         let (mark, folder) = (path(&order.mark), path(&order.folder));
         let about = About { name: request.name.to_vec(), is_duty: order.duty != 0, notes, mark, folder };
-        let traces = Traces::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
+        let traces = StateFile::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
         Ok(Guard {
             course: GuardState::new(order.wishes()),
             place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
@@ -157,7 +157,7 @@ impl Guard {
             link,
             front,
             terminal,
-            voice: Voice::new().map_err(told)?,
+            voice: Stderr::new().map_err(told)?,
             traces,
             news,
             teller,
@@ -197,43 +197,43 @@ impl Guard {
     fn take_in(&mut self) {
         // The guard may stand still anywhere below, and would then miss what the agent says meanwhile.
         let heard = now();
-        self.hear_agent();
+        self.read_agent();
         while let Some(news) = self.news.next() {
             match news {
-                News::Input(input) => self.give(input),
-                News::Kept => self.is_kept = true,
-                News::Connected(client) => self.take_up(*client),
+                GuardEvent::Input(input) => self.drive(input),
+                GuardEvent::Kept => self.is_kept = true,
+                GuardEvent::Connected(client) => self.take_up(*client),
             }
         }
         while let Some(input) = self.pending.pop_front() {
-            self.give(input);
+            self.drive(input);
         }
         while let Some(heard) = self.signals.next() {
             match heard {
                 Heard::Child => {}
-                Heard::Told(signal) => self.give(Input::Told(128 + signal as u8)),
-                Heard::Typed(signal) => self.give(Input::Typed(128 + signal as u8)),
+                Heard::Told(signal) => self.drive(Input::Told(128 + signal as u8)),
+                Heard::Typed(signal) => self.drive(Input::Typed(128 + signal as u8)),
             }
         }
-        self.hear_front();
+        self.read_front();
         loop {
             match self.children.reap() {
-                Reaped::Job(job, status) => self.give(Input::Ended(job, status)),
+                Reaped::Job(job, status) => self.drive(Input::Ended(job, status)),
                 Reaped::Other => {}
-                Reaped::Alone if self.course.is_busy() && self.pending.is_empty() => self.give(Input::Alone),
+                Reaped::Alone if self.course.is_busy() && self.pending.is_empty() => self.drive(Input::Alone),
                 Reaped::Alone | Reaped::Nobody => break,
             }
         }
-        self.give_at(heard, Input::Time);
+        self.drive_at(heard, Input::Time);
         self.seek_agent();
     }
 
-    fn hear_agent(&mut self) {
+    fn read_agent(&mut self) {
         let Some(link) = &mut self.link else { return };
         let (heard, end) = link.hear(&mut self.place);
         let has_news = !heard.is_empty();
         for input in heard {
-            self.give(input);
+            self.drive(input);
         }
         if let Some(held) = self.course.held().filter(|_| has_news) {
             self.traces.extend(held);
@@ -246,7 +246,7 @@ impl Guard {
     fn lose_agent(&mut self, why: String) {
         let Some(link) = self.link.take() else { return };
         self.is_mute |= link.awaits_state() && !link.hears_states;
-        self.give(Input::Gone(why, self.is_kept));
+        self.drive(Input::Gone(why, self.is_kept));
     }
 
     /// Has a thread look for the next agent, because connecting can take long.
@@ -258,7 +258,7 @@ impl Guard {
         let rpc = self.rpc.clone();
         let seek = move || loop {
             if let Some(client) = connect_quietly(&rpc) {
-                return teller.tell(News::Connected(Box::new(client)));
+                return teller.send(GuardEvent::Connected(Box::new(client)));
             }
             thread::park_timeout(SEEK_AGAIN);
         };
@@ -269,30 +269,32 @@ impl Guard {
         self.is_seeking = false;
         if let Ok(link) = Link::new(client) {
             self.link = Some(link);
-            self.give(Input::Connected);
+            self.drive(Input::Connected);
         }
     }
 
     /// Reads what was typed, or that the front is gone.
-    fn hear_front(&mut self) {
+    fn read_front(&mut self) {
         let mut bytes = [0; 16];
         while let Some(front) = &mut self.front {
             match front.read(&mut bytes) {
                 Ok(0) => {
                     self.front = None;
-                    self.give(Input::Told(128 + Signal::SIGHUP as u8));
+                    self.drive(Input::Told(128 + Signal::SIGHUP as u8));
                 }
-                Ok(length) => bytes[..length].iter().for_each(|signal| self.give(Input::Typed(128 + signal))),
+                Ok(length) => {
+                    bytes[..length].iter().for_each(|signal| self.drive(Input::Typed(128 + signal)))
+                }
                 Err(_) => break,
             }
         }
     }
 
-    fn give(&mut self, input: Input) {
-        self.give_at(now(), input);
+    fn drive(&mut self, input: Input) {
+        self.drive_at(now(), input);
     }
 
-    fn give_at(&mut self, now: Nanos, input: Input) {
+    fn drive_at(&mut self, now: Nanos, input: Input) {
         let mut actions = Vec::new();
         self.course.handle(now, input, &mut actions);
         for action in actions {
@@ -322,25 +324,25 @@ impl Guard {
                 });
                 self.ask(resume);
             }
-            Action::GiveBack => self.tell_agent(Link::give_back),
+            Action::GiveBack => self.send_to_agent(Link::release),
             Action::Farewell(partings) => {
-                self.farewell = Some(thread::spawn(move || say_farewell(&partings)));
+                self.farewell = Some(thread::spawn(move || release_directly(&partings)));
             }
             Action::Run(job) => self.start(job),
-            Action::Terminate => children::tell(&self.others(), Signal::SIGTERM),
+            Action::Terminate => children::send_signal(&self.others(), Signal::SIGTERM),
             Action::Kill => {
                 let others = self.others();
-                children::tell(&others, Signal::SIGKILL);
+                children::send_signal(&others, Signal::SIGKILL);
                 if others.is_empty() && !self.children.found(Job::Stop).is_empty() {
                     self.pending.push_back(Input::Alone);
                 }
             }
             Action::KillCheck => self.children.kill(Job::Check),
             Action::KillStop => self.children.kill(Job::Stop),
-            Action::State(state, why) => self.tell_state(state, &why),
+            Action::State(state, why) => self.report_state(state, &why),
             Action::Say(text) => {
                 let name = escape::line(&self.request.name);
-                self.voice.say(&format!("{name}: {}", escape::line(text.as_bytes())));
+                self.voice.print(&format!("{name}: {}", escape::line(text.as_bytes())));
             }
             Action::Exit(status) => self.exit = Some(status),
         }
@@ -357,10 +359,10 @@ impl Guard {
 
     fn ask(&mut self, resume: Option<Resume>) {
         let request = Lock { resume, ..self.request.clone() };
-        self.tell_agent(|link| link.ask(request, now()));
+        self.send_to_agent(|link| link.ask(request, now()));
     }
 
-    fn tell_state(&mut self, state: Ability, why: &str) {
+    fn report_state(&mut self, state: Ability, why: &str) {
         let told = LockState {
             name: self.request.name.clone(),
             duty: self.request.duty,
@@ -371,11 +373,11 @@ impl Guard {
         // An agent that has started this guard for a duty is of the same release.
         let is_heard = self.order.duty != 0 && !self.is_mute;
         if self.link.as_ref().is_some_and(|link| link.hears_states || is_heard) {
-            self.tell_agent(|link| link.tell(told));
+            self.send_to_agent(|link| link.submit(told));
         }
     }
 
-    fn tell_agent(&mut self, tell: impl FnOnce(&mut Link) -> Result<(), String>) {
+    fn send_to_agent(&mut self, tell: impl FnOnce(&mut Link) -> Result<(), String>) {
         if let Some(Err(why)) = self.link.as_mut().map(tell) {
             self.link = None;
             self.pending.push_back(Input::Gone(why, self.is_kept));
@@ -412,7 +414,7 @@ impl Guard {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             let name = self.command.first().filter(|_| job == Job::Main && self.order.start.is_none());
             let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name.as_bytes()));
-            self.voice.say(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
+            self.voice.print(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
             let status = if is_missing { NOT_FOUND } else { NOT_RUN };
             self.pending.push_back(Input::Ended(job, status));
         }
@@ -456,7 +458,7 @@ fn inherited(number: i32) -> io::Result<File> {
 }
 
 /// Tells the voters that the lease is free, because the agent cannot. The next holder need not wait for its end then.
-fn say_farewell(partings: &[Parting]) {
+fn release_directly(partings: &[Parting]) {
     let (times, pause) = FAREWELLS;
     let sockets = [UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)), UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))];
     for time in 0..times {

@@ -59,12 +59,12 @@ impl Link {
         Ok(())
     }
 
-    pub(super) fn give_back(&mut self) -> Result<(), String> {
+    pub(super) fn release(&mut self) -> Result<(), String> {
         self.returned = self.send(&Request::Stop(Stop { stop: self.lease }))?;
         Ok(())
     }
 
-    pub(super) fn tell(&mut self, state: LockState) -> Result<(), String> {
+    pub(super) fn submit(&mut self, state: LockState) -> Result<(), String> {
         self.state = self.send(&Request::LockState(LockState { lock: self.lease, ..state }))?;
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Link {
             heard.push(match response {
                 Response::Record(Record::Lease(LeaseRecord::Held(held))) if seq == self.lease => {
                     self.hears_states |= !held.boot.is_empty();
-                    let doubt = doubt(&held, place, self.asked);
+                    let doubt = remote_reason(&held, place, self.asked);
                     Input::Lease(doubt.map_or(LeaseRecord::Held(held), |why| LeaseRecord::Quit(why.into())))
                 }
                 Response::Record(Record::Lease(record))
@@ -143,7 +143,7 @@ fn lost(why: &str) -> String {
 
 /// Why the agent that has got this lease is on another host, if it is: a tunnel leads there. `asked` is the time of the
 /// request for the lease. Agents of release 0.2.0 tell neither boot nor clock.
-fn doubt(held: &Held, place: &Place, asked: Nanos) -> Option<String> {
+fn remote_reason(held: &Held, place: &Place, asked: Nanos) -> Option<String> {
     let is_near = (asked.saturating_sub(CLOCKS)..=place.now + CLOCKS).contains(&held.clock);
     let what = match () {
         () if held.boot.is_empty() => return None,
@@ -163,13 +163,16 @@ mod tests {
         let second = 1_000_000_000;
         let place = Place { boot: "b1".to_owned(), now: 100 * second };
         let held = |boot: &str, clock| Held { boot: boot.into(), clock: clock * second, ..Held::default() };
-        assert_eq!(doubt(&held("", 0), &place, 90 * second), None);
+        assert_eq!(remote_reason(&held("", 0), &place, 90 * second), None);
         for clock in [89, 95, 101] {
-            assert_eq!(doubt(&held("b1", clock), &place, 90 * second), None, "{clock}");
+            assert_eq!(remote_reason(&held("b1", clock), &place, 90 * second), None, "{clock}");
         }
-        assert!(doubt(&held("b2", 100), &place, 90 * second).is_some_and(|why| why.contains("another host")));
+        assert!(
+            remote_reason(&held("b2", 100), &place, 90 * second)
+                .is_some_and(|why| why.contains("another host"))
+        );
         for clock in [0, 87, 103] {
-            assert!(doubt(&held("b1", clock), &place, 90 * second).is_some(), "{clock}");
+            assert!(remote_reason(&held("b1", clock), &place, 90 * second).is_some(), "{clock}");
         }
     }
 }

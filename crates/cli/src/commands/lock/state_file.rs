@@ -27,7 +27,7 @@ use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Objects, Record};
 
 use super::children;
-use super::events::{News, Teller};
+use super::events::{EventSender, GuardEvent};
 
 /// Shortest and longest pause between two looks whether killed processes are gone.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
@@ -65,37 +65,37 @@ pub(super) struct About {
 
 /// The thread that keeps the notes.
 #[derive(Debug)]
-pub(super) struct Traces {
+pub(super) struct StateFile {
     tasks: Sender<Task>,
     keeper: JoinHandle<()>,
 }
 
-impl Traces {
-    pub(super) fn new(about: About, teller: Teller) -> io::Result<Traces> {
+impl StateFile {
+    pub(super) fn new(about: About, teller: EventSender) -> io::Result<StateFile> {
         let (tasks, next) = channel();
         let keeper = thread::Builder::new().name("traces".to_owned());
         let keeper =
-            keeper.spawn(move || Keeper { about, teller, file: None, is_noted: false }.keep(&next))?;
-        Ok(Traces { tasks, keeper })
+            keeper.spawn(move || StateWriter { about, teller, file: None, is_noted: false }.keep(&next))?;
+        Ok(StateFile { tasks, keeper })
     }
 
     pub(super) fn clear(&self) {
-        self.give(Task::Clear);
+        self.submit(Task::Clear);
     }
 
     pub(super) fn prepare(&self, held: &Held) {
-        self.give(Task::Prepare(held.clone()));
+        self.submit(Task::Prepare(held.clone()));
     }
 
     pub(super) fn extend(&self, held: &Held) {
-        self.give(Task::Extend(held.clone()));
+        self.submit(Task::Extend(held.clone()));
     }
 
     pub(super) fn settle(&self) {
-        self.give(Task::Settle);
+        self.submit(Task::Settle);
     }
 
-    fn give(&self, task: Task) {
+    fn submit(&self, task: Task) {
         // The thread ends after this part only.
         let _ = self.tasks.send(task);
     }
@@ -110,28 +110,28 @@ impl Traces {
     }
 }
 
-struct Keeper {
+struct StateWriter {
     about: About,
-    teller: Teller,
+    teller: EventSender,
     /// The own file in the run folder, which is locked.
     file: Option<(PathBuf, File)>,
     /// Whether the notes say that something runs.
     is_noted: bool,
 }
 
-impl Keeper {
+impl StateWriter {
     fn keep(mut self, tasks: &Receiver<Task>) {
         for task in tasks {
             match task {
                 Task::Clear => {
                     let may_run = self.clear();
-                    self.teller.tell(News::Input(Input::Cleared(may_run)));
+                    self.teller.send(GuardEvent::Input(Input::Cleared(may_run)));
                 }
                 Task::Extend(held) if self.is_noted => self.note(Some(held)),
                 Task::Extend(_) => {}
                 Task::Prepare(held) => {
                     self.prepare(held);
-                    self.teller.tell(News::Input(Input::Ready));
+                    self.teller.send(GuardEvent::Input(Input::Ready));
                 }
                 Task::Settle => self.settle(),
             }
@@ -168,7 +168,7 @@ impl Keeper {
             let number = held.number;
             // An agent of release 0.2.0 tells no voters, and cannot go on with a lease.
             if !held.voters.is_empty() {
-                self.teller.tell(News::Input(Input::Inherited(held)));
+                self.teller.send(GuardEvent::Input(Input::Inherited(held)));
             }
             // The front of `villein lock` has ended them already.
             if self.about.is_duty {
@@ -196,7 +196,7 @@ impl Keeper {
 
     fn hold(&mut self, path: PathBuf, file: File) {
         self.file = Some((path, file));
-        self.teller.tell(News::Kept);
+        self.teller.send(GuardEvent::Kept);
     }
 
     fn prepare(&mut self, held: Held) {
@@ -291,7 +291,7 @@ fn end_rest(name: &[u8], number: u64) {
         if left.is_empty() {
             return;
         }
-        children::tell(&left, Signal::SIGKILL);
+        children::send_signal(&left, Signal::SIGKILL);
         thread::park_timeout(pause);
         pause = (pause * 2).min(longest);
     }
@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     /// Notes about a duty in this folder, and what they tell.
-    fn traces(folder: &Path) -> (Traces, events::Inbox) {
+    fn traces(folder: &Path) -> (StateFile, events::Inbox) {
         let about = About {
             name: b"a/b".to_vec(),
             is_duty: true,
@@ -312,15 +312,15 @@ mod tests {
             folder: Some(folder.join("web1")),
         };
         let (teller, inbox) = events::channels().expect("there are pipes");
-        (Traces::new(about, teller).expect("threads can be started"), inbox)
+        (StateFile::new(about, teller).expect("threads can be started"), inbox)
     }
 
     /// Waits for the end of the next task. Returns whether something may run.
     fn next(inbox: &mut events::Inbox) -> bool {
         loop {
             match inbox.next() {
-                Some(News::Input(Input::Cleared(may_run))) => return may_run,
-                Some(News::Input(_)) => return false,
+                Some(GuardEvent::Input(Input::Cleared(may_run))) => return may_run,
+                Some(GuardEvent::Input(_)) => return false,
                 _ => thread::yield_now(),
             }
         }

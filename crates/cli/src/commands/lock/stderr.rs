@@ -12,19 +12,19 @@ const LINES: usize = 100;
 
 /// Writes lines to standard error, in a thread of its own.
 #[derive(Debug)]
-pub(super) struct Voice {
+pub(super) struct Stderr {
     lines: SyncSender<String>,
     /// Ends when the last line is written and no more can come.
     silence: Receiver<()>,
 }
 
-impl Voice {
+impl Stderr {
     /// The thread takes the signal mask of the caller.
-    pub(super) fn new() -> io::Result<Voice> {
-        Voice::into(File::from(io::stderr().as_fd().try_clone_to_owned()?))
+    pub(super) fn new() -> io::Result<Stderr> {
+        Stderr::into(File::from(io::stderr().as_fd().try_clone_to_owned()?))
     }
 
-    fn into(mut output: File) -> io::Result<Voice> {
+    fn into(mut output: File) -> io::Result<Stderr> {
         let ((lines, next), (spoken, silence)) = (sync_channel::<String>(LINES), channel());
         thread::Builder::new().name("voice".to_owned()).spawn(move || {
             // A whole line at once, because others write to the same journal.
@@ -33,10 +33,10 @@ impl Voice {
             }
             drop(spoken);
         })?;
-        Ok(Voice { lines, silence })
+        Ok(Stderr { lines, silence })
     }
 
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn print(&self, text: &str) {
         let _ = self.lines.try_send(format!("{text}\n"));
     }
 
@@ -57,9 +57,9 @@ mod tests {
     fn nobody_waits_for_a_reader() {
         let (mut reader, writer) = io::pipe().expect("there are pipes");
         let output = File::from(OwnedFd::from(writer));
-        let voice = Voice::into(output.try_clone().expect("it is open")).expect("threads can be started");
+        let voice = Stderr::into(output.try_clone().expect("it is open")).expect("threads can be started");
         let line = "x".repeat(10_000);
-        (0..3 * LINES).for_each(|_| voice.say(&line));
+        (0..3 * LINES).for_each(|_| voice.print(&line));
         voice.finish(Duration::ZERO);
         drop(output);
         let mut heard = String::new();

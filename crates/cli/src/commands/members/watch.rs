@@ -13,7 +13,9 @@ use villein_rpc::response::Listing;
 
 use super::screen::Screen;
 use crate::args::MembersArgs;
-use crate::commands::{Failure, Format, Outcome, connect, connect_quietly, output_format, say, tag_filter};
+use crate::commands::{
+    Failure, Format, Outcome, connect, connect_quietly, output_format, print_line, tag_filter,
+};
 use crate::terminal::Terminal;
 
 /// Pause between two looks.
@@ -52,7 +54,8 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
                 on_screen(
                     &format!(
                         "{heard}  {}",
-                        super::doubt(&listing.incomplete).map_or_else(|| count(listing), str::to_owned)
+                        super::incomplete_warning(&listing.incomplete)
+                            .map_or_else(|| count(listing), str::to_owned)
                     ),
                     &table,
                 )
@@ -62,7 +65,7 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
             }
         };
         if text != last {
-            say(out, &[text.as_bytes()])?;
+            print_line(out, &[text.as_bytes()])?;
             last = text;
         }
         if answer.is_none() {

@@ -13,8 +13,8 @@ fn subject(name: &[u8]) -> Identity {
 }
 
 /// A message of this length that is different from all others.
-fn said(length: usize, number: u64) -> Spoken {
-    Spoken { bytes: vec![3; length], native: length..length, fingerprint: number }
+fn said(length: usize, number: u64) -> Encoded {
+    Encoded { bytes: vec![3; length], native: length..length, fingerprint: number }
 }
 
 fn extract(queue: &mut Queue, overhead: usize, room: usize, limit: u32) -> (Vec<usize>, Vec<Token>) {
@@ -165,23 +165,23 @@ fn news_is_had_apart_and_once() {
         broadcasts.fill(1000, &mut batch, |_| {});
         batch.len()
     };
-    assert_eq!((broadcasts.has_news(), ride(&mut broadcasts)), (true, 0));
+    assert_eq!((broadcasts.has_unsent(), ride(&mut broadcasts)), (true, 0));
     let mut batch = Batch::default();
-    broadcasts.take_news(1000, Dialect::Serf);
-    broadcasts.say(&mut batch, false);
+    broadcasts.take_unsent(1000, Dialect::Serf);
+    broadcasts.add_taken(&mut batch, false);
     broadcasts.put_back(3);
-    assert_eq!((batch.len(), broadcasts.has_news()), (1, false));
+    assert_eq!((batch.len(), broadcasts.has_unsent()), (1, false));
     // One of four transmissions is left.
     assert_eq!((ride(&mut broadcasts), ride(&mut broadcasts), broadcasts.is_empty()), (1, 0, true));
 }
 
 #[test]
 fn what_went_round_is_not_sent_again() {
-    let mut spoken = Spoken::default();
-    spoken.say(&Message::User(b"x"));
+    let mut spoken = Encoded::default();
+    spoken.set(&Message::User(b"x"));
     let native = spoken.bytes[spoken.native.clone()].to_vec();
     let told = |broadcasts: &mut Broadcasts| {
-        broadcasts.take_news(1000, Dialect::Native);
+        broadcasts.take_unsent(1000, Dialect::Native);
         broadcasts.put_back(1);
     };
     for is_own in [true, false] {
@@ -210,12 +210,12 @@ fn what_went_round_before_it_was_told_is_told_once() {
     let mut broadcasts = Broadcasts::new(4);
     broadcasts.serf_members = 50;
     broadcasts.expect(1);
-    let mut spoken = Spoken::default();
-    spoken.say(&Message::User(b"x"));
+    let mut spoken = Encoded::default();
+    spoken.set(&Message::User(b"x"));
     broadcasts.push_serf(SerfQueue::Events, &spoken, None);
     let native = spoken.bytes[spoken.native.clone()].to_vec();
-    assert!(broadcasts.hear(&native) && broadcasts.has_news());
-    broadcasts.take_news(1000, Dialect::Native);
+    assert!(broadcasts.hear(&native) && broadcasts.has_unsent());
+    broadcasts.take_unsent(1000, Dialect::Native);
     broadcasts.put_back(3);
     assert!(broadcasts.is_empty());
 }

@@ -1,5 +1,5 @@
-//! Decides whether this host can do what the lease is for: `-check`, pauses after failures, and when it may take the lease
-//! back from a host that does it well.
+//! Decides whether this host is eligible for a lease: `-check`, backoff after failures, and when it may preempt a healthy
+//! holder.
 
 use super::{Action, Job, Nanos, SECOND};
 use std::fmt;
@@ -48,7 +48,7 @@ impl Eligibility {
     }
 
     /// Whether this host may ask for the lease.
-    pub(super) fn is_well(&self) -> bool {
+    pub(super) fn is_eligible(&self) -> bool {
         self.interval.is_none() || self.check == Some(Ok(()))
     }
 
@@ -58,7 +58,7 @@ impl Eligibility {
     }
 
     /// Why this host cannot run the command; empty if it can.
-    pub(super) fn hindrance(&self) -> String {
+    pub(super) fn blocker(&self) -> String {
         self.check_failure().map_or_else(|| self.why.clone(), |failure| failure.to_string())
     }
 

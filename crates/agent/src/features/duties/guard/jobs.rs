@@ -20,7 +20,7 @@ const AT_ONCE: Nanos = SECOND;
 const STOP_PATIENCE: Nanos = 60 * SECOND;
 
 /// A time for people.
-fn told(time: Nanos) -> String {
+fn duration_text(time: Nanos) -> String {
     let unit = if time < SECOND { 1_000_000 } else { SECOND / 10 };
     duration(Duration::from_nanos(time / unit * unit))
 }
@@ -55,14 +55,14 @@ impl GuardState {
     }
 
     /// Ends everything, and then the guard.
-    pub(super) fn on_told(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
+    pub(super) fn on_stop_requested(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
         self.wishes.at_least = 0;
         let then = Then::Exit(status);
         match &mut self.phase {
             Phase::Over => {}
             Phase::Keeping(_, after) => {
                 let after = *after;
-                self.give_back(now, after, out);
+                self.release(now, after, out);
             }
             Phase::Clearing(after) | Phase::Ending(after) | Phase::Returning(_, after) => {
                 if matches!(after, Then::Again(_)) {
@@ -139,7 +139,7 @@ impl GuardState {
             (Job::Main, Phase::Working) if !self.wishes.serves => self.end(Then::Exit(status), out),
             (Job::Fence | Job::Main, Phase::Fencing | Phase::Working) => {
                 let name = self.named(job);
-                self.say(format!("The command of {name} has failed with status {status}."));
+                self.print(format!("The command of {name} has failed with status {status}."));
                 let pause = self.fitness.fail(format!("its {name} fails with status {status}"));
                 let then = if job == Job::Main { Then::Again(pause) } else { self.again_or(pause) };
                 self.end(then, out);
@@ -153,21 +153,21 @@ impl GuardState {
         let ran = now.saturating_sub(self.began);
         if status == 0 && ran < AT_ONCE {
             (self.is_idle, self.phase) = (true, Phase::Idle);
-            self.say(
+            self.print(
                 "The command of 'run' has ended at once, with success. If it has started something, use 'start' and \
                  'stop'. This host keeps the lease, and runs the command again when the configuration is read anew.",
             );
             return;
         }
-        let how = format!("with status {status} after {}", told(ran));
+        let how = format!("with status {status} after {}", duration_text(ran));
         let pause = if ran >= PROOF {
             SECOND
         } else {
             self.fitness.fail(format!("its command ends with status {status}"))
         };
-        self.say(format!(
+        self.print(format!(
             "The command has ended {how}. This host asks for the lease again in {}.",
-            told(pause)
+            duration_text(pause)
         ));
         self.end(Then::Again(pause), out);
     }
@@ -184,7 +184,7 @@ impl GuardState {
         if checked == Checked::Bad {
             let (name, failure) = (self.named(Job::Check), self.fitness.check_failure());
             let does = if failure == Some(CheckFailure::TimedOut) { "takes too long" } else { "fails" };
-            self.say(format!("The command of {name} {does}: this host does not take the lease."));
+            self.print(format!("The command of {name} {does}: this host does not take the lease."));
         }
         if self.is_held() || self.phase == Phase::Asking || !self.wishes.waits && self.is_checked() {
             let then = self.again_or(0);
@@ -200,7 +200,7 @@ impl GuardState {
             None => return,
             Some(Stopped::Well(taken)) => return self.advise(taken),
             Some(Stopped::Badly(status)) => format!("has failed with status {status}"),
-            Some(Stopped::Slowly(taken)) => format!("has not ended within {}", told(taken)),
+            Some(Stopped::Slowly(taken)) => format!("has not ended within {}", duration_text(taken)),
         };
         let failed = self.ending.failed();
         self.stop_fails = match failed {
@@ -209,7 +209,7 @@ impl GuardState {
         };
         // A failure that goes on for days is told ever more rarely.
         if failed.is_power_of_two() {
-            self.say(format!("The command of {name} {how}. It is tried again."));
+            self.print(format!("The command of {name} {how}. It is tried again."));
         }
     }
 
@@ -228,11 +228,11 @@ impl GuardState {
             format!("-ends-in={needed}s")
         };
         let name = self.named(Job::Stop);
-        self.say(format!(
+        self.print(format!(
             "The command of {name} has taken {}. A host that is cut off has {} for it, and then the next one begins. \
              {remedy} gives it enough time.",
-            told(taken),
-            told(time / share)
+            duration_text(taken),
+            duration_text(time / share)
         ));
     }
 
@@ -243,7 +243,7 @@ impl GuardState {
         }
         match self.phase {
             Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
-                self.say("No other agent has come.");
+                self.print("No other agent has come.");
                 self.end(Then::Exit(LOST), out);
                 self.pass_ending(now, Then::Exit(LOST), out);
             }
@@ -256,7 +256,7 @@ impl GuardState {
             }
             Phase::Ending(then) => self.pass_ending(now, then, out),
             Phase::Keeping(until, then) if now >= until.min(self.span().map_or(0, |(_, end)| end)) => {
-                self.give_back(now, then, out);
+                self.release(now, then, out);
             }
             Phase::Returning(since, then) if now >= since + PATIENCE => self.finish(now, then, out),
             _ => {}
@@ -272,7 +272,7 @@ impl GuardState {
         if !self.is_late && span.is_some_and(|(_, until)| now >= until) {
             self.is_late = true;
             if !is_done {
-                self.say("The lease is over, and what ran under it has not ended yet. The next host may have begun.");
+                self.print("The lease is over, and what ran under it has not ended yet. The next host may have begun.");
             }
         }
         // The agent may be about to say why the lease ends.
@@ -282,7 +282,7 @@ impl GuardState {
         if self.ending.has_given_up() {
             // The lease is not given back: it runs out.
             let name = self.named(Job::Stop);
-            self.say(format!(
+            self.print(format!(
                 "The command of {name} has not succeeded. What it ends may still run here, and the lease runs out."
             ));
             self.status = None;
@@ -297,7 +297,7 @@ impl GuardState {
             Some((_, until)) if now < keeps.min(until) && matches!(then, Then::Exit(_)) => {
                 self.phase = Phase::Keeping(keeps, then);
             }
-            _ => self.give_back(now, then, out),
+            _ => self.release(now, then, out),
         }
     }
 
@@ -313,7 +313,7 @@ impl GuardState {
                 "its command has ended at once; if that has started something, use 'start' and 'stop'"
                     .to_owned(),
             ),
-            _ => match &*self.fitness.hindrance() {
+            _ => match &*self.fitness.blocker() {
                 "" => (Ability::Able, String::new()),
                 why => (Ability::Unable, why.to_owned()),
             },

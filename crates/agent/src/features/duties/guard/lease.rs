@@ -1,4 +1,4 @@
-//! What the words of the agent mean for a guard, and its absence.
+//! How a guard reacts to the agent's lease records, and to losing its agent.
 
 use super::state::{GuardState, Phase, Then};
 use super::{Action, LOST, NOT_NOW, Nanos, SECOND};
@@ -21,7 +21,7 @@ impl GuardState {
         let is_other = self.held.as_ref().is_some_and(|known| known.number != held.number);
         if is_other {
             if self.is_held() {
-                self.say("The lease was lost, and got again with another number.");
+                self.print("The lease was lost, and got again with another number.");
                 self.lose(out);
             }
             // It is given back, unused, when what ran under the one before has ended.
@@ -51,11 +51,11 @@ impl GuardState {
             LeaseRecord::End(why) => self.on_end(now, &why, out),
             LeaseRecord::Quit(why) => {
                 if self.phase == Phase::Asking {
-                    self.say(format!("The lease cannot be had: {why}"));
+                    self.print(format!("The lease cannot be had: {why}"));
                 } else {
                     self.on_end(now, &why, out);
                 }
-                self.on_told(now, LOST, out);
+                self.on_stop_requested(now, LOST, out);
             }
             LeaseRecord::Ended => self.on_all_ended(now, out),
         }
@@ -64,7 +64,7 @@ impl GuardState {
     fn on_waiting(&mut self, why: &Text) {
         let why = why.to_string();
         if self.phase == Phase::Asking && self.told != why {
-            self.say(format!("Waiting for the lease: {why}"));
+            self.print(format!("Waiting for the lease: {why}"));
             self.told = why;
         }
     }
@@ -72,11 +72,11 @@ impl GuardState {
     fn on_refused(&mut self, why: &Text, is_quiet: bool, out: &mut Vec<Action>) {
         (self.is_asked, self.is_known) = (false, false);
         if self.is_held() {
-            self.say(format!("The lease ends: {why}"));
+            self.print(format!("The lease ends: {why}"));
             self.lose(out);
         } else if self.phase == Phase::Asking {
             if !is_quiet {
-                self.say(format!("The lease cannot be had: {why}"));
+                self.print(format!("The lease cannot be had: {why}"));
             }
             let then = match (self.wishes.is_duty, self.wishes.waits) {
                 (true, _) => Then::Again(self.fitness.fail(why.to_string())),
@@ -89,13 +89,13 @@ impl GuardState {
 
     fn on_end(&mut self, now: Nanos, why: &Text, out: &mut Vec<Action>) {
         if self.unexplained.take().is_some() || self.is_held() {
-            self.say(format!("The lease ends: {why}"));
+            self.print(format!("The lease ends: {why}"));
         }
         match self.phase {
             _ if self.is_held() => self.lose(out),
-            Phase::Keeping(_, then) => self.give_back(now, then, out),
+            Phase::Keeping(_, then) => self.release(now, then, out),
             Phase::Asking => {
-                self.say(format!("The lease ended before anything was started: {why}"));
+                self.print(format!("The lease ended before anything was started: {why}"));
                 let then = self.again_or(SECOND);
                 self.end(then, out);
             }
@@ -128,13 +128,13 @@ impl GuardState {
             Phase::Keeping(..) => {}
             _ if self.is_held() && outlives => {}
             // The next agent starts a guard of its own.
-            _ if self.wishes.is_duty && !self.is_held() => self.on_told(now, LOST, out),
+            _ if self.wishes.is_duty && !self.is_held() => self.on_stop_requested(now, LOST, out),
             _ if self.is_held() || !self.wishes.waits => {
-                self.say(why);
-                self.on_told(now, LOST, out);
+                self.print(why);
+                self.on_stop_requested(now, LOST, out);
             }
             _ => {
-                self.say(format!("{why} The next one is waited for."));
+                self.print(format!("{why} The next one is waited for."));
                 self.is_asked = false;
                 self.phase = Phase::Resting(now);
             }
@@ -157,7 +157,7 @@ impl GuardState {
     }
 
     /// Gives the lease back, under which nothing runs any more.
-    pub(super) fn give_back(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+    pub(super) fn release(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
         if self.is_asked && self.alone_since.is_none() {
             self.phase = Phase::Returning(now, then);
             out.push(Action::GiveBack);
@@ -193,7 +193,7 @@ impl GuardState {
     /// Says that a lease was not extended, because nobody has said why.
     pub(super) fn explain(&mut self) {
         self.unexplained = None;
-        self.say(match self.alone_since {
+        self.print(match self.alone_since {
             Some(_) => "The agent of this host is gone, and the next one did not extend the lease in time.",
             None => "The lease was not extended in time.",
         });

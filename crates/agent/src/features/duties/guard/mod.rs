@@ -1,12 +1,12 @@
-//! The course of a guard: the process that runs something while this host holds a lease (`villein lock`, and one for each
-//! duty of the configuration).
+//! The state machine of a guard: the process that supervises a job while this host holds a lease. `villein lock` has one,
+//! and so does each duty of the configuration.
 //!
-//! [`GuardState`] decides when the guard asks for the lease, what it runs, ends and says, and when it gives the lease back. It
-//! reads no clock and starts no process. `fitness` decides whether this host can do the work, `work` what runs under the
-//! lease, `ending` how all of it is ended, and `lease` what the agent's words and its absence mean.
+//! [`GuardState`] decides when the guard asks for the lease, what it starts, stops and prints, and when it releases the
+//! lease. It reads no clock and starts no process. `eligibility` decides whether this host can run the job, `jobs` what runs
+//! under the lease, `termination` how all of it is stopped, and `lease` how the guard reacts to its agent.
 //!
-//! Two things always hold, as long as somebody calls it in time: nothing is started without time under a lease, and a
-//! lease is given back only when no process is left and `-stop` has succeeded.
+//! Invariants, provided that it is called on time: nothing starts unless the lease has time left, and a lease is released
+//! only when no process remains and `-stop` has succeeded.
 
 mod eligibility;
 mod jobs;

@@ -1,7 +1,7 @@
-//! Everything that a guard is told at its start, by the agent for a duty or by the front of `villein lock`.
+//! The parameters of a guard, given at its start by the agent for a duty, or by the foreground process of `villein lock`.
 //!
-//! The name of the lease and the command stand on its command line, where people look for them. The rest is one record in
-//! its environment, which other users cannot read. Both ends are the same program, so the record needs no version.
+//! The name of the lease and the command are on its command line, where people look for them. The rest is one record in its
+//! environment, which other users cannot read. Both ends are the same binary, so the record needs no version.
 
 use super::{Nanos, Wishes};
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -156,12 +156,12 @@ impl GuardState {
             Input::Ended(job, status) => self.on_ended(now, job, status, out),
             Input::Alone => self.is_busy = false,
             Input::Typed(_) if self.phase == Phase::Working && !self.wishes.serves => {}
-            Input::Told(status) | Input::Typed(status) => self.on_told(now, status, out),
+            Input::Told(status) | Input::Typed(status) => self.on_stop_requested(now, status, out),
         }
         if is_whole || was_held && !self.is_held() {
             self.pass_time(now, out);
         }
-        self.tell_state(now, out);
+        self.report_state(now, out);
         // Whatever has to end was told so by now.
         out.extend(self.said.drain(..).map(Action::Say));
     }
@@ -206,10 +206,10 @@ impl GuardState {
     }
 
     pub(super) fn may_ask(&self) -> bool {
-        self.alone_since.is_none() && self.fitness.is_well()
+        self.alone_since.is_none() && self.fitness.is_eligible()
     }
 
-    fn tell_state(&mut self, now: Nanos, out: &mut Vec<Action>) {
+    fn report_state(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let state = self.state(now);
         if self.phase != Phase::Over && state != self.state {
             self.state = state.clone();
@@ -225,7 +225,7 @@ impl GuardState {
         self.held.as_ref().map(|held| (held.stop, held.until))
     }
 
-    pub(super) fn say(&mut self, text: impl Into<String>) {
+    pub(super) fn print(&mut self, text: impl Into<String>) {
         self.said.push(text.into());
     }
 

@@ -1,15 +1,13 @@
-//! Runs event handlers: decides which script starts when, and what follows from its end (agent.md 12.2, 12.5).
+//! Runs event handlers: decides which script starts when, and what follows from its exit (agent.md 12.2, 12.5).
 //!
-//! Scripts run one after the other, because scripts that share a file rely on it. Their order is that of the events,
-//! and for one event that of the configuration. A script that is slow or has exceeded its time limit loses its turn:
-//! from then on it delays only the later events of its own handler. Handlers that may run several scripts at once are
-//! outside this order: they wait for no other handler, and no other handler waits for them.
+//! Scripts run one after the other, because scripts that share a file rely on it. Their order is that of the events, and for
+//! one event that of the configuration. A script that is slow or has timed out loses its turn: from then on it delays only
+//! the later events of its own handler. Handlers with a concurrency above one are outside this order: they wait for no other
+//! handler, and no other handler waits for them.
 //!
-//! [`lane`] holds the events that wait for a handler. [`run`] decides when a script is called slow and when it is
-//! ended. [`script`](crate::features::handlers::script) prepares the child's environment when the script starts, so the tags are
-//! those of that moment.
-//!
-//! [`keeper`] writes down what waits and runs, and [`restore`] takes over what an earlier agent has left.
+//! [`queue`] holds the events that wait for a handler. [`run`] decides when a script is slow and when it is stopped.
+//! [`script`](crate::features::handlers::script) prepares the child's environment when the script starts, so the tags are
+//! those of that moment. [`persist`] stores what waits and runs, and [`restore`] takes over what an earlier agent has left.
 //!
 //! Invariant: a job waits only for a script that is not slow yet, or for a script of its own handler.
 
@@ -41,13 +39,13 @@ use villein_core::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Handlers {
     /// The lanes of the handlers, in the order of the configuration.
-    lanes: Vec<HandlerQueue>,
+    queues: Vec<HandlerQueue>,
     runs: BTreeMap<ChildId, Run>,
     next_lane: u64,
     /// Number of the next event.
     next_number: u64,
     answers: HandlerAnswers,
-    keeper: EventsWriter,
+    events_file: EventsWriter,
     /// Time and end of the last run, by program, if that run has failed.
     pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
@@ -57,19 +55,19 @@ impl Handlers {
     pub(crate) fn new(handlers: &[Handler], seed: [u8; 32]) -> Handlers {
         let lanes = (0..).zip(handlers).map(|(id, handler)| HandlerQueue::new(id, handler)).collect();
         Handlers {
-            lanes,
+            queues: lanes,
             runs: BTreeMap::new(),
             next_lane: handlers.len() as u64,
             next_number: 0,
             answers: HandlerAnswers::default(),
-            keeper: EventsWriter::new(seed),
+            events_file: EventsWriter::new(seed),
             failures: BTreeMap::new(),
         }
     }
 
     /// Gives an event to every handler whose filter matches it.
     pub(super) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
-        let wanted = self.lanes_for(|filter| filter.matches(event));
+        let wanted = self.queues_for(|filter| filter.matches(event));
         if let Some(job) = Some(event).filter(|_| !wanted.is_empty()).and_then(Job::new) {
             self.begin(wanted, &job, cx);
         }
@@ -77,7 +75,7 @@ impl Handlers {
 
     /// Gives the news that this agent is cut off, or is not any more, to the handlers that name it.
     pub(super) fn on_contact(&mut self, contact: Contact, cx: &mut Cx<'_>) {
-        let wanted = self.lanes_for(|filter| filter.names(contact));
+        let wanted = self.queues_for(|filter| filter.names(contact));
         if !wanted.is_empty() {
             self.begin(wanted, &Job::of_contact(contact), cx);
         }
@@ -89,15 +87,15 @@ impl Handlers {
         changes: &[crate::model::service::instance::Instance],
         cx: &mut Cx<'_>,
     ) {
-        let wanted = self.lanes_for(EventFilter::names_services);
+        let wanted = self.queues_for(EventFilter::names_services);
         if !wanted.is_empty() {
             self.begin(wanted, &Job::of_services(crate::model::service::changes::lines(changes)), cx);
         }
     }
 
     /// Places of the handlers with such a filter.
-    fn lanes_for(&self, is_wanted: impl Fn(&EventFilter) -> bool) -> Vec<usize> {
-        (0..self.lanes.len()).filter(|place| is_wanted(&self.lanes[*place].handler.filter)).collect()
+    fn queues_for(&self, is_wanted: impl Fn(&EventFilter) -> bool) -> Vec<usize> {
+        (0..self.queues.len()).filter(|place| is_wanted(&self.queues[*place].handler.filter)).collect()
     }
 
     fn begin(&mut self, wanted: Vec<usize>, job: &Job, cx: &mut Cx<'_>) {
@@ -106,12 +104,12 @@ impl Handlers {
         }
         self.next_number += 1;
         let number = self.next_number;
-        let lanes = wanted.iter().map(|&place| (self.lanes[place].id, &*self.lanes[place].handler));
-        self.keeper.event((number, 0), job, lanes);
+        let lanes = wanted.iter().map(|&place| (self.queues[place].id, &*self.queues[place].handler));
+        self.events_file.event((number, 0), job, lanes);
         for place in wanted {
             self.push(place, Waiting { number, place, job: job.clone(), interrupted: 0 }, cx);
         }
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Keeps the beginning of a child's output if it may be an answer to a query.
@@ -135,7 +133,7 @@ impl Handlers {
         } else {
             self.end(run, End { status: Some(status), output, output_total }, cx);
         }
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Logs which scripts are slow, ends those that exceeded their time limit, and starts others whose turn has come.
@@ -152,7 +150,7 @@ impl Handlers {
                 self.end(run, End { status: None, output: b"", output_total: 0 }, cx);
             }
         }
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Next time at which a script becomes slow or exceeds its time limit.
@@ -165,7 +163,7 @@ impl Handlers {
     /// filter, so that a changed command loses no event and runs after the script that it replaces. The events of the
     /// remaining old handlers are dropped. Running scripts go on unchanged.
     pub(super) fn replace_handlers(&mut self, handlers: &[Handler], cx: &mut Cx<'_>) {
-        let mut before = std::mem::take(&mut self.lanes);
+        let mut before = std::mem::take(&mut self.queues);
         let mut take = |handler: &Handler, is_wanted: fn(&HandlerQueue, &Handler) -> bool| {
             let at = before.iter().position(|lane| is_wanted(lane, handler))?;
             Some(before.remove(at).with(handler))
@@ -174,31 +172,33 @@ impl Handlers {
             handlers.iter().map(|handler| take(handler, HandlerQueue::is_for)).collect();
         for (handler, same) in handlers.iter().zip(same) {
             let lane = same.or_else(|| take(handler, HandlerQueue::has_filter_of));
-            self.lanes.push(lane.unwrap_or_else(|| HandlerQueue::new(self.next_lane, handler)));
+            self.queues.push(lane.unwrap_or_else(|| HandlerQueue::new(self.next_lane, handler)));
             self.next_lane += 1;
         }
         for lane in before {
             let dropped = lane.give_up(cx);
             self.forget(dropped, cx);
         }
-        if self.keeper.is_open() {
-            self.keep_all(cx);
+        if self.events_file.is_open() {
+            self.rewrite_events_file(cx);
         }
-        self.go_on(cx);
+        self.advance(cx);
     }
 
     /// Has an event wait for a handler, which may have to drop others for it.
     fn push(&mut self, place: usize, waiting: Waiting, cx: &mut Cx<'_>) {
-        let lane = &mut self.lanes[place];
+        let lane = &mut self.queues[place];
         let dropped = lane.push(waiting, cx);
         for (number, job) in lane.take_folded() {
             match job {
-                Some(job) => self.keeper.event((number, 0), &job, [(lane.id, &*lane.handler)].into_iter()),
-                None => self.keeper.done(number, lane.id),
+                Some(job) => {
+                    self.events_file.event((number, 0), &job, [(lane.id, &*lane.handler)].into_iter())
+                }
+                None => self.events_file.done(number, lane.id),
             }
         }
         for waiting in &dropped {
-            self.keeper.done(waiting.number, lane.id);
+            self.events_file.done(waiting.number, lane.id);
         }
         self.forget(dropped, cx);
     }
@@ -213,20 +213,20 @@ impl Handlers {
     }
 
     /// Starts every script whose turn it is.
-    fn go_on(&mut self, cx: &mut Cx<'_>) {
+    fn advance(&mut self, cx: &mut Cx<'_>) {
         while let Some(index) = self.next_lane() {
             self.start(index, cx);
         }
-        if self.runs.is_empty() && self.lanes.iter().all(|lane| lane.first().is_none()) {
-            self.keeper.clear(cx);
-        } else if self.keeper.is_due(cx.clock.now) {
-            self.keep_all(cx);
+        if self.runs.is_empty() && self.queues.iter().all(|lane| lane.first().is_none()) {
+            self.events_file.clear(cx);
+        } else if self.events_file.is_due(cx.clock.now) {
+            self.rewrite_events_file(cx);
         }
-        self.keeper.hand_over(None, cx);
+        self.events_file.hand_over(None, cx);
     }
 
     pub(super) fn counts(&self) -> Vec<HandlerCounts> {
-        self.lanes.iter().map(HandlerQueue::counts).collect()
+        self.queues.iter().map(HandlerQueue::counts).collect()
     }
 
     /// Start and command of the script that has run for the longest time.
@@ -239,13 +239,13 @@ impl Handlers {
     fn next_lane(&self) -> Option<usize> {
         let is_taken = self.runs.values().any(Run::holds_turn);
         let may_start = |lane: &HandlerQueue| lane.has_room() && !(is_taken && lane.takes_turns());
-        let lanes = self.lanes.iter().enumerate().filter(|(_, lane)| may_start(lane));
+        let lanes = self.queues.iter().enumerate().filter(|(_, lane)| may_start(lane));
         lanes.filter_map(|(index, lane)| Some((lane.first()?, index))).min().map(|(_, index)| index)
     }
 
     /// Starts the next job of a handler.
     fn start(&mut self, index: usize, cx: &mut Cx<'_>) {
-        let lane = &mut self.lanes[index];
+        let lane = &mut self.queues[index];
         let Some(event) = lane.take() else { return };
         let spawn = event.job.spawn(&lane.handler, &cx.node.local_member());
         let (number, lane_id) = (event.number, lane.id);
@@ -258,14 +258,14 @@ impl Handlers {
         };
         let id = cx.ids.new_child(ChildOwner::Handlers);
         self.runs.insert(id, run);
-        self.keeper.started(number, lane_id, id, None);
-        self.keeper.hand_over(Some((id, again)), cx);
+        self.events_file.started(number, lane_id, id, None);
+        self.events_file.hand_over(Some((id, again)), cx);
         cx.out.spawn(id, spawn);
     }
 
     /// Handles a script that has ended, was given up, or could not be started.
     fn end(&mut self, mut run: Run, end: End<'_>, cx: &mut Cx<'_>) {
-        self.keeper.done(run.event.number, run.lane);
+        self.events_file.done(run.event.number, run.lane);
         let (exit, took, failure) = run.report(end, cx);
         // The failure of a query's handler is an answer. The output behind the reason is only for those who may read the log.
         if run.query.is_none() {
@@ -273,7 +273,7 @@ impl Handlers {
             self.failures.retain(|known, (at, _)| *known != program && now.since(*at) < HANDLER_FAULT_MEMORY);
             self.failures.extend(run.how_it_failed(end.status).map(|how| (program, (now, how))));
         }
-        if let Some(lane) = self.lanes.iter_mut().find(|lane| lane.id == run.lane) {
+        if let Some(lane) = self.queues.iter_mut().find(|lane| lane.id == run.lane) {
             lane.on_end(&run.handler, exit, took);
         }
         if let Some((asked, place)) = run.query.take() {

@@ -1,6 +1,6 @@
-//! Writes down which events wait for handlers and which scripts run, so that the next agent goes on where this one ends.
+//! Stores which events wait for handlers and which scripts run, so that the next agent resumes where this one stops.
 //!
-//! Decides when the events file gets a record, and when it is written anew; [`kept`] decides the format. Invariant: the
+//! Decides when the events file gets a record, and when it is rewritten; [`events_file`] defines the format. Invariant: the
 //! driver has the record of a script's start before the script is started.
 
 use crate::config::entry::handler::Handler;

@@ -76,8 +76,8 @@ impl Handlers {
                 format!("Script '{command}' is no event handler any more, dropping its events: {events}");
             cx.log(Level::Warn, "agent", &text);
         }
-        self.keep_all(cx);
-        self.go_on(cx);
+        self.rewrite_events_file(cx);
+        self.advance(cx);
     }
 
     /// Places of the handlers of an earlier agent among those of this one: those of the same filter and command, and then
@@ -85,7 +85,7 @@ impl Handlers {
     fn places(&self, before: &BTreeMap<u64, Handler>) -> BTreeMap<u64, usize> {
         let mut places = BTreeMap::new();
         for needs_command in [true, false] {
-            for (place, lane) in self.lanes.iter().enumerate() {
+            for (place, lane) in self.queues.iter().enumerate() {
                 let is_it = |handler: &Handler| {
                     if needs_command { lane.is_for(handler) } else { lane.has_filter_of(handler) }
                 };
@@ -108,7 +108,7 @@ impl Handlers {
         cx: &mut Cx<'_>,
     ) {
         let lane = if let Some(place) = place {
-            let lane = &mut self.lanes[place];
+            let lane = &mut self.queues[place];
             lane.adopt();
             (lane.id, lane.handler.clone())
         } else {
@@ -126,28 +126,28 @@ impl Handlers {
         event.interrupted = event.interrupted.saturating_add(1);
         let (command, title) = (escape::line(&handler.command), event.job.title());
         let was = format!("Script '{command}' was running for '{title}' when the last agent ended");
-        let place = self.lanes.iter_mut().find(|other| other.id == lane);
+        let place = self.queues.iter_mut().find(|other| other.id == lane);
         if let Some(lane) = place {
             lane.on_gone();
             if handler.again && !event.job.is_query() && event.interrupted < HANDLER_INTERRUPTIONS {
                 cx.log(Level::Info, "agent", &format!("{was}, and runs again"));
                 let handlers = [(lane.id, &*lane.handler)].into_iter();
-                self.keeper.event((event.number, event.interrupted), &event.job, handlers);
+                self.events_file.event((event.number, event.interrupted), &event.job, handlers);
                 lane.put_back(event);
                 return;
             }
         }
-        self.keeper.done(event.number, lane);
+        self.events_file.done(event.number, lane);
         let text = format!("{was}, and may not have come to its end; it does not run again");
         cx.log(Level::Warn, "agent", &text);
     }
 
     /// Writes the events file anew.
-    pub(super) fn keep_all(&mut self, cx: &mut Cx<'_>) {
-        self.keeper.begin();
+    pub(super) fn rewrite_events_file(&mut self, cx: &mut Cx<'_>) {
+        self.events_file.begin();
         let running = self.runs.values().map(|run| ((run.lane, &run.handler), &run.event));
         let waiting = self
-            .lanes
+            .queues
             .iter()
             .flat_map(|lane| lane.waiting().map(move |waiting| ((lane.id, &lane.handler), waiting)));
         let mut all: Vec<_> = running.chain(waiting).collect();
@@ -160,25 +160,25 @@ impl Handlers {
         for same in all.chunk_by(|(_, one), (_, other)| is_same(one, other)) {
             let (_, event) = same[0];
             let lanes = same.iter().map(|((lane, handler), _)| (*lane, &***handler));
-            self.keeper.event((event.number, event.interrupted), &event.job, lanes);
+            self.events_file.event((event.number, event.interrupted), &event.job, lanes);
         }
         for (id, run) in &self.runs {
-            self.keeper.started(run.event.number, run.lane, *id, run.process.as_ref());
+            self.events_file.started(run.event.number, run.lane, *id, run.process.as_ref());
         }
-        self.keeper.replace(cx);
+        self.events_file.replace(cx);
     }
 
     /// Says in the events file how far this agent has come, if it leaves anything to the next one.
     pub(in crate::features::handlers) fn close(&mut self, cx: &mut Cx<'_>) {
-        if self.lanes.iter().any(|lane| lane.first().is_some()) {
-            self.keeper.done(last_event(cx), events_file::END);
-            self.keeper.hand_over(None, cx);
+        if self.queues.iter().any(|lane| lane.first().is_some()) {
+            self.events_file.done(last_event(cx), events_file::END);
+            self.events_file.hand_over(None, cx);
         }
     }
 
     /// Handles a failure to write the events file.
-    pub(in crate::features::handlers) fn on_keep_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
-        self.keeper.on_failed(why, cx);
+    pub(in crate::features::handlers) fn on_events_file_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
+        self.events_file.on_failed(why, cx);
     }
 }
 

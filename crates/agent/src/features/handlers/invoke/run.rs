@@ -119,7 +119,7 @@ impl Run {
     pub(super) fn report(&self, end: End<'_>, cx: &mut Cx<'_>) -> (Exit, Duration, Option<String>) {
         let command = escape::line(&self.handler.command);
         let took = cx.clock.now.since(self.started);
-        let (exit, mut failure) = self.judge(end.status);
+        let (exit, mut failure) = self.classify(end.status);
         if !matches!(end.status, None | Some(ChildStatus::NotStarted(_))) {
             let text =
                 format!("Event '{}' script output: {}", self.event.job.kind, escape::block(end.output));
@@ -154,13 +154,13 @@ impl Run {
 
     /// How the script has failed, without any of its output or of the system's message; `None` if it has not.
     pub(super) fn how_it_failed(&self, status: Option<&ChildStatus>) -> Option<String> {
-        let (_, failure) = self.judge(status);
+        let (_, failure) = self.classify(status);
         // Errors of the driver have the form `operation: detail`.
         failure.map(|failure| failure.split(": ").next().unwrap_or_default().to_owned())
     }
 
     /// Kind of end, with a text for the log if the script failed.
-    fn judge(&self, status: Option<&ChildStatus>) -> (Exit, Option<String>) {
+    fn classify(&self, status: Option<&ChildStatus>) -> (Exit, Option<String>) {
         let limit = self.handler.timeout.filter(|_| self.limit.is_over());
         let late = limit.map(|limit| format!("timed out after {}", duration(limit)));
         match (status, late) {
