@@ -14,10 +14,12 @@
 //! ```
 
 mod agent;
+#[doc(hidden)]
 pub mod args;
 mod commands;
 mod dispatch;
 mod extra_args;
+#[doc(hidden)]
 pub mod flags;
 mod goflags;
 mod govalue;

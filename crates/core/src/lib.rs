@@ -48,29 +48,40 @@
 //! ```
 
 mod broadcast;
+#[doc(hidden)]
 pub mod character;
 pub mod command;
 mod compat;
 pub mod config;
+#[doc(hidden)]
 pub mod coordinate;
 pub mod crypto;
 mod cx;
+#[doc(hidden)]
 pub mod excerpt;
+#[doc(hidden)]
 pub mod exchange_error;
+#[doc(hidden)]
 pub mod expression;
+#[doc(hidden)]
 pub mod gotext;
 mod identity;
 pub mod io;
+#[doc(hidden)]
 pub mod lease;
+#[doc(hidden)]
 pub mod limits;
+#[doc(hidden)]
 pub mod mdns;
 pub mod member;
+#[doc(hidden)]
 pub mod metric;
 #[cfg(test)]
 #[path = "../tests/behaviour/network.rs"]
 mod network;
 mod node;
 pub mod note;
+#[doc(hidden)]
 pub mod rng;
 mod scale;
 mod serf;
@@ -79,6 +90,7 @@ mod swim;
 pub mod text;
 pub mod time;
 mod timers;
+#[doc(hidden)]
 pub mod wire;
 
 #[doc(hidden)] // Its path in release 0.1.0.

@@ -11,27 +11,42 @@
 //! assert_eq!(cluster.hosts.len(), 10);
 //! ```
 
+#[doc(hidden)]
 pub mod agenda;
 mod alarms;
+#[doc(hidden)]
 pub mod bounds;
+#[doc(hidden)]
 pub mod checkers;
 pub mod cluster;
 mod compat;
 mod connections;
+#[doc(hidden)]
 pub mod digest;
+#[doc(hidden)]
 pub mod disk;
+#[doc(hidden)]
 pub mod fuzz;
 pub mod host;
+#[doc(hidden)]
 pub mod leases;
 pub mod network;
+#[doc(hidden)]
 pub mod pages;
+#[doc(hidden)]
 pub mod past;
+#[doc(hidden)]
 pub mod progress;
+#[doc(hidden)]
 pub mod report;
+#[doc(hidden)]
 pub mod say;
+#[doc(hidden)]
 pub mod scenarios;
 pub mod seed;
+#[doc(hidden)]
 pub mod statistics;
 mod streams;
+#[doc(hidden)]
 pub mod swarm;
 pub mod world;
