@@ -20,7 +20,7 @@ impl Agent {
                 Effect::Disconnected(conn) => self.on_disconnected(conn, out),
                 Effect::ResumeOutput(call) => self.send(exec::Input::ResumeOutput(call), out),
                 Effect::ChangeTags(reply_to, change) => {
-                    self.send(cluster::Input::ChangeTags(reply_to, change), out)
+                    self.send(cluster::Input::ChangeTags(reply_to, change), out);
                 }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {

@@ -26,7 +26,7 @@ impl Agent {
                 self.on_child(id, status, &Printed { first: &[], last, total }, &Printed::default(), out);
             }
             Input::ProgramEnded { id, status, output, errors } => {
-                self.on_child(id, status, &output, &errors, out)
+                self.on_child(id, status, &output, &errors, out);
             }
             Input::ChildOutput { id, beginning } => self.send(handlers::Input::Output(id, beginning), out),
             Input::ChildStarted { .. } => {}
@@ -86,7 +86,7 @@ impl Agent {
                 }
             }
             Socket::Mdns(via) => {
-                self.send(cluster::Input::Mdns(mdns::Input::Packet { via, from, bytes }), out)
+                self.send(cluster::Input::Mdns(mdns::Input::Packet { via, from, bytes }), out);
             }
             Socket::Dns => {
                 let is_complete = self.features.cluster.report().is_complete;
@@ -99,7 +99,7 @@ impl Agent {
         match socket {
             Socket::Gossip => self.send(cluster::Input::SendFailed(to, why), out),
             Socket::Mdns(via) => {
-                self.send(cluster::Input::Mdns(mdns::Input::Failed { via, to, reason: why }), out)
+                self.send(cluster::Input::Mdns(mdns::Input::Failed { via, to, reason: why }), out);
             }
             Socket::Dns => self.send(dns::Input::SendFailed(to, why), out),
         }

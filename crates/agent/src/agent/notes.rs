@@ -27,10 +27,10 @@ impl Agent {
         with_cx!(self, out, |cx| self.doctor.on_note(note, cx));
         match note {
             Note::SnapshotFailed { why } => {
-                self.faults.record(Fault::WriteFailed(StateFile::Snapshot, why.clone()), self.clock.now)
+                self.faults.record(Fault::WriteFailed(StateFile::Snapshot, why.clone()), self.clock.now);
             }
             Note::Overslept { late } if *late >= STANDSTILL => {
-                self.faults.record(Fault::Stalled(*late), self.clock.now)
+                self.faults.record(Fault::Stalled(*late), self.clock.now);
             }
             _ => {}
         }

@@ -71,10 +71,10 @@ impl Agent {
 
     /// Handles a datagram that another agent has sent to this one, outside of gossip.
     pub(super) fn on_peer_datagram(&mut self, from: SocketAddr, body: &[u8], out: &mut Outbox) {
-        match body.strip_prefix(&LEASE_MARK) {
-            Some(message) => self.send(duties::Input::Datagram(from, message), out),
-            None => with_cx!(self, out, |cx| self.doctor.on_datagram(from, body, cx)),
+        if let Some(message) = body.strip_prefix(&LEASE_MARK) {
+            return self.send(duties::Input::Datagram(from, message), out);
         }
+        with_cx!(self, out, |cx| self.doctor.on_datagram(from, body, cx));
     }
 
     pub(super) fn on_fan_out_ended(&mut self, fan_out: &FanOut, out: &mut Outbox) {

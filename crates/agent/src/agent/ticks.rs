@@ -78,7 +78,9 @@ impl Agent {
         };
         let before = std::mem::replace(&mut self.shared, now);
         if now.member_changes != before.member_changes {
-            Feature::ALL.iter().for_each(|feature| self.features.wake(*feature));
+            for &feature in Feature::ALL {
+                self.features.wake(feature);
+            }
         }
         if now.is_partitioned != before.is_partitioned {
             let contact = if now.is_partitioned { Contact::Partitioned } else { Contact::Reconnected };

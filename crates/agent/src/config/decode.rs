@@ -28,7 +28,7 @@ const SUGGESTIONS: usize = 100;
 /// Keys of an event handler that is written as an object.
 const HANDLER_OPTIONS: [&str; 6] = ["filter", "command", "timeout", "queue", "concurrency", "again"];
 
-/// Remedies for values of the wrong type, where [`remedy`] has no better one.
+/// Remedies for values of the wrong type, where [`type_hints`] has no better one.
 const TEXT: &str = "put it in double quotes";
 const TEXTS: &str = "write [\"ONE\", \"OTHER\"]";
 const LIST: &str = "write [ before it and ] behind it";
@@ -349,7 +349,7 @@ impl Decoder {
                     }
                 }
                 other => {
-                    self.refuse(line, &name, expected_map(&other), &type_hints::of_object(&name, &other))
+                    self.refuse(line, &name, expected_map(&other), &type_hints::of_object(&name, &other));
                 }
             }
             place.push(record);

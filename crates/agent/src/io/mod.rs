@@ -150,7 +150,7 @@ pub enum Signal {
 /// Event that the driver reports to the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Input<'a> {
-    /// The sockets are bound and the driver runs. Only [`ProcessEnv`](Input::ProcessEnv) comes before.
+    /// The sockets are bound and the driver runs. Only [`ProcessEnv`](Input::Surroundings) comes before.
     Started,
     /// The deadline has come, or may have come.
     Tick,

@@ -50,7 +50,7 @@ fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
     numbers?.try_into().ok()
 }
 
-/// Whether a value of the tag [`OUT`] says that an operator has drained the host.
+/// Whether a value of the tag [`UNAVAILABLE_TAG`](super::tags::UNAVAILABLE_TAG) says that an operator has drained the host.
 pub fn is_drain(why: &str) -> bool {
     Drain::read(why).is_some()
 }

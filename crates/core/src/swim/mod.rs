@@ -128,7 +128,7 @@ pub(crate) enum Notice {
     },
     /// A message for the layer above that came on a stream.
     User(Vec<u8>),
-    /// A [knock](Swim::knock) is over.
+    /// A [knock](Swim::ping_for_serf) is over.
     Knocked {
         /// Name of the node that was asked for.
         node: Text,

@@ -52,7 +52,7 @@ pub trait Net {
     fn connect(&mut self, conn: Conn, to: SocketAddr);
     /// Writes these bytes after all earlier ones. Bytes for a connection that does not exist are dropped.
     fn write(&mut self, conn: Conn, bytes: &[u8]);
-    /// Whether all written bytes have left already. If not, [`ConnArrival::Drain`] follows.
+    /// Whether all written bytes have left already. If not, [`ConnArrival::Drained`] follows.
     fn drain(&mut self, conn: Conn) -> bool;
     /// Delivers the written bytes, within [`limits::CLOSE_LINGER`], then drops the connection.
     fn close(&mut self, conn: Conn);

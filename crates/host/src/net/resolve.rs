@@ -2,7 +2,7 @@
 //!
 //! Serf's agent asks a name server for names with a dot before it asks the system (agent.md 5.3). This agent asks only
 //! the system's resolver, which finds the same addresses, also on machines where the answer of that server would be a
-//! different one. Only the hosts of a service are looked up in another way ([`service`]).
+//! different one. Only the hosts of a service are looked up in another way ([`srv_lookup`]).
 //!
 //! Literal addresses, and texts that cannot be names, need no thread. A new thread is started for a name when all
 //! others are busy, up to [`limits::RESOLVERS`], and then kept. Names are taken in the order in which they came.

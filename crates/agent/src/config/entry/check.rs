@@ -1,6 +1,6 @@
 //! The ways in which a check finds out: a command, a request over HTTP, a connection, or a look at the kernel's sockets.
 //!
-//! The driver only carries a [`Probe`] out; what is sent, and what the answer means, is decided here.
+//! The driver only carries a [`Probe`](crate::io::Probe) out; what is sent, and what the answer means, is decided here.
 
 use crate::config::table::CheckSpec;
 use crate::limits::CHECK_PAUSE;

@@ -39,6 +39,7 @@ pub(crate) struct Dns {
 }
 
 /// Inputs of [`Dns`]. Questions come with `is_complete`, which says that no member is missing from the member list.
+#[derive(Clone, Copy)]
 pub(crate) enum Input<'a> {
     Start,
     Reload,

@@ -76,7 +76,7 @@ impl Exec {
             Input::Call(call, news) if call.is_dialed() => self.requests.on_call(call, news, cx),
             Input::Call(call, news) => self.runner.on_call(call, news, cx),
             Input::Child { id, status, output, errors } => {
-                self.runner.on_ended((id, status), output, errors, cx)
+                self.runner.on_ended((id, status), output, errors, cx);
             }
         }
     }

@@ -18,6 +18,7 @@ use villein_core::member::Event;
 use villein_core::text::Text;
 
 /// Inputs of [`Handlers`].
+#[derive(Clone, Copy)]
 pub(crate) enum Input<'a> {
     Start,
     Reload,

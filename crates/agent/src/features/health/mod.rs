@@ -62,6 +62,7 @@ pub(crate) struct Health {
 }
 
 /// Inputs of [`Health`].
+#[derive(Clone, Copy)]
 pub(crate) enum Input<'a> {
     Start,
     Reload,

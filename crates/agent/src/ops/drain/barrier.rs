@@ -199,14 +199,7 @@ impl Inquiry {
         };
         let others = live.map(other).collect();
         let announcement = Announcement::new(name, tags);
-        Inquiry {
-            announcement: announcement,
-            began: now,
-            changes: cx.node.changes(),
-            others,
-            applied_at: None,
-            next: None,
-        }
+        Inquiry { announcement, began: now, changes: cx.node.changes(), others, applied_at: None, next: None }
     }
 
     /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that

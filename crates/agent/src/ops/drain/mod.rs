@@ -56,9 +56,9 @@ impl DrainBarrier {
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if call.is_dialed() {
-            self.barrier.on_call(call, news, cx)
+            self.barrier.on_call(call, news, cx);
         } else {
-            self.responder.on_call(call, news)
+            self.responder.on_call(call, news);
         }
     }
 

@@ -283,7 +283,7 @@ impl Guard {
                     self.drive(Input::Told(128 + Signal::SIGHUP as u8));
                 }
                 Ok(length) => {
-                    bytes[..length].iter().for_each(|signal| self.drive(Input::Typed(128 + signal)))
+                    bytes[..length].iter().for_each(|signal| self.drive(Input::Typed(128 + signal)));
                 }
                 Err(_) => break,
             }

@@ -192,7 +192,7 @@ impl Handlers {
         for (number, job) in lane.take_folded() {
             match job {
                 Some(job) => {
-                    self.events_file.event((number, 0), &job, [(lane.id, &*lane.handler)].into_iter())
+                    self.events_file.event((number, 0), &job, [(lane.id, &*lane.handler)].into_iter());
                 }
                 None => self.events_file.done(number, lane.id),
             }
