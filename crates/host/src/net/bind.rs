@@ -61,7 +61,7 @@ pub(crate) fn client_places(text: &str) -> Result<(HostPort, u16, Vec<SocketAddr
 /// Listens for RPC clients on TCP.
 pub fn rpc(text: &str) -> Result<Rpc, String> {
     let failed = |why: String| format!("Error starting RPC listener: {why}");
-    let (listener, shown, is_local) = tcp_for_clients(text).map_err(failed)?;
+    let (listener, shown, is_local) = tcp_for_clients(text).map_err(|error| failed(error.message))?;
     Ok(Rpc { listener, shown, is_local })
 }
 
@@ -78,6 +78,26 @@ pub struct Clients {
 
 /// Listens for clients on TCP, or on a Unix socket whose path stands behind `unix:`.
 pub fn clients(text: &str) -> Result<Clients, String> {
+    try_clients(text).map_err(|error| error.message)
+}
+
+/// Failure to listen on an address.
+#[derive(Debug, Default)]
+pub(crate) struct BindError {
+    /// The message for the operator.
+    pub(crate) message: String,
+    /// Kind of the error, if binding a TCP or UDP socket has failed.
+    pub(crate) kind: Option<io::ErrorKind>,
+}
+
+impl From<String> for BindError {
+    fn from(message: String) -> BindError {
+        BindError { message, kind: None }
+    }
+}
+
+/// [`clients`] with a typed error.
+pub(crate) fn try_clients(text: &str) -> Result<Clients, BindError> {
     if let Some(path) = text.strip_prefix(UNIX) {
         let listener = Listener::unix(Path::new(path))?;
         return Ok(Clients { listener, shown: text.to_owned(), is_local: true });
@@ -86,9 +106,9 @@ pub fn clients(text: &str) -> Result<Clients, String> {
     Ok(Clients { listener: listener.into(), shown, is_local })
 }
 
-fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), String> {
+fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError> {
     let (parsed, port, hosts) = client_places(text).map_err(|why| format!("listen tcp: {why}"))?;
-    let mut refused = String::new();
+    let mut refused = BindError::default();
     for addr in hosts {
         match tcp(addr).and_then(ask_for_signs_of_life) {
             Ok(listener) => {
@@ -99,7 +119,8 @@ fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), String> {
             }
             Err(error) => {
                 let addr = if parsed.host.is_empty() { format!(":{port}") } else { addr.to_string() };
-                refused = format!("listen tcp {addr}: bind: {}", os_words(&error));
+                let message = format!("listen tcp {addr}: bind: {}", os_words(&error));
+                refused = BindError { message, kind: Some(error.kind()) };
                 // Another program has the port in at least one address family. Listening in the other one alone is not
                 // what the operator asked for.
                 if error.kind() == io::ErrorKind::AddrInUse {
@@ -129,11 +150,16 @@ pub fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
 
 /// Listens for resolvers. Also returns the address as it is shown. `Err` names the setting and the remedy.
 pub fn dns(text: &str) -> Result<(Listeners, String), String> {
+    try_dns(text).map_err(|error| error.message)
+}
+
+/// [`dns`] with a typed error.
+pub(crate) fn try_dns(text: &str) -> Result<(Listeners, String), BindError> {
     let failed =
         |why: String, remedy: &str| format!("Cannot answer DNS on '{text}': {why} ({remedy} with dns_addr)");
     let another = "choose another address, such as 127.0.0.1:7353,";
     let (parsed, _, hosts) = client_places(text).map_err(|why| failed(why, another))?;
-    let mut refused = String::new();
+    let mut refused = BindError::default();
     for addr in hosts {
         match both(addr) {
             Ok(listeners) => {
@@ -147,7 +173,7 @@ pub fn dns(text: &str) -> Result<(Listeners, String), String> {
                     io::ErrorKind::PermissionDenied => "choose a port from 1024 on, such as 7353,",
                     _ => another,
                 };
-                refused = failed(why, remedy);
+                refused = BindError { message: failed(why, remedy), kind: Some(error.kind()) };
                 if error.kind() == io::ErrorKind::AddrInUse {
                     break;
                 }

@@ -5,7 +5,7 @@
 
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
-use crate::net::bind::{self, Listeners};
+use crate::net::bind::{self, BindError, Listeners};
 use crate::net::sockets::Sockets;
 use crate::port::Port;
 use std::io;
@@ -30,11 +30,12 @@ pub(crate) struct Taken {
 }
 
 impl Taken {
-    /// `Err` is `why` again, if it is another reason than a port that is in use. That one would not go away by itself.
-    pub(crate) fn of(port: Port, addr: &str, why: String) -> Result<Taken, String> {
-        let is_taken =
-            why.contains("address already in use") && !addr.starts_with(crate::net::listener::UNIX);
-        if is_taken { Ok(Taken { port, addr: addr.to_owned(), why }) } else { Err(why) }
+    /// `Err` is the message of any error but a port in use, because such an error would not go away by itself.
+    pub(crate) fn of(port: Port, addr: &str, error: BindError) -> Result<Taken, String> {
+        match error.kind {
+            Some(io::ErrorKind::AddrInUse) => Ok(Taken { port, addr: addr.to_owned(), why: error.message }),
+            _ => Err(error.message),
+        }
     }
 
     fn open(&self) -> Option<Sockets> {

@@ -321,14 +321,17 @@ fn open(file: &File, place: &BindPlan, families: Option<&[Family]>) -> Result<Op
     let http_addrs: BTreeSet<&Text> = file.http_addr.iter().collect();
     let (mut http, mut dns, mut taken) = (Vec::new(), None, Vec::new());
     for text in http_addrs.into_iter().map(Text::to_string) {
-        let failed = |why| format!("Cannot answer HTTP on '{text}': {why} (see http_addr)");
-        match bind::clients(&text).map_err(failed) {
+        let failed = |bind::BindError { message, kind }| bind::BindError {
+            message: format!("Cannot answer HTTP on '{text}': {message} (see http_addr)"),
+            kind,
+        };
+        match bind::try_clients(&text).map_err(failed) {
             Ok(clients) => http.push(clients),
             Err(why) => taken.push(Taken::of(Port::Http, &text, why)?),
         }
     }
     if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
-        match bind::dns(&text) {
+        match bind::try_dns(&text) {
             Ok(opened) => dns = Some(opened),
             Err(why) => taken.push(Taken::of(Port::Dns, &text, why)?),
         }
