@@ -12,8 +12,8 @@ mod work;
 use crate::dial::{self, ConnectError};
 use crate::framing::Objects;
 use crate::request::{
-    Auth, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter, Monitor,
-    Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
+    Auth, Command, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter,
+    Monitor, Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
 };
 use crate::response::{
     Account, Duties, Finding, FromReply, Joined, KeyReport, LeaseRecord, Listing, Located, Member,
@@ -256,15 +256,6 @@ impl Client {
         Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
-    /// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older
-    /// ones close the connection. For `villein render`, and not part of the stable interface.
-    #[doc(hidden)]
-    pub fn returning(&mut self) -> Result<Vec<Text>, RpcError> {
-        let status: Status = self.quick(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
-        let lists = status.lists.into_iter().filter(|list| list.title == "Returning");
-        Ok(lists.flat_map(|list| list.items).map(|item| item.name).collect())
-    }
-
     /// Facts and counters of the agent.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
         self.quick(&Request::Stats)
@@ -346,11 +337,11 @@ impl Client {
     }
 
     /// Runs a command that is answered at once.
-    fn quick<T: FromReply>(&mut self, request: &Request) -> Result<T, RpcError> {
+    pub(crate) fn quick<T: FromReply>(&mut self, request: &impl Command) -> Result<T, RpcError> {
         self.call(request, self.reply_timeout)
     }
 
-    fn call<T: FromReply>(&mut self, request: &Request, limit: Option<Duration>) -> Result<T, RpcError> {
+    fn call<T: FromReply>(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<T, RpcError> {
         self.keep(|client| match client.exchange(request, limit)? {
             error if error.is_empty() => client.body(),
             error => Err(RpcError::Refused(error)),
@@ -396,9 +387,9 @@ impl Client {
     }
 
     /// Sends a request, reads until its answer, and returns the error text. Records before it are kept.
-    fn exchange(&mut self, request: &Request, limit: Option<Duration>) -> Result<Text, RpcError> {
+    fn exchange(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<Text, RpcError> {
         let (wait, mut bytes) = (Wait::from_now(limit), Vec::new());
-        self.session.ask(request, &mut bytes);
+        self.session.send(request, &mut bytes);
         self.socket.write_all(&bytes).map_err(|error| self.lost(error, Some(WRITE_TIMEOUT)))?;
         loop {
             match self.response(wait)? {

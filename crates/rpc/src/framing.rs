@@ -8,7 +8,7 @@
 //! Invariant: every byte is scanned once, and a declared length never reserves memory.
 
 use crate::decode;
-use crate::request::{Request, RequestHeader};
+use crate::request::{Command, Request, RequestHeader};
 use rmp::Marker;
 use std::fmt;
 use std::ops::Range;
@@ -97,6 +97,10 @@ impl Decoder {
     /// A command without a body is complete after its header. So is an unknown command, which is returned as
     /// [`Request::Unknown`]. Bodies are always read, even of requests that will be refused (rpc.md 4.2).
     pub fn next_request(&mut self) -> Result<Option<(RequestHeader, Request)>, FrameError> {
+        self.decode()
+    }
+
+    pub(crate) fn decode<R: Command>(&mut self) -> Result<Option<(RequestHeader, R)>, FrameError> {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
@@ -114,7 +118,7 @@ impl Decoder {
         }
     }
 
-    fn advance(&mut self) -> Result<Option<(RequestHeader, Request)>, FrameError> {
+    fn advance<R: Command>(&mut self) -> Result<Option<(RequestHeader, R)>, FrameError> {
         loop {
             let part = if self.header.is_some() { Part::Body } else { Part::Header };
             let Some(object) = self.objects.next_object().map_err(|violation| failure(part, violation))?
@@ -125,7 +129,7 @@ impl Decoder {
                 Some(header) => (header, Some(object)),
                 None => (decode::record(object).map_err(|error| failure(part, error))?, None),
             };
-            match Request::decode(&header.command, body).map_err(|error| failure(part, error))? {
+            match R::decode(&header.command, body).map_err(|error| failure(part, error))? {
                 Some(request) => return Ok(Some((header, request))),
                 None => self.header = Some(header),
             }

@@ -20,6 +20,8 @@
 
 pub mod client;
 pub mod framing;
+#[doc(hidden)]
+pub mod internal;
 pub mod request;
 pub mod response;
 pub mod session;

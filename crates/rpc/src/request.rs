@@ -28,122 +28,163 @@ pub(crate) enum Answered {
     BodyWithError,
 }
 
-/// Declares the commands: `Variant(Body) = "name" => form of the answer`.
-macro_rules! requests {
-    ($($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $answered:ident,)+) => {
-        /// Request of a client.
+/// Wire format of [`Request`] and of its successor.
+pub(crate) trait Command: Sized {
+    /// Appends the header and, for commands that have one, the body.
+    fn put(&self, seq: u64, out: &mut Vec<u8>);
+
+    /// What follows the header of the answer.
+    fn answered(&self) -> Answered;
+
+    /// Decodes a request; `None` if the command has a body and there is none yet. An unknown command is complete, because
+    /// nothing says whether a body follows.
+    fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Self>, DecodeError>;
+}
+
+/// Declares an enum of commands: `Variant(Body) = "name" => form of the answer`.
+macro_rules! request_enum {
+    ($(#[$about:meta])* $enum:ident:
+     $($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $answered:ident,)+) => {
+        $(#[$about])*
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Request {
+        pub enum $enum {
             $($(#[doc = $doc])+ $name $(($body))?,)+
             /// A command that does not exist, with its name. The agent refuses it with `Unsupported command` and closes
             /// the connection.
             Unknown(Text),
         }
 
-        impl Request {
+        impl $enum {
             /// Name of the command in the protocol.
             pub fn command(&self) -> &[u8] {
                 match self {
-                    $(Request::$name { .. } => $command.as_bytes(),)+
-                    Request::Unknown(name) => name,
+                    $(Self::$name { .. } => $command.as_bytes(),)+
+                    Self::Unknown(name) => name,
                 }
-            }
-
-            pub(crate) fn answered(&self) -> Answered {
-                match self {
-                    $(Request::$name { .. } => Answered::$answered,)+
-                    Request::Unknown(_) => Answered::Header,
-                }
-            }
-
-            /// Decodes a request; `None` if the command has a body and there is none yet. An unknown command is complete,
-            /// because nothing says whether a body follows.
-            pub(crate) fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Request>, DecodeError> {
-                Ok(Some(match str::from_utf8(command) {
-                    $(Ok($command) => Request::$name $((match body {
-                        Some(body) => decode::record::<$body>(body)?,
-                        None => return Ok(None),
-                    }))?,)+
-                    _ => Request::Unknown(command.clone()),
-                }))
             }
 
             /// Appends the header and, for commands that have one, the body.
             pub fn encode(&self, seq: u64, out: &mut Vec<u8>) {
                 RequestHeader { command: self.command().into(), seq }.put(out);
-                $($(if let Request::$name(body) = self {
+                $($(if let Self::$name(body) = self {
                     <$body>::put(body, out);
                 })?)+
+            }
+        }
+
+        impl Command for $enum {
+            fn put(&self, seq: u64, out: &mut Vec<u8>) {
+                self.encode(seq, out);
+            }
+
+            fn answered(&self) -> Answered {
+                match self {
+                    $(Self::$name { .. } => Answered::$answered,)+
+                    Self::Unknown(_) => Answered::Header,
+                }
+            }
+
+            fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Self>, DecodeError> {
+                Ok(Some(match str::from_utf8(command) {
+                    $(Ok($command) => Self::$name $((match body {
+                        Some(body) => decode::record::<$body>(body)?,
+                        None => return Ok(None),
+                    }))?,)+
+                    _ => Self::Unknown(command.clone()),
+                }))
+            }
+        }
+    };
+}
+
+/// Declares the frozen [`Request`] from the `released` rows, and its successor from all rows.
+macro_rules! requests {
+    (released { $($released:tt)+ } extensions { $($extensions:tt)* }) => {
+        request_enum! {
+            /// Request of a client.
+            Request: $($released)+
+        }
+
+        pub(crate) mod any {
+            use super::*;
+
+            request_enum! {
+                /// Any request of a client, including those that were added after release 0.3.0.
+                AnyRequest: $($released)+ $($extensions)*
             }
         }
     };
 }
 
 requests! {
-    /// `handshake`: the first request of a connection.
-    Handshake(Handshake) = "handshake" => Header,
-    /// `auth`: the token, if the agent requires one.
-    Auth(Auth) = "auth" => Header,
-    /// `event`: send a user event.
-    Event(UserEvent) = "event" => Header,
-    /// `members`: all members.
-    Members = "members" => Body,
-    /// `members-filtered`: the members that match.
-    MembersFiltered(MemberFilter) = "members-filtered" => BodyWithError,
-    /// `join`: contact other agents.
-    Join(Join) = "join" => BodyWithError,
-    /// `force-leave`: declare a failed member gone.
-    ForceLeave(ForceLeave) = "force-leave" => Header,
-    /// `leave`: leave the cluster and exit.
-    Leave = "leave" => Header,
-    /// `tags`: change the agent's own tags.
-    Tags(TagChange) = "tags" => Header,
-    /// `drain`: whether the agent's host takes work. Agents of Serf do not know it.
-    Drain(Drain) = "drain" => Header,
-    /// `drain-service`: the same for one service. It is no field of `drain`, which older agents would take for the whole host.
-    DrainService(DrainService) = "drain-service" => Header,
-    /// `heed`: wait until all members have followed whether the agent's host takes work. Agents of Serf do not know it.
-    Heed(Heed) = "heed" => Body,
-    /// `retire`: the machine shuts down, so its host takes no work until the next boot. Agents of Serf do not know it.
-    Retire = "retire" => Header,
-    /// `exec`: run a command on another host. Agents of Serf do not know it.
-    Exec(Exec) = "exec" => Header,
-    /// `doctor`: look for what is wrong. Agents of Serf do not know it.
-    Doctor(Doctor) = "doctor" => Body,
-    /// `lock`: get a lease. Agents of Serf do not know it.
-    Lock(Lock) = "lock" => Header,
-    /// `lock-state`: tell what a guard can do. Agents of Serf do not know it.
-    LockState(LockState) = "lock-state" => Header,
-    /// `ended`: say that nothing runs any more under a lease. Agents of Serf do not know it.
-    Ended(Ended) = "ended" => Header,
-    /// `duties`: list the leases. Agents of Serf do not know it.
-    Duties = "duties" => Body,
-    /// `why`: say why a member was called failed. Agents of Serf do not know it.
-    Why(Why) = "why" => Body,
-    /// `status`: say whether the cluster is well. Agents of Serf do not know it.
-    Status(StatusOf) = "status" => Body,
-    /// `stream`: subscribe to events.
-    Stream(Stream) = "stream" => Header,
-    /// `monitor`: subscribe to log lines.
-    Monitor(Monitor) = "monitor" => Header,
-    /// `stop`: end a subscription.
-    Stop(Stop) = "stop" => Header,
-    /// `install-key`: add an encryption key on all members.
-    InstallKey(Key) = "install-key" => BodyWithError,
-    /// `use-key`: change the primary key on all members.
-    UseKey(Key) = "use-key" => BodyWithError,
-    /// `remove-key`: remove a key on all members.
-    RemoveKey(Key) = "remove-key" => BodyWithError,
-    /// `list-keys`: list the installed keys with the number of members that have each.
-    ListKeys = "list-keys" => BodyWithError,
-    /// `query`: send a query to the cluster.
-    Query(Query) = "query" => Header,
-    /// `respond`: answer a query that arrived on a stream.
-    Respond(Respond) = "respond" => Header,
-    /// `stats`: facts and counters of the agent.
-    Stats = "stats" => Body,
-    /// `get-coordinate`: the network coordinate of a member.
-    GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
+    released {
+        /// `handshake`: the first request of a connection.
+        Handshake(Handshake) = "handshake" => Header,
+        /// `auth`: the token, if the agent requires one.
+        Auth(Auth) = "auth" => Header,
+        /// `event`: send a user event.
+        Event(UserEvent) = "event" => Header,
+        /// `members`: all members.
+        Members = "members" => Body,
+        /// `members-filtered`: the members that match.
+        MembersFiltered(MemberFilter) = "members-filtered" => BodyWithError,
+        /// `join`: contact other agents.
+        Join(Join) = "join" => BodyWithError,
+        /// `force-leave`: declare a failed member gone.
+        ForceLeave(ForceLeave) = "force-leave" => Header,
+        /// `leave`: leave the cluster and exit.
+        Leave = "leave" => Header,
+        /// `tags`: change the agent's own tags.
+        Tags(TagChange) = "tags" => Header,
+        /// `drain`: whether the agent's host takes work. Agents of Serf do not know it.
+        Drain(Drain) = "drain" => Header,
+        /// `drain-service`: the same for one service. It is no field of `drain`, which older agents would take for the whole host.
+        DrainService(DrainService) = "drain-service" => Header,
+        /// `heed`: wait until all members have followed whether the agent's host takes work. Agents of Serf do not know it.
+        Heed(Heed) = "heed" => Body,
+        /// `retire`: the machine shuts down, so its host takes no work until the next boot. Agents of Serf do not know it.
+        Retire = "retire" => Header,
+        /// `exec`: run a command on another host. Agents of Serf do not know it.
+        Exec(Exec) = "exec" => Header,
+        /// `doctor`: look for what is wrong. Agents of Serf do not know it.
+        Doctor(Doctor) = "doctor" => Body,
+        /// `lock`: get a lease. Agents of Serf do not know it.
+        Lock(Lock) = "lock" => Header,
+        /// `lock-state`: tell what a guard can do. Agents of Serf do not know it.
+        LockState(LockState) = "lock-state" => Header,
+        /// `ended`: say that nothing runs any more under a lease. Agents of Serf do not know it.
+        Ended(Ended) = "ended" => Header,
+        /// `duties`: list the leases. Agents of Serf do not know it.
+        Duties = "duties" => Body,
+        /// `why`: say why a member was called failed. Agents of Serf do not know it.
+        Why(Why) = "why" => Body,
+        /// `status`: say whether the cluster is well. Agents of Serf do not know it.
+        Status(StatusOf) = "status" => Body,
+        /// `stream`: subscribe to events.
+        Stream(Stream) = "stream" => Header,
+        /// `monitor`: subscribe to log lines.
+        Monitor(Monitor) = "monitor" => Header,
+        /// `stop`: end a subscription.
+        Stop(Stop) = "stop" => Header,
+        /// `install-key`: add an encryption key on all members.
+        InstallKey(Key) = "install-key" => BodyWithError,
+        /// `use-key`: change the primary key on all members.
+        UseKey(Key) = "use-key" => BodyWithError,
+        /// `remove-key`: remove a key on all members.
+        RemoveKey(Key) = "remove-key" => BodyWithError,
+        /// `list-keys`: list the installed keys with the number of members that have each.
+        ListKeys = "list-keys" => BodyWithError,
+        /// `query`: send a query to the cluster.
+        Query(Query) = "query" => Header,
+        /// `respond`: answer a query that arrived on a stream.
+        Respond(Respond) = "respond" => Header,
+        /// `stats`: facts and counters of the agent.
+        Stats = "stats" => Body,
+        /// `get-coordinate`: the network coordinate of a member.
+        GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
+    }
+    // New commands go here. Their bodies belong in `crate::internal`.
+    extensions {}
 }
 
 records! {

@@ -8,7 +8,8 @@ use crate::features::{cluster, duties, exec, health};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
 use crate::ops::doctor::Examination;
-use villein_rpc::Request as Body;
+use villein_rpc::internal::AnyRequest as Body;
+use villein_rpc::response::refusal;
 
 impl Agent {
     pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
@@ -48,9 +49,10 @@ impl Agent {
             Body::Why(body) => with_cx!(self, out, |cx| self.why.begin(id, &body.node, view!(self), cx)),
             Body::Stats => {
                 let stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
-                self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats)), out);
+                self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
             }
-            _ => unreachable!("the protocols answer all other requests themselves"),
+            // The protocols forward whatever they do not answer themselves.
+            _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
     }
 

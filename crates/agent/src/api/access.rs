@@ -5,7 +5,7 @@
 //! key of the cluster is enough to have other hosts run commands.
 
 use crate::config::Changes;
-use villein_rpc::Request;
+use villein_rpc::internal::AnyRequest as Request;
 
 /// Permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

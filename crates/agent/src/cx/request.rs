@@ -6,6 +6,7 @@
 use crate::io::Conn;
 use std::sync::Arc;
 use villein_core::io::StreamId;
+use villein_rpc::internal::{AnyReply, AnyRequest};
 use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
 
 /// Identifies a request that has not been answered.
@@ -22,7 +23,7 @@ pub(crate) struct Request {
     pub(crate) id: RequestId,
     /// Whether the client may change things, and so may also see configured commands.
     pub(crate) may_change: bool,
-    pub(crate) body: villein_rpc::Request,
+    pub(crate) body: AnyRequest,
 }
 
 /// Something that goes back to a client.
@@ -31,7 +32,7 @@ pub(crate) enum Response {
     /// The request has succeeded without a body, or has failed for this reason.
     Done(Result<(), String>),
     /// The request has succeeded with this body.
-    Body(villein_rpc::Reply),
+    Body(AnyReply),
     /// The body of `status`, which all clients that ask at the same time share.
     Status(Arc<Status>),
     /// The number of nodes that a join has reached, or why it has failed.

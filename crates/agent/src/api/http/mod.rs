@@ -35,6 +35,7 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_rpc::internal::AnyReply;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
@@ -245,7 +246,7 @@ impl Http {
         let response = match response {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
             Outcome::Status(status) => Response::new(JSON, status::json(&status).into_bytes()),
-            Outcome::Body(villein_rpc::Reply::Stats(stats)) => routes::info(stats),
+            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats),
             // The only error is a name that no member has.
             Outcome::Done(Err(why)) => refuse(404, &why),
             other => unreachable!("no route makes a request with the response {other:?}"),

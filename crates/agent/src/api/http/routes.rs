@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
+use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{MemberFilter, StatusOf};
 use villein_rpc::response::Stats;
 
@@ -36,7 +37,7 @@ pub(super) enum Next {
     },
     /// Hand this request to the agent, as an RPC client would.
     Forward {
-        body: villein_rpc::Request,
+        body: AnyRequest,
         may_change: bool,
     },
     /// Give the node this command, and answer when it is done.
@@ -120,11 +121,11 @@ pub(super) fn next(
             }
             node => {
                 let node = node.cloned().unwrap_or_default();
-                return forward(villein_rpc::Request::Status(StatusOf { node, gone: false }));
+                return forward(AnyRequest::Status(StatusOf { node, gone: false }));
             }
         },
         ["v1", "targets"] => targets(request, cx),
-        ["v1", "info"] => return forward(villein_rpc::Request::Stats),
+        ["v1", "info"] => return forward(AnyRequest::Stats),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
         ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),

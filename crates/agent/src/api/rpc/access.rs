@@ -14,8 +14,9 @@ use crate::io::conn::is_on_socket;
 use crate::io::{Caller, Conn, ConnOp};
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_rpc::internal::{AnyReply, AnyRequest as Request};
 use villein_rpc::response::Joined;
-use villein_rpc::{Reply, Request, ResponseHeader};
+use villein_rpc::{Reply, ResponseHeader};
 
 /// Refusal for a user of this host.
 const USER: &str = "this needs more rights: run it with sudo, or join the group villein";
@@ -122,7 +123,7 @@ impl Session {
             }
             _ => None,
         };
-        self.respond(&ResponseHeader::error(seq, why), body.as_ref(), cx);
+        self.respond(&ResponseHeader::error(seq, why), body.map(AnyReply::from).as_ref(), cx);
         Outcome::Answered
     }
 }

@@ -24,7 +24,8 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::request::{self, Query, Request, Respond, TagChange, UserEvent, VERSION};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request};
+use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
 
@@ -61,22 +62,7 @@ impl Session {
             Request::Lock(_) | Request::Duties if cx.config.lease_voters.is_empty() => {
                 self.refuse(seq, NO_VOTERS, cx)
             }
-            Request::Join(_)
-            | Request::Leave
-            | Request::Drain(_)
-            | Request::DrainService(_)
-            | Request::Heed(_)
-            | Request::Retire
-            | Request::Doctor(_)
-            | Request::Status(_)
-            | Request::Why(_)
-            | Request::Stats
-            | Request::Ended(_)
-            | Request::Duties => {
-                self.wait(seq);
-                self.forward(seq, request, cx);
-                Outcome::Answered
-            }
+
             // These are acknowledged at once, and records follow.
             Request::Exec(_) | Request::Lock(_) | Request::LockState(_) => {
                 self.has_commands = true;
@@ -97,11 +83,16 @@ impl Session {
 
             Request::GetCoordinate(body) => {
                 let body = Body::Coordinate(records::of_coordinate(cx.node.coordinate(&body.node)));
-                self.accept(seq, Some(&body), cx)
+                self.accept(seq, Some(&body.into()), cx)
             }
             Request::Unknown(name) => {
                 self.refuse(seq, refusal::UNSUPPORTED_COMMAND, cx);
                 Outcome::Refused(format!("Failed to evaluate request: command '{name}' not recognized"))
+            }
+            request => {
+                self.wait(seq);
+                self.forward(seq, request, cx);
+                Outcome::Answered
             }
         }
     }
@@ -113,7 +104,7 @@ impl Session {
         cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
     }
 
-    fn accept(&mut self, seq: u64, body: Option<&Body>, cx: &mut Cx<'_>) -> Outcome {
+    fn accept(&mut self, seq: u64, body: Option<&AnyReply>, cx: &mut Cx<'_>) -> Outcome {
         self.respond(&ResponseHeader::ok(seq), body, cx);
         Outcome::Answered
     }
@@ -185,10 +176,10 @@ impl Session {
                 let wanted = cx.node.members().filter(|member| filter.matches(member));
                 let members = wanted.map(|member| records::of_member(&member)).collect();
                 let listing = Listing { members, incomplete: why_incomplete(cx).into() };
-                self.accept(seq, Some(&Body::Listing(listing)), cx)
+                self.accept(seq, Some(&Body::Listing(listing).into()), cx)
             }
             Err(why) => {
-                self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new())), cx);
+                self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new()).into()), cx);
                 Outcome::Answered
             }
         }

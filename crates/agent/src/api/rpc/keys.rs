@@ -33,7 +33,7 @@ impl Session {
             }
             Err(why) => {
                 let body = body_without_answers(RequestKind::KeyChange);
-                self.respond(&ResponseHeader::error(seq, why.to_string()), body.as_ref(), cx);
+                self.respond(&ResponseHeader::error(seq, why.to_string()), body.map(Into::into).as_ref(), cx);
                 Outcome::Answered
             }
         }

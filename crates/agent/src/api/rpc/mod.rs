@@ -32,6 +32,7 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_rpc::internal::AnyReply;
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
 
@@ -211,11 +212,11 @@ impl Rpc {
             Response::Done(result) => self.answer(ticket, result, None, cx),
             Response::Body(body) => self.answer(ticket, Ok(()), Some(&body), cx),
             Response::Status(status) => {
-                self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone())), cx);
+                self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone()).into()), cx);
             }
             Response::Joined(result) => {
                 let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
-                self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
+                self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num }).into()), cx);
             }
             Response::Node(kind, reply) => self.on_reply(ticket, kind, &reply, cx),
             Response::Exec { records, more } => {
@@ -236,11 +237,12 @@ impl Rpc {
         match reply {
             Reply::Failed(why) => {
                 let text = commands::refusal(awaited, why, cx);
-                self.answer(ticket, Err(text), keys::body_without_answers(awaited).as_ref(), cx);
+                let body = keys::body_without_answers(awaited).map(AnyReply::from);
+                self.answer(ticket, Err(text), body.as_ref(), cx);
             }
             Reply::Keys(report) => {
                 let (outcome, body) = keys::answer(awaited, report);
-                self.answer(ticket, outcome, Some(&body), cx);
+                self.answer(ticket, outcome, Some(&body.into()), cx);
             }
             Reply::QueryStarted { key } => {
                 self.queries.insert(*key, ticket);
@@ -273,7 +275,13 @@ impl Rpc {
         }
     }
 
-    fn answer(&mut self, ticket: Ticket, result: Result<(), String>, body: Option<&Body>, cx: &mut Cx<'_>) {
+    fn answer(
+        &mut self,
+        ticket: Ticket,
+        result: Result<(), String>,
+        body: Option<&AnyReply>,
+        cx: &mut Cx<'_>,
+    ) {
         if let Some(session) = self.sessions.get_mut(&ticket.conn) {
             session.answer_waiting(ticket.seq, result, body, cx);
             self.run(ticket.conn, cx);

@@ -25,8 +25,9 @@ use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_rpc::internal::{self, AnyReply};
 use villein_rpc::response::{ExecRecord, LeaseRecord};
-use villein_rpc::{Decoder, Record, Reply as Body, ResponseHeader};
+use villein_rpc::{Decoder, Record, ResponseHeader};
 
 /// Result of one step of a session.
 #[derive(Debug)]
@@ -142,7 +143,7 @@ impl Session {
         if self.is_busy() {
             return None;
         }
-        match self.decoder.next_request() {
+        match internal::next_request(&mut self.decoder) {
             Err(error) => Some(Outcome::Refused(error.to_string())),
             Ok(Some((header, request))) => Some(self.evaluate(header.seq, request, cx)),
             Ok(None) if self.ended => Some(match self.decoder.finish() {
@@ -179,7 +180,7 @@ impl Session {
         &mut self,
         seq: u64,
         result: Result<(), String>,
-        body: Option<&Body>,
+        body: Option<&AnyReply>,
         cx: &mut Cx<'_>,
     ) {
         self.waiting = false;
@@ -191,7 +192,7 @@ impl Session {
     }
 
     /// Writes a response.
-    pub(super) fn respond(&mut self, header: &ResponseHeader, body: Option<&Body>, cx: &mut Cx<'_>) {
+    pub(super) fn respond(&mut self, header: &ResponseHeader, body: Option<&AnyReply>, cx: &mut Cx<'_>) {
         let mut bytes = Vec::new();
         header.encode(&mut bytes);
         if let Some(body) = body {

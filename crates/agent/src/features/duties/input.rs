@@ -81,7 +81,7 @@ impl Duties {
             Input::Answers(number, answers) => {
                 if let Some((client, listing)) = self.listings.remove(&number) {
                     let duties = listing.merged(answers, cx).duties;
-                    cx.respond(client, Response::Body(villein_rpc::Reply::Duties(duties)));
+                    cx.respond(client, Response::Body(villein_rpc::Reply::Duties(duties).into()));
                 }
             }
             Input::Disconnected(conn) => self.forget(conn, cx),

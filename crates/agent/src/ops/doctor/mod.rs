@@ -185,7 +185,7 @@ impl Doctor {
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
-                cx.respond(client, Response::Body(Body::Findings(found)));
+                cx.respond(client, Response::Body(Body::Findings(found).into()));
             }
             Asker::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)

@@ -156,7 +156,7 @@ impl Barrier {
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let left = left.into_iter().map(finding).take(DRAIN_NAMED).collect();
-            cx.respond(client, Response::Body(Body::Findings(left)));
+            cx.respond(client, Response::Body(Body::Findings(left).into()));
         }
     }
 

@@ -51,7 +51,7 @@ impl Why {
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         if node.is_empty() {
             let findings = suspects(view, cx);
-            return cx.respond(client, Response::Body(Body::Findings(findings)));
+            return cx.respond(client, Response::Body(Body::Findings(findings).into()));
         }
         let (question, others) = self.question(node, view, cx);
         let questions = others.into_iter().map(|other| (other, PeerMessage::Recall { node }));
@@ -62,7 +62,7 @@ impl Why {
     pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
         if let Some((client, question)) = self.pending.remove(&number) {
             let account = question.account(answers, view, cx);
-            cx.respond(client, Response::Body(Body::Account(account)));
+            cx.respond(client, Response::Body(Body::Account(account).into()));
         }
     }
 
