@@ -2,6 +2,10 @@
 //!
 //! The paths are those of the source tree.
 
+pub mod agent {
+    pub use crate::agent::begin;
+}
+
 pub mod config {
     pub mod entry {
         pub mod check {
@@ -82,6 +86,11 @@ pub mod features {
     }
 }
 
+pub mod io {
+    pub use crate::io::extension::*;
+    pub use crate::io::outbox::all_actions;
+}
+
 pub mod model {
     pub mod drain {
         pub use crate::model::drain::*;
@@ -108,6 +117,10 @@ pub mod ops {
     pub mod status {
         pub use crate::ops::status::*;
     }
+}
+
+pub mod recording {
+    pub use crate::recording::extension::*;
 }
 
 pub mod render {

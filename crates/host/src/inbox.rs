@@ -16,6 +16,7 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
+use villein_agent::internal::io::ExtInput;
 use villein_agent::io::{
     Caller, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileId, ResolveId, SaveId, Signal, Sink,
     Socket,
@@ -150,6 +151,25 @@ pub enum Arrival {
     OutputClosed,
 }
 
+/// Any arrival. [`Arrival`] is frozen; later inputs own their data, so they need no second form here.
+#[derive(Debug, PartialEq)]
+pub(crate) enum AnyArrival {
+    Released(Arrival),
+    Extension(ExtInput),
+}
+
+impl From<Arrival> for AnyArrival {
+    fn from(arrival: Arrival) -> AnyArrival {
+        AnyArrival::Released(arrival)
+    }
+}
+
+impl From<ExtInput> for AnyArrival {
+    fn from(input: ExtInput) -> AnyArrival {
+        AnyArrival::Extension(input)
+    }
+}
+
 /// Events of a connection.
 #[derive(Debug, PartialEq)]
 pub enum ConnArrival {
@@ -247,14 +267,14 @@ fn wake(mut shared: MutexGuard<'_, Shared>) {
 /// Puts arrivals into the inbox. Every reader has a sender.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    others: async_channel::Sender<Arrival>,
+    others: async_channel::Sender<AnyArrival>,
     shared: Arc<Mutex<Shared>>,
 }
 
 /// Holds arrivals until the driver takes them.
 #[derive(Debug)]
 pub struct Inbox {
-    others: async_channel::Receiver<Arrival>,
+    others: async_channel::Receiver<AnyArrival>,
     shared: Arc<Mutex<Shared>>,
     /// Whether the next arrival is taken from the datagrams first.
     datagram_next: bool,
@@ -287,21 +307,26 @@ impl Sender {
 
     /// Puts an arrival that must not be dropped; waits for room.
     pub async fn put(&self, arrival: Arrival) -> Result<(), Closed> {
-        self.others.send(arrival).await.map_err(|_| Closed)?;
+        self.others.send(arrival.into()).await.map_err(|_| Closed)?;
         wake(lock(&self.shared));
         Ok(())
     }
 
     /// Puts the news that nothing listens at an address, or drops it if too much is waiting.
     pub fn refused(&self, by: SocketAddr) {
-        if self.others.try_send(Arrival::Refused(canonical(by))).is_ok() {
+        if self.others.try_send(Arrival::Refused(canonical(by)).into()).is_ok() {
             wake(lock(&self.shared));
         }
     }
 
     /// Does the same as [`put`](Sender::put) on a plain thread.
     pub fn put_blocking(&self, arrival: Arrival) -> Result<(), Closed> {
-        self.others.send_blocking(arrival).map_err(|_| Closed)?;
+        self.put_any_blocking(arrival)
+    }
+
+    /// Does the same for any arrival.
+    pub(crate) fn put_any_blocking(&self, arrival: impl Into<AnyArrival>) -> Result<(), Closed> {
+        self.others.send_blocking(arrival.into()).map_err(|_| Closed)?;
         wake(lock(&self.shared));
         Ok(())
     }
@@ -375,13 +400,19 @@ impl Inbox {
 
     /// Takes the oldest arrival, in turn from the datagrams and from everything else.
     pub fn take(&mut self) -> Option<Arrival> {
+        // Only a driver starts the work that ends in other arrivals, and it uses `take_any`.
+        loop {
+            if let AnyArrival::Released(arrival) = self.take_any()? {
+                return Some(arrival);
+            }
+        }
+    }
+
+    pub(crate) fn take_any(&mut self) -> Option<AnyArrival> {
+        let datagram = || self.take_datagram().map(AnyArrival::from);
         let other = || self.others.try_recv().ok();
-        let arrival = if self.datagram_next {
-            self.take_datagram().or_else(other)
-        } else {
-            other().or_else(|| self.take_datagram())
-        }?;
-        self.datagram_next = !matches!(arrival, Arrival::Datagram { .. });
+        let arrival = if self.datagram_next { datagram().or_else(other) } else { other().or_else(datagram) }?;
+        self.datagram_next = !matches!(arrival, AnyArrival::Released(Arrival::Datagram { .. }));
         Some(arrival)
     }
 

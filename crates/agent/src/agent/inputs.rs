@@ -4,6 +4,7 @@ use super::Agent;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, handlers, health};
+use crate::io::extension::ExtInput;
 use crate::io::{Conn, ConnEvent, Input, Outbox, Printed, Signal, Socket};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -60,6 +61,12 @@ impl Agent {
             Input::RecordingEnded(why) => {
                 self.log(Level::Warn, "agent", &format!("the recording of this agent has ended: {why}"), out);
             }
+        }
+    }
+
+    pub(super) fn on_extension(&mut self, input: ExtInput, out: &mut Outbox) {
+        match input {
+            ExtInput::Enable => (self.has_extensions, out.has_extensions) = (true, true),
         }
     }
 

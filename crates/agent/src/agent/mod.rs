@@ -21,6 +21,7 @@ use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, LifecycleState};
 use crate::features::{self, Features, Seeds};
+use crate::io::extension::AnyInput;
 use crate::io::{Clock, Input, Outbox};
 use crate::model::records;
 use crate::model::service::changes::Changes;
@@ -87,6 +88,8 @@ pub struct Agent {
     /// Set only in a replay.
     observer: Option<Observer>,
     has_started: bool,
+    /// Whether the driver performs actions that the released interface does not have.
+    has_extensions: bool,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
 }
@@ -173,6 +176,7 @@ impl Agent {
             notifier: config.service_manager.map(Notifier::new),
             observer: None,
             has_started: false,
+            has_extensions: false,
             is_tick: false,
             config,
         }
@@ -188,15 +192,23 @@ impl Agent {
     /// Does the first part of [`handle`](Agent::handle), which includes the response to a client's request, so that the
     /// client does not wait for gossip. [`finish`](Agent::finish) must follow.
     pub fn begin(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
+        self.begin_any(clock, input.into(), out);
+    }
+
+    fn begin_any(&mut self, clock: Clock, input: AnyInput<'_>, out: &mut Outbox) {
+        out.has_extensions = self.has_extensions;
         self.clock = Clock { now: self.clock.now.max(clock.now), ..clock };
-        self.has_started |= matches!(input, Input::Started);
+        self.has_started |= matches!(input, AnyInput::Released(Input::Started));
         if self.is_done() {
             return;
         }
         self.trim_log(out);
         self.begin_interval();
-        self.is_tick = matches!(input, Input::Tick);
-        self.on_input(input, out);
+        self.is_tick = matches!(input, AnyInput::Released(Input::Tick));
+        match input {
+            AnyInput::Released(input) => self.on_input(input, out),
+            AnyInput::Extension(input) => self.on_extension(input, out),
+        }
         self.apply_effects(out);
     }
 
@@ -205,6 +217,7 @@ impl Agent {
         if self.is_done() || !self.has_started {
             return;
         }
+        out.has_extensions = self.has_extensions;
         out.begin_part();
         self.deliver_events(out);
         self.tick_parts(out);
@@ -290,6 +303,11 @@ impl Agent {
         }
         self.log.end_bursts(self.clock, out);
     }
+}
+
+/// Does what [`Agent::begin`] does, for any input.
+pub fn begin(agent: &mut Agent, clock: Clock, input: AnyInput<'_>, out: &mut Outbox) {
+    agent.begin_any(clock, input, out);
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@
 //! is enough to replay it.
 
 pub(crate) mod conn;
+pub(crate) mod extension;
 mod file;
-mod outbox;
+pub(crate) mod outbox;
 mod probe;
 mod process_env;
 mod program;
@@ -148,6 +149,7 @@ pub enum Signal {
 }
 
 /// Event that the driver reports to the agent.
+// Frozen: new inputs go into `extension.rs`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Input<'a> {
     /// The sockets are bound and the driver runs. Only [`ProcessEnv`](Input::Surroundings) comes before.
@@ -380,6 +382,7 @@ pub enum KeepOp<'a> {
 }
 
 /// Action that the driver performs for the agent.
+// Frozen: new actions go into `extension.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub enum Action<'a> {
     /// Send a datagram.

@@ -1,5 +1,6 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
+use super::extension::{AnyAction, ExtAction};
 use super::{
     Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe,
     Process, Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
@@ -16,6 +17,8 @@ pub struct Outbox {
     entries: Vec<Entry>,
     /// Number of complete entries, to which no further write is added.
     complete: usize,
+    /// Whether the driver performs [`ExtAction`]s. The agent sets it for each input.
+    pub(crate) has_extensions: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,7 @@ enum Entry {
     KeepOnly(Range<usize>),
     Adopt(ChildId, Process),
     Probe(ChildId, Probe),
+    Extension(ExtAction),
 }
 
 impl Outbox {
@@ -52,7 +56,15 @@ impl Outbox {
 
     /// The actions, in order.
     pub fn actions(&self) -> impl Iterator<Item = Action<'_>> {
-        self.entries.iter().map(|entry| match entry {
+        all_actions(self).filter_map(|action| match action {
+            AnyAction::Released(action) => Some(action),
+            AnyAction::Extension(_) => None,
+        })
+    }
+
+    fn action<'a>(&'a self, entry: &'a Entry) -> AnyAction<'a> {
+        AnyAction::Released(match entry {
+            Entry::Extension(action) => return AnyAction::Extension(action),
             Entry::Plain(action) => *action,
             Entry::Send(socket, to, range) => {
                 Action::Send { socket: *socket, to: *to, bytes: self.at(range) }
@@ -208,6 +220,17 @@ impl Outbox {
         self.entries.push(Entry::Plain(Action::Exit(status)));
     }
 
+    /// Appends an action that not every driver performs. `Err` returns it if this driver does not: nothing will answer it.
+    /// A feature checks `has_extensions` beforehand to warn of a setting that needs such an action.
+    #[expect(dead_code, reason = "`ExtAction` has no variant yet")]
+    pub(crate) fn extension(&mut self, action: ExtAction) -> Result<(), ExtAction> {
+        if !self.has_extensions {
+            return Err(action);
+        }
+        self.entries.extend([action].map(Entry::Extension));
+        Ok(())
+    }
+
     fn at(&self, range: &Range<usize>) -> &[u8] {
         &self.bytes[range.clone()]
     }
@@ -219,10 +242,15 @@ impl Outbox {
     }
 }
 
+/// The actions in order, including those that [`Outbox::actions`] cannot express.
+pub fn all_actions(outbox: &Outbox) -> impl Iterator<Item = AnyAction<'_>> {
+    outbox.entries.iter().map(|entry| outbox.action(entry))
+}
+
 /// Shows the actions and not the buffer, which also contains the bytes of secret files.
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.actions()).finish()
+        f.debug_list().entries(all_actions(self)).finish()
     }
 }
 

@@ -10,9 +10,13 @@
 //! reading older files; any other change of the recorded types needs a new number in [`MAGIC`]. Invariant: whatever the
 //! bytes are, reading them ends with an [`Ending`].
 
+pub(crate) mod extension;
 pub mod replay;
 
+use self::extension::{AnyEntry, next_entry};
 use crate::config::recorded::RecordedConfig;
+use crate::io::extension::AnyInput;
+use crate::io::outbox::all_actions;
 use crate::io::{Clock, Input, Outbox, raw};
 use crc32fast::Hasher;
 use serde::{Deserialize, Serialize};
@@ -123,7 +127,7 @@ impl Scribe {
             return;
         }
         self.actions.clear();
-        for action in outbox.actions() {
+        for action in all_actions(outbox) {
             append(&action, &mut self.actions);
         }
         let mut hasher = Hasher::new_with_initial(self.digest);
@@ -189,12 +193,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads the next input. `Err` has the end of the recording, and the last digest if there is one.
+    /// Reads the next input. `Err` has the end of the recording, and the last digest if there is one. Inputs that
+    /// [`Input`] cannot express are skipped.
     pub fn entry(&mut self) -> Result<Entry<'a>, (Option<u32>, Ending)> {
-        match self.read() {
-            Ok(Entry { digest, event: Event::End(end), .. }) => Err((Some(digest), Ending::Proper(end))),
-            Ok(entry) => Ok(entry),
-            Err(ending) => Err((None, ending)),
+        loop {
+            if let AnyEntry { digest, clock, input: AnyInput::Released(input) } = next_entry(self)? {
+                return Ok(Entry { digest, clock, event: Event::Input(input) });
+            }
         }
     }
 

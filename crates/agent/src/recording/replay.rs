@@ -2,10 +2,12 @@
 //!
 //! Does not decide what is shown. Invariant: the agent is made like the recorded one and gets exactly the same inputs.
 
-use crate::agent::Agent;
+use crate::agent::{self, Agent};
 use crate::cx::ids::FileOwner;
+use crate::io::extension::AnyInput;
 use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Input, Outbox};
-use crate::recording::{Ending, Entry, Event, Header, Reader, Scribe};
+use crate::recording::extension::{AnyEntry, AnyStep, next_entry};
+use crate::recording::{Ending, Header, Reader, Scribe};
 use villein_core::snapshot::Restored;
 
 /// An agent between two inputs of its recording.
@@ -16,8 +18,11 @@ pub struct Replay<'a> {
     scribe: Scribe,
     reader: Reader<'a>,
     /// The next entry; or the end, with the digest of all actions if it is known.
-    next: Result<Entry<'a>, (Option<u32>, Ending)>,
+    next: Result<AnyEntry<'a>, (Option<u32>, Ending)>,
+    /// Number of inputs so far.
     number: u64,
+    /// Number of those that [`Replay::step`] has returned.
+    steps: u64,
 }
 
 /// Input that was replayed.
@@ -41,17 +46,39 @@ impl<'a> Replay<'a> {
         config.node.takes_calls = !header.build.version.starts_with("0.1.");
         let restored = Restored::parse(header.snapshot, config.node.rejoin_after_leave);
         let agent = Agent::new(config, header.seed, restored, header.clock.now);
-        let next = reader.entry();
-        Ok(Replay { agent, outbox: Outbox::new(), scribe: Scribe::default(), reader, next, number: 0 })
+        let next = next_entry(&mut reader);
+        Ok(Replay {
+            agent,
+            outbox: Outbox::new(),
+            scribe: Scribe::default(),
+            reader,
+            next,
+            number: 0,
+            steps: 0,
+        })
     }
 
-    /// Gives the agent its next input. `Err` is the end of the recording.
+    /// Gives the agent its next input. `Err` is the end of the recording. Inputs that [`Input`] cannot express are
+    /// replayed on the way, but neither returned nor counted.
     pub fn step(&mut self) -> Result<Step<'a>, Ending> {
-        let Entry { clock, event, .. } = self.next.clone().map_err(|(_, ending)| ending)?;
-        let Event::Input(input) = event else { unreachable!("the reader has no other entries") };
-        self.next = self.reader.entry();
+        loop {
+            if let AnyStep { clock, input: AnyInput::Released(input), diverges, .. } = self.step_any()? {
+                self.steps += 1;
+                return Ok(Step { number: self.steps, clock, input, diverges });
+            }
+        }
+    }
+
+    pub(super) fn step_any(&mut self) -> Result<AnyStep<'a>, Ending> {
+        let AnyEntry { clock, input, .. } = self.next.clone().map_err(|(_, ending)| ending)?;
+        self.next = next_entry(&mut self.reader);
         self.outbox.clear();
-        self.agent.handle(clock, of_today(input.clone()), &mut self.outbox);
+        let current = match input.clone() {
+            AnyInput::Released(input) => of_today(input).into(),
+            input => input,
+        };
+        agent::begin(&mut self.agent, clock, current, &mut self.outbox);
+        self.agent.finish(&mut self.outbox);
         self.scribe.on_actions(&self.outbox);
         self.number += 1;
         let recorded = match &self.next {
@@ -59,7 +86,7 @@ impl<'a> Replay<'a> {
             Err((digest, _)) => *digest,
         };
         let diverges = recorded.is_some_and(|digest| digest != self.scribe.digest());
-        Ok(Step { number: self.number, clock, input, diverges })
+        Ok(AnyStep { number: self.number, clock, input, diverges })
     }
 
     /// Actions that the last input caused.

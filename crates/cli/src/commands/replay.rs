@@ -14,10 +14,12 @@ use std::time::{Duration, Instant};
 
 use villein_agent::Heard;
 use villein_agent::config::{File, settings};
+use villein_agent::internal::io::{AnyInput, all_actions};
+use villein_agent::internal::recording::{self, AnyStep, next_entry};
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::{Clock, Input, Socket};
-use villein_agent::recording::{End, Ending, Event, Reader};
-use villein_agent::replay::{Replay, Step};
+use villein_agent::recording::{End, Ending, Reader};
+use villein_agent::replay::Replay;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_host::internal::fs::recorder;
@@ -89,7 +91,7 @@ fn live(
     }));
     let mut difference = None;
     replay.agent().listen(args.notes);
-    while let Ok(step) = replay.step() {
+    while let Ok(step) = recording::step(replay) {
         number.store(step.number, Ordering::Relaxed);
         for heard in replay.agent().heard() {
             match heard {
@@ -116,11 +118,11 @@ fn live(
 }
 
 /// Prints the input and the actions of the first difference.
-fn report(step: &Step<'_>, replay: &Replay<'_>, out: &mut impl Write) -> Outcome {
+fn report(step: &AnyStep<'_>, replay: &Replay<'_>, out: &mut impl Write) -> Outcome {
     writeln!(out, "==> Input {} of {} had another effect then:", step.number, time_text(step.clock))?;
     writeln!(out, "    {}", without_bytes(&format!("{:?}", step.input)))?;
     writeln!(out, "    This is what the agent did now:")?;
-    for action in replay.outbox().actions() {
+    for action in all_actions(replay.outbox()) {
         writeln!(out, "      {}", without_bytes(&format!("{action:?}")))?;
     }
     Ok(())
@@ -156,7 +158,7 @@ impl Outline {
     fn of(mut reader: Reader<'_>) -> Outline {
         let (mut inputs, mut last) = (0, None);
         loop {
-            match reader.entry() {
+            match next_entry(&mut reader) {
                 Ok(entry) => (inputs, last) = (inputs + 1, Some(entry.clock)),
                 Err((_, ending)) => return Outline { inputs, last, ending },
             }
@@ -184,9 +186,9 @@ fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outco
         options.write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(bytes)
     };
     let (mut number, mut written) = (0_u64, 0);
-    while let Ok(entry) = reader.entry() {
+    while let Ok(entry) = next_entry(&mut reader) {
         number += 1;
-        if let Event::Input(Input::Datagram { socket: Socket::Gossip, bytes, .. }) = entry.event {
+        if let AnyInput::Released(Input::Datagram { socket: Socket::Gossip, bytes, .. }) = entry.input {
             let path = folder.join(format!("{number:08}"));
             write(&path, bytes).map_err(|error| failed(&path, error))?;
             written += 1;

@@ -15,7 +15,7 @@ use self::console::Console;
 use self::users::Users;
 use self::writers::Writers;
 use crate::children::Children;
-use crate::inbox::{Arrival, ConnArrival, Credit, Inbox, Sender};
+use crate::inbox::{AnyArrival, Arrival, ConnArrival, Credit, Inbox, Sender};
 use crate::limits;
 use crate::net::resolve::Resolver;
 use crate::net::sockets::Sockets;
@@ -34,6 +34,8 @@ use std::sync::{
 };
 use std::time::Instant;
 use villein_agent::Agent;
+use villein_agent::internal::agent;
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtInput, all_actions};
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, ProcessEnv, Socket,
 };
@@ -101,7 +103,7 @@ pub struct Driver {
 #[derive(Debug)]
 struct Machine {
     /// Answers that were known at once. They are handled before the arrivals in the inbox.
-    answers: VecDeque<Arrival>,
+    answers: Answers,
     /// Connections that the agent may hear of and write to.
     conns: BTreeMap<Conn, Reading>,
     children: Children,
@@ -109,6 +111,20 @@ struct Machine {
     users: Users,
     console: Console,
     outlets: Writers,
+}
+
+/// Queue of arrivals that the driver itself produces.
+#[derive(Debug, Default)]
+struct Answers(VecDeque<AnyArrival>);
+
+impl Answers {
+    fn push(&mut self, arrival: impl Into<AnyArrival>) {
+        self.0.push_back(arrival.into());
+    }
+
+    fn extend(&mut self, arrivals: impl IntoIterator<Item = Arrival>) {
+        self.0.extend(arrivals.into_iter().map(AnyArrival::from));
+    }
 }
 
 /// Whether the agent accepts more bytes from a connection.
@@ -131,7 +147,7 @@ impl Driver {
         outlets: Writers,
     ) -> Driver {
         let machine = Machine {
-            answers: VecDeque::new(),
+            answers: Answers::default(),
             conns: BTreeMap::new(),
             children: Children::new(sender.clone()),
             resolver: Resolver::new(sender.clone()),
@@ -174,7 +190,7 @@ impl Driver {
             match net.listen(sockets) {
                 Ok(descriptors) => self.withhold(descriptors),
                 Err(error) => {
-                    self.machine.answers.push_back(Arrival::AcceptFailed { port, why: os_words(&error) });
+                    self.machine.answers.push(Arrival::AcceptFailed { port, why: os_words(&error) });
                 }
             }
         }
@@ -201,8 +217,9 @@ impl Driver {
             self.started = true;
             let surroundings = std::mem::take(&mut self.surroundings);
             // The clock of leases is told first too, so that the agent never counts on another one.
-            ended =
-                self.give(Input::Surroundings(surroundings), net).or_else(|| self.give(Input::Started, net));
+            ended = (self.give(ExtInput::Enable, net))
+                .or_else(|| self.give(Input::Surroundings(surroundings), net))
+                .or_else(|| self.give(Input::Started, net));
             if let Some(events) = self.machine.outlets.take_known_events().filter(|_| ended.is_none()) {
                 ended = self.give(Input::EventsRead(&events), net);
             }
@@ -211,14 +228,17 @@ impl Driver {
             if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
                 break;
             }
-            let datagram = if overdue > 0 { self.inbox.take_datagram() } else { None };
-            let answer = datagram.or_else(|| self.machine.answers.pop_front());
-            let Some(arrival) = answer.or_else(|| self.inbox.take()) else { break };
+            let datagram = if overdue > 0 { self.inbox.take_datagram().map(AnyArrival::from) } else { None };
+            let answer = datagram.or_else(|| self.machine.answers.0.pop_front());
+            let Some(arrival) = answer.or_else(|| self.inbox.take_any()) else { break };
             overdue = overdue.saturating_sub(1);
-            if matches!(arrival, Arrival::AddressLost { .. } | Arrival::Listening { .. }) {
+            if let AnyArrival::Released(Arrival::AddressLost { .. } | Arrival::Listening { .. }) = arrival {
                 self.listen(net);
             }
-            ended = self.take(arrival, net);
+            ended = match arrival {
+                AnyArrival::Released(arrival) => self.take(arrival, net),
+                AnyArrival::Extension(input) => self.give(input, net),
+            };
         }
         let now = self.clock.now();
         if ended.is_none() && now >= self.next_overflow {
@@ -261,7 +281,7 @@ impl Driver {
     /// Sends clients the last messages of an agent that has ended. A client that waited for them may start another
     /// agent.
     pub fn dismiss_clients(&mut self, net: &mut impl Net) {
-        for action in self.outbox.actions().filter(is_for_client) {
+        for action in all_actions(&self.outbox).filter(is_for_client) {
             self.machine.perform(&action, net);
         }
         self.outbox.clear();
@@ -276,14 +296,14 @@ impl Driver {
 
     /// Waits until something has arrived. The future may be dropped at any time without losing anything.
     pub async fn ready(&mut self) {
-        if self.machine.answers.is_empty() {
+        if self.machine.answers.0.is_empty() {
             self.inbox.ready().await;
         }
     }
 
     /// Whether something has arrived and is not handled yet.
     pub fn is_ready(&self) -> bool {
-        !self.machine.answers.is_empty() || self.inbox.is_ready()
+        !self.machine.answers.0.is_empty() || self.inbox.is_ready()
     }
 
     /// Time at which the next turn is due even if nothing arrives.
@@ -413,17 +433,23 @@ impl Driver {
     }
 
     /// Gives the agent one input and performs its actions. `Some` when the agent ends.
-    fn give(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
+    fn give<'a>(&mut self, input: impl Into<AnyInput<'a>>, net: &mut impl Net) -> Option<u8> {
+        let input = input.into();
+        let is_preamble = matches!(
+            input,
+            AnyInput::Extension(ExtInput::Enable)
+                | AnyInput::Released(Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. })
+        );
         if self.started
-            && !matches!(input, Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. })
+            && !is_preamble
             && let Some(ahead) = self.clock.slept()
             && let Some(status) = self.give(Input::Boottime { ahead }, net)
         {
             return Some(status);
         }
         let clock = self.clock.read();
-        self.machine.answers.extend(self.machine.outlets.record_input(clock, &input));
-        self.agent.begin(clock, input, &mut self.outbox);
+        self.machine.answers.extend(self.machine.outlets.record_any(clock, &input));
+        agent::begin(&mut self.agent, clock, input, &mut self.outbox);
         // A client gets the answer to its request before the agent goes on.
         let ended = self.perform(net);
         self.agent.finish(&mut self.outbox);
@@ -434,8 +460,9 @@ impl Driver {
         self.machine.outlets.record_actions(&self.outbox);
         let is_last = self.outbox.has_exit();
         // The agent's last messages to clients wait until its sockets and files are free.
-        let waits = |action: &Action<'_>| is_last && is_for_client(action);
-        let ended = (self.outbox.actions().filter(|action| !waits(action)))
+        let waits = |action: &AnyAction<'_>| is_last && is_for_client(action);
+        let ended = all_actions(&self.outbox)
+            .filter(|action| !waits(action))
             .find_map(|action| self.machine.perform(&action, net));
         if !is_last {
             self.outbox.clear();
@@ -449,28 +476,35 @@ fn without_output(id: ChildId, status: ChildStatus) -> Arrival {
     Arrival::ChildExited { id, status, output: Vec::new(), output_total: 0 }
 }
 
-fn is_for_client(action: &Action<'_>) -> bool {
-    matches!(action, Action::Conn { conn: Conn::Rpc(_), .. })
+fn is_for_client(action: &AnyAction<'_>) -> bool {
+    matches!(action, AnyAction::Released(Action::Conn { conn: Conn::Rpc(_), .. }))
 }
 
 impl Machine {
-    fn perform(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
+    fn perform(&mut self, action: &AnyAction<'_>, net: &mut impl Net) -> Option<u8> {
+        match *action {
+            AnyAction::Released(ref action) => self.perform_released(action, net),
+            AnyAction::Extension(action) => match *action {},
+        }
+    }
+
+    fn perform_released(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
         match *action {
             Action::Send { socket, to, bytes } => {
                 if let Err(error) = net.send(socket, to, bytes) {
-                    self.answers.push_back(Arrival::SendFailed { socket, to, why: os_words(&error) });
+                    self.answers.push(Arrival::SendFailed { socket, to, why: os_words(&error) });
                 }
             }
             Action::Conn { conn, op } => self.perform_on(conn, op, net),
             Action::Resolve { id, host, port, lookup } => {
                 if let Some(result) = self.resolver.resolve(id, host, port, lookup) {
-                    self.answers.push_back(Arrival::Resolved { id, result });
+                    self.answers.push(Arrival::Resolved { id, result });
                 }
             }
             Action::Spawn { id, spawn } => {
                 let entry = self.outlets.take_entry(id);
                 if let Err(why) = self.children.spawn_with(id, spawn, entry) {
-                    self.answers.push_back(without_output(id, ChildStatus::NotStarted(why)));
+                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
                 }
             }
             Action::Run { id, program } => {
@@ -478,17 +512,17 @@ impl Machine {
                     let status = ChildStatus::NotStarted(why);
                     let nothing = (Vec::new(), Vec::new(), 0);
                     let (output, errors) = (nothing.clone(), nothing);
-                    self.answers.push_back(Arrival::ProgramEnded { id, status, output, errors });
+                    self.answers.push(Arrival::ProgramEnded { id, status, output, errors });
                 }
             }
             Action::Adopt { id, process } => {
                 if self.children.adopt(id, process).is_err() {
-                    self.answers.push_back(without_output(id, ChildStatus::Gone));
+                    self.answers.push(without_output(id, ChildStatus::Gone));
                 }
             }
             Action::Probe { id, probe } => {
                 if let Err(why) = self.children.probe(id, probe) {
-                    self.answers.push_back(without_output(id, ChildStatus::NotStarted(why)));
+                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
                 }
             }
             Action::Keep(ref op) => self.answers.extend(self.outlets.keep(op)),
@@ -515,7 +549,7 @@ impl Machine {
             ConnOp::Write(bytes) => net.write(conn, bytes),
             ConnOp::Drain => {
                 if net.drain(conn) {
-                    self.answers.push_back(Arrival::Conn { conn, event: ConnArrival::Drained });
+                    self.answers.push(Arrival::Conn { conn, event: ConnArrival::Drained });
                 }
             }
             ConnOp::Pause => {
@@ -720,9 +754,9 @@ mod tests {
             Action::Store(StoreOp::Append(b"clock: 1\n")),
         ];
         for action in actions {
-            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
+            assert_eq!(lab.driver.machine.perform_released(&action, &mut lab.net), None);
         }
-        assert!(lab.driver.machine.answers.is_empty(), "all of it takes time");
+        assert!(lab.driver.machine.answers.0.is_empty(), "all of it takes time");
         let mut arrived = Vec::new();
         while arrived.len() < 3 {
             match lab.driver.inbox.take() {
@@ -755,7 +789,7 @@ mod tests {
             Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         for _ in 0..LINES {
             let action = Action::Store(StoreOp::Append(b"clock: 1\n"));
-            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
+            assert_eq!(lab.driver.machine.perform_released(&action, &mut lab.net), None);
         }
         assert_eq!(lab.arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
         lab.driver.finish();

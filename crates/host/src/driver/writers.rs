@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 use villein_agent::config::File;
+use villein_agent::internal::io::AnyInput;
 use villein_agent::io::{
     ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
     Sink, StoreOp,
@@ -224,6 +225,10 @@ impl Writers {
 
     /// Records the next input of the agent. Returns the arrival that reports the end of the recording, if it ends here.
     pub fn record_input(&mut self, clock: Clock, input: &Input<'_>) -> Option<Arrival> {
+        self.record_any(clock, &input.clone().into())
+    }
+
+    pub(crate) fn record_any(&mut self, clock: Clock, input: &AnyInput<'_>) -> Option<Arrival> {
         let why = self.recorder.as_mut()?.on_input(clock, input).err()?;
         self.stop_recording();
         Some(Arrival::RecordingEnded(why))

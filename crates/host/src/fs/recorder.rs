@@ -19,7 +19,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use villein_agent::io::{Clock, Input, Outbox};
+use villein_agent::internal::io::AnyInput;
+use villein_agent::internal::recording::put_input;
+use villein_agent::io::{Clock, Outbox};
 use villein_agent::recording::{Build, End, Event, Header, MAGIC, Scribe};
 
 /// Size limit of a recording when the operator sets none, in MiB: enough for days of a small cluster, or hours of a
@@ -167,9 +169,9 @@ impl Recorder {
     }
 
     /// Records the next input of the agent. `Err` says why the recording ends here.
-    pub(crate) fn on_input(&mut self, clock: Clock, input: &Input<'_>) -> Result<(), String> {
+    pub(crate) fn on_input(&mut self, clock: Clock, input: &AnyInput<'_>) -> Result<(), String> {
         self.clock = clock;
-        self.scribe.put(clock, Event::Input(input.clone()), &mut self.frame);
+        put_input(&self.scribe, clock, input.clone(), &mut self.frame);
         let length = self.length + self.frame.len() as u64;
         let (end, why) = if length > self.limit << 20 {
             (End::Full, format!("it has reached its limit of {} MiB", self.limit))
@@ -240,6 +242,7 @@ mod tests {
     use std::thread;
     use std::time::{Duration, Instant};
     use villein_agent::config::{HostFacts, RecordedConfig, Sources};
+    use villein_agent::io::Input;
     use villein_agent::recording::{self, Reader};
     use villein_core::time::Instant as Virtual;
 
@@ -296,7 +299,7 @@ mod tests {
             );
             let (mut recorder, _inbox) = start(recording);
             for _ in 0..life {
-                recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
+                recorder.on_input(CLOCK, &Input::Tick.into()).expect("there is room");
             }
             recorder.close().wait(Instant::now() + Duration::from_mins(1));
             assert_eq!(read(&path), (life, recording::Ending::Proper(End::Exit)));
@@ -341,7 +344,7 @@ mod tests {
         let input = Input::StoreFailed { why: &why };
         let mut count = 0;
         let ended = loop {
-            match recorder.on_input(CLOCK, &input) {
+            match recorder.on_input(CLOCK, &input.clone().into()) {
                 Ok(()) => count += 1,
                 Err(why) => break why,
             }
@@ -360,7 +363,7 @@ mod tests {
         let (mut recorder, _inbox) = start(Recording { file, path: "pipe".into(), limit: 1000 });
         let why = "x".repeat(100_000);
         let ended = loop {
-            if let Err(why) = recorder.on_input(CLOCK, &Input::StoreFailed { why: &why }) {
+            if let Err(why) = recorder.on_input(CLOCK, &Input::StoreFailed { why: &why }.into()) {
                 break why;
             }
         };
@@ -374,7 +377,7 @@ mod tests {
             let folder = Folder::new();
             let path = folder.at("r");
             let (mut recorder, _inbox) = start(create(&path));
-            recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
+            recorder.on_input(CLOCK, &Input::Tick.into()).expect("there is room");
             let panicked = panic::catch_unwind(|| panic!("on purpose"));
             assert!(panicked.is_err());
             assert_eq!(read(&path), (1, recording::Ending::Cut));
