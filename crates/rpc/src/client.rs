@@ -123,9 +123,9 @@ impl Client {
             follow_up: None,
             closed: false,
         };
-        client.quick::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
+        client.call_with_timeout::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
         if let Some(token) = auth {
-            client.quick::<()>(&Request::Auth(Auth { auth_key: Text::from(token) }))?;
+            client.call_with_timeout::<()>(&Request::Auth(Auth { auth_key: Text::from(token) }))?;
         }
         Ok(client)
     }
@@ -152,12 +152,12 @@ impl Client {
 
     /// All members, including those that left or failed and are not forgotten yet.
     pub fn members(&mut self) -> Result<Vec<Member>, RpcError> {
-        self.quick(&Request::Members)
+        self.call_with_timeout(&Request::Members)
     }
 
     /// Members that match the filter, and whether the agent can know all members.
     pub fn members_filtered(&mut self, filter: MemberFilter) -> Result<Listing, RpcError> {
-        self.quick(&Request::MembersFiltered(filter))
+        self.call_with_timeout(&Request::MembersFiltered(filter))
     }
 
     /// Makes the agent contact other agents. Returns how many of them answered.
@@ -194,7 +194,7 @@ impl Client {
 
     /// Ends a command that another host runs. Its last records still come.
     pub fn end_exec(&mut self, exec: u64) -> Result<(), RpcError> {
-        self.quick(&Request::Stop(Stop { stop: exec }))
+        self.call_with_timeout(&Request::Stop(Stop { stop: exec }))
     }
 
     /// Asks for a lease. Returns the `Seq` of the records about it.
@@ -211,64 +211,65 @@ impl Client {
     /// Says that nothing is done any more under a lease, or that it is not wanted any more.
     pub fn give_back(&mut self, lease: u64) -> Result<(), RpcError> {
         self.follow_up.take_if(|(seq, _)| *seq == lease);
-        self.quick(&Request::Stop(Stop { stop: lease }))
+        self.call_with_timeout(&Request::Stop(Stop { stop: lease }))
     }
 
     /// Says that nothing runs any more under leases of this name on the agent's host.
     pub fn ended(&mut self, name: Text) -> Result<(), RpcError> {
-        self.quick(&Request::Ended(Ended { name }))
+        self.call_with_timeout(&Request::Ended(Ended { name }))
     }
 
     /// Knowledge of the voters about leases.
     pub fn duties(&mut self) -> Result<Duties, RpcError> {
-        self.quick(&Request::Duties)
+        self.call_with_timeout(&Request::Duties)
     }
 
     /// Answers a query that arrived on a stream.
     pub fn respond(&mut self, respond: Respond) -> Result<(), RpcError> {
-        self.quick(&Request::Respond(respond))
+        self.call_with_timeout(&Request::Respond(respond))
     }
 
     /// Has the agent look for what is wrong, which takes some seconds.
     pub fn doctor(&mut self, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
-        self.quick(&Request::Doctor(Doctor { nodes }))
+        self.call_with_timeout(&Request::Doctor(Doctor { nodes }))
     }
 
     /// Knowledge of the agents about the failures of a member.
     pub fn why(&mut self, node: Text) -> Result<Account, RpcError> {
-        self.quick(&Request::Why(Why { node }))
+        self.call_with_timeout(&Request::Why(Why { node }))
     }
 
     /// Members that accuse many others, and those that failed or are accused by many.
     pub fn standouts(&mut self) -> Result<Vec<Finding>, RpcError> {
-        self.quick(&Request::Why(Why::default()))
+        self.call_with_timeout(&Request::Why(Why::default()))
     }
 
     /// Whether the cluster is well, or the member with this name.
     pub fn status(&mut self, node: Text) -> Result<Status, RpcError> {
-        self.quick(&Request::Status(StatusOf { node, gone: false }))
+        self.call_with_timeout(&Request::Status(StatusOf { node, gone: false }))
     }
 
     /// The members that have failed or left, each with the seconds since then.
     pub fn gone(&mut self) -> Result<BTreeMap<Text, u64>, RpcError> {
-        let status: Status = self.quick(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
+        let status: Status =
+            self.call_with_timeout(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
         let gone = status.lists.into_iter().flat_map(|list| list.items);
         Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
     /// Facts and counters of the agent.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
-        self.quick(&Request::Stats)
+        self.call_with_timeout(&Request::Stats)
     }
 
     /// Changes the agent's tags.
     pub fn tags(&mut self, change: TagChange) -> Result<(), RpcError> {
-        self.quick(&Request::Tags(change))
+        self.call_with_timeout(&Request::Tags(change))
     }
 
     /// The coordinate of a member.
     pub fn get_coordinate(&mut self, node: impl Into<Text>) -> Result<Located, RpcError> {
-        self.quick(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
+        self.call_with_timeout(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
     }
 
     /// Adds an encryption key, in base64, on all members.
@@ -303,7 +304,7 @@ impl Client {
 
     /// Ends a subscription. Records that are still on their way are dropped (rpc.md 5.6).
     pub fn stop(&mut self, subscription: u64) -> Result<(), RpcError> {
-        self.quick::<()>(&Request::Stop(Stop { stop: subscription }))?;
+        self.call_with_timeout::<()>(&Request::Stop(Stop { stop: subscription }))?;
         self.forget(subscription);
         Ok(())
     }
@@ -312,7 +313,7 @@ impl Client {
     pub fn next_record(&mut self) -> Result<(u64, Record), RpcError> {
         let (seq, record) = match self.follow_up.take().or_else(|| self.records.pop_front()) {
             Some(record) => record,
-            None => self.keep(|client| client.await_record(|_| true))?,
+            None => self.guarded(|client| client.await_record(|_| true))?,
         };
         self.follow_up = follow_up(&record).map(|record| (seq, record));
         Ok((seq, record))
@@ -324,32 +325,32 @@ impl Client {
         if self.follow_up.is_some() || !self.records.is_empty() || self.session.objects.buffered() > 0 {
             return Ok(true);
         }
-        self.keep(|client| {
+        self.guarded(|client| {
             client.socket.set_read_timeout(Some(limit)).map_err(RpcError::Io)?;
             match client.socket.peek(&mut [0]) {
                 Ok(_) => Ok(true),
                 Err(error) => match error.kind() {
                     ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => Ok(false),
-                    _ => Err(client.lost(error, None)),
+                    _ => Err(client.io_error(error, None)),
                 },
             }
         })
     }
 
     /// Runs a command that is answered at once.
-    pub(crate) fn quick<T: FromReply>(&mut self, request: &impl Command) -> Result<T, RpcError> {
+    pub(crate) fn call_with_timeout<T: FromReply>(&mut self, request: &impl Command) -> Result<T, RpcError> {
         self.call(request, self.reply_timeout)
     }
 
     fn call<T: FromReply>(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<T, RpcError> {
-        self.keep(|client| match client.exchange(request, limit)? {
+        self.guarded(|client| match client.exchange(request, limit)? {
             error if error.is_empty() => client.body(),
             error => Err(RpcError::Refused(error)),
         })
     }
 
     fn key_command(&mut self, request: &Request) -> Result<KeyAnswer, RpcError> {
-        self.keep(|client| {
+        self.guarded(|client| {
             let error = client.exchange(request, None)?;
             if client.session.body().is_none() {
                 return Err(RpcError::Refused(error));
@@ -359,7 +360,7 @@ impl Client {
     }
 
     fn subscribe(&mut self, request: &Request) -> Result<u64, RpcError> {
-        self.quick::<()>(request)?;
+        self.call_with_timeout::<()>(request)?;
         self.subscriptions.insert(self.session.seq);
         Ok(self.session.seq)
     }
@@ -371,7 +372,10 @@ impl Client {
     }
 
     /// Performs one exchange, and closes the connection if it fails in the middle.
-    fn keep<T>(&mut self, exchange: impl FnOnce(&mut Client) -> Result<T, RpcError>) -> Result<T, RpcError> {
+    fn guarded<T>(
+        &mut self,
+        exchange: impl FnOnce(&mut Client) -> Result<T, RpcError>,
+    ) -> Result<T, RpcError> {
         if self.closed {
             return Err(RpcError::Closed);
         }
@@ -390,11 +394,11 @@ impl Client {
     fn exchange(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<Text, RpcError> {
         let (wait, mut bytes) = (Wait::from_now(limit), Vec::new());
         self.session.send(request, &mut bytes);
-        self.socket.write_all(&bytes).map_err(|error| self.lost(error, Some(WRITE_TIMEOUT)))?;
+        self.socket.write_all(&bytes).map_err(|error| self.io_error(error, Some(WRITE_TIMEOUT)))?;
         loop {
             match self.response(wait)? {
                 (_, Response::Answer(error)) => return Ok(error),
-                (seq, Response::Record(record)) => self.keep_record(seq, record)?,
+                (seq, Response::Record(record)) => self.queue_record(seq, record)?,
             }
         }
     }
@@ -409,13 +413,13 @@ impl Client {
         loop {
             match self.response(wait)? {
                 (seq, Response::Record(record)) if wanted(seq) => return Ok((seq, record)),
-                (seq, Response::Record(record)) => self.keep_record(seq, record)?,
+                (seq, Response::Record(record)) => self.queue_record(seq, record)?,
                 (_, Response::Answer(_)) => {}
             }
         }
     }
 
-    fn keep_record(&mut self, seq: u64, record: Record) -> Result<(), RpcError> {
+    fn queue_record(&mut self, seq: u64, record: Record) -> Result<(), RpcError> {
         if self.records.len() >= RECORDS_MAX {
             let text = "too many records arrived before the answer";
             return Err(RpcError::Io(io::Error::other(text)));
@@ -441,7 +445,7 @@ impl Client {
         loop {
             let left = wait.left();
             if left == Some(Duration::ZERO) {
-                return Err(self.late(wait.limit));
+                return Err(self.timeout_error(wait.limit));
             }
             self.socket.set_read_timeout(left).map_err(RpcError::Io)?;
             match self.socket.read(&mut chunk) {
@@ -451,20 +455,20 @@ impl Client {
                     return Ok(());
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.lost(error, wait.limit)),
+                Err(error) => return Err(self.io_error(error, wait.limit)),
             }
         }
     }
 
     /// Error for a read or write that took too long. Without a limit of this client, it was the system that gave up the
     /// connection.
-    fn late(&self, limit: Option<Duration>) -> RpcError {
+    fn timeout_error(&self, limit: Option<Duration>) -> RpcError {
         limit.map_or(RpcError::Closed, |limit| RpcError::TimedOut { addr: self.addr.clone(), limit })
     }
 
-    fn lost(&self, error: io::Error, limit: Option<Duration>) -> RpcError {
+    fn io_error(&self, error: io::Error, limit: Option<Duration>) -> RpcError {
         match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => self.late(limit),
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => self.timeout_error(limit),
             ErrorKind::BrokenPipe
             | ErrorKind::ConnectionReset
             | ErrorKind::ConnectionAborted
@@ -528,7 +532,9 @@ impl QueryAnswers<'_> {
         let kept = self.client.records.iter().position(|(of, _)| *of == seq);
         match kept.and_then(|index| self.client.records.remove(index)) {
             Some((_, record)) => Ok(record),
-            None => self.client.keep(|client| client.await_record(|of| of == seq)).map(|(_, record)| record),
+            None => {
+                self.client.guarded(|client| client.await_record(|of| of == seq)).map(|(_, record)| record)
+            }
         }
     }
 }

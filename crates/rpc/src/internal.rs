@@ -49,7 +49,7 @@ pub fn next_request(decoder: &mut Decoder) -> Result<Option<(RequestHeader, AnyR
 /// Sends any request, and decodes the reply's body within the client's reply timeout. An agent that does not know the
 /// request refuses it and closes the connection.
 pub fn call<T: FromReply>(client: &mut Client, request: &AnyRequest) -> Result<T, RpcError> {
-    client.quick(request)
+    client.call_with_timeout(request)
 }
 
 /// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older ones

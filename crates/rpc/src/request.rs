@@ -19,7 +19,7 @@ pub const VERSION: i32 = 1;
 
 /// The part of an answer behind its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answered {
+pub(crate) enum ReplyShape {
     /// Nothing.
     Header,
     /// A body, unless there is an error.
@@ -34,7 +34,7 @@ pub(crate) trait Command: Sized {
     fn put(&self, seq: u64, out: &mut Vec<u8>);
 
     /// What follows the header of the answer.
-    fn answered(&self) -> Answered;
+    fn reply_shape(&self) -> ReplyShape;
 
     /// Decodes a request; `None` if the command has a body and there is none yet. An unknown command is complete, because
     /// nothing says whether a body follows.
@@ -44,7 +44,7 @@ pub(crate) trait Command: Sized {
 /// Declares an enum of commands: `Variant(Body) = "name" => form of the answer`.
 macro_rules! request_enum {
     ($(#[$about:meta])* $enum:ident:
-     $($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $answered:ident,)+) => {
+     $($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $shape:ident,)+) => {
         $(#[$about])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum $enum {
@@ -77,10 +77,10 @@ macro_rules! request_enum {
                 self.encode(seq, out);
             }
 
-            fn answered(&self) -> Answered {
+            fn reply_shape(&self) -> ReplyShape {
                 match self {
-                    $(Self::$name { .. } => Answered::$answered,)+
-                    Self::Unknown(_) => Answered::Header,
+                    $(Self::$name { .. } => ReplyShape::$shape,)+
+                    Self::Unknown(_) => ReplyShape::Header,
                 }
             }
 

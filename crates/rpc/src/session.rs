@@ -4,7 +4,7 @@
 //! bytes, and decides how long to wait. Invariant: memory is kept only for requests that have no answer yet.
 
 use crate::framing::{Limits, Objects};
-use crate::request::{Answered, Command, Request};
+use crate::request::{Command, ReplyShape, Request};
 use crate::response::{Record, ResponseHeader, refusal};
 use crate::text::Text;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub struct Session {
     pub(crate) objects: Objects,
     /// Number of the last request. They are counted from 1, as in Serf's client.
     pub(crate) seq: u64,
-    open: BTreeMap<u64, Answered>,
+    open: BTreeMap<u64, ReplyShape>,
     /// Header whose body has not arrived yet.
     header: Option<ResponseHeader>,
     /// Place of the body of the last answer.
@@ -48,7 +48,7 @@ impl Session {
     pub(crate) fn send(&mut self, request: &impl Command, out: &mut Vec<u8>) -> u64 {
         self.seq += 1;
         request.put(self.seq, out);
-        self.open.insert(self.seq, request.answered());
+        self.open.insert(self.seq, request.reply_shape());
         self.seq
     }
 
@@ -84,11 +84,11 @@ impl Session {
             }
             let header = ResponseHeader::decode(object).map_err(|why| why.to_string())?;
             let has_body = match self.open.get(&header.seq) {
-                Some(Answered::Header) => false,
-                Some(Answered::BodyWithError) => {
+                Some(ReplyShape::Header) => false,
+                Some(ReplyShape::BodyWithError) => {
                     !refusal::WITHOUT_BODY.iter().any(|text| header.error == *text)
                 }
-                Some(Answered::Body) => header.error.is_empty(),
+                Some(ReplyShape::Body) => header.error.is_empty(),
                 None if header.error.is_empty() && (1..=self.seq).contains(&header.seq) => true,
                 // Serf answers twice when it takes the body of a refused request for a header (rpc.md 4.2).
                 None => continue,

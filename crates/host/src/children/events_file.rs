@@ -110,7 +110,7 @@ impl Store {
     }
 
     /// Adds the process of a child, or its end.
-    fn tell(&mut self, id: ChildId, process: Option<Process>) {
+    fn record_process(&mut self, id: ChildId, process: Option<Process>) {
         let has_ended = process.is_none();
         let record = events_file::about_child(&self.beginning, id, process);
         self.append(&record);
@@ -190,7 +190,7 @@ impl Events {
 
     /// Queues a change of the file. For a child that starts then, its [`Entry`] is returned. `Err` if there is no room.
     pub(crate) fn keep(&self, op: &KeepOp<'_>) -> Result<Option<(ChildId, Entry)>, ()> {
-        let give = |job| self.worker.give(job).map_err(drop);
+        let give = |job| self.worker.submit(job).map_err(drop);
         match op {
             KeepOp::Append(records) => give(Job::Append(records.0.to_vec(), None))?,
             KeepOp::Replace(records) => give(Job::Replace(records.0.to_vec()))?,
@@ -289,7 +289,7 @@ impl Entry {
     pub(crate) fn runs(self, trace: Trace, pid: Pid, output: impl AsFd) -> OpenEntry {
         let Entry { id, store, starting, running, .. } = self;
         let is_known = process::describe(pid, output, &trace.path).map(|process| {
-            lock(&store).tell(id, Some(process));
+            lock(&store).record_process(id, Some(process));
         });
         if is_known.is_some() && !trace.proves_end {
             // There is none if it could not be made.
@@ -312,7 +312,7 @@ pub(crate) struct OpenEntry {
 impl OpenEntry {
     /// Adds that the child has ended.
     pub(crate) fn ended(self) {
-        lock(&self.store).tell(self.id, None);
+        lock(&self.store).record_process(self.id, None);
         // Most traces are gone already.
         let _ = fs::remove_file(&self.trace);
     }

@@ -23,7 +23,7 @@ mod shell;
 use self::next::NextChild;
 use self::orphans::Waited;
 use self::output::BoundedOutput;
-use self::shell::Ends;
+use self::shell::ParentPipes;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::process;
@@ -48,13 +48,13 @@ use villein_rpc::system::os_words;
 pub struct Children {
     /// Each running child holds a clone of this, so the reference count is the number of children.
     places: Arc<()>,
-    nursery: Nursery,
+    shared: Shared,
     pub(crate) next: NextChild,
 }
 
 /// State that the threads of all children share.
 #[derive(Clone, Debug)]
-struct Nursery {
+struct Shared {
     inbox: Sender,
     groups: Groups,
     waited: Waited,
@@ -66,14 +66,14 @@ impl Children {
     /// Makes an empty set of children. Their ends are put into `inbox`.
     pub fn new(inbox: Sender) -> Children {
         let (groups, waited) = (Groups::default(), Waited::new());
-        let nursery = Nursery { inbox, groups, waited, private: Arc::default() };
-        Children { places: Arc::new(()), nursery, next: NextChild::default() }
+        let shared = Shared { inbox, groups, waited, private: Arc::default() };
+        Children { places: Arc::new(()), shared, next: NextChild::default() }
     }
 
     /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
     /// before the first child is started.
     pub fn withhold(&mut self, descriptors: Vec<RawFd>) {
-        self.nursery.private = descriptors.into();
+        self.shared.private = descriptors.into();
     }
 
     /// Starts a child. `Err` says why it cannot be started; then nothing is put into the inbox.
@@ -89,20 +89,20 @@ impl Children {
         entry: Option<events_file::Entry>,
     ) -> Result<(), String> {
         self.has_room()?;
-        let (group, spawn) = (spawn.own_group.then(|| self.nursery.groups.expect(id)), spawn.clone());
+        let (group, spawn) = (spawn.own_group.then(|| self.shared.groups.expect(id)), spawn.clone());
         let next = self.next.clone();
-        self.attend(move |nursery, place| {
-            let (mut id, mut running) = (id, nursery.start(&spawn, group, entry));
+        self.start_thread(move |shared, place| {
+            let (mut id, mut running) = (id, shared.start(&spawn, group, entry));
             loop {
-                let seen = see(running, &nursery.waited);
+                let seen = wait_with_output(running, &shared.waited);
                 // The next child inherits the place, so it starts only if nothing holds the place any longer.
                 let is_free = seen.2.as_ref().is_none_or(OpenPipes::is_free);
                 let Some((next_id, spawn)) = is_free.then(|| next.take(id)).flatten() else {
-                    return nursery.report(id, seen, place);
+                    return shared.report(id, seen, place);
                 };
-                let group = spawn.own_group.then(|| nursery.groups.expect(next_id));
-                nursery.report(id, seen, place.clone());
-                (id, running) = (next_id, nursery.start(&spawn, group, None));
+                let group = spawn.own_group.then(|| shared.groups.expect(next_id));
+                shared.report(id, seen, place.clone());
+                (id, running) = (next_id, shared.start(&spawn, group, None));
             }
         })
     }
@@ -110,29 +110,29 @@ impl Children {
     /// Starts a program without a shell. `Err` says why it cannot be started; then nothing is put into the inbox.
     pub(crate) fn run(&self, id: ChildId, program: &Program) -> Result<(), String> {
         self.has_room()?;
-        let (group, program) = (self.nursery.groups.expect(id), program.clone());
-        self.attend(move |nursery, place| {
-            let (status, [output, errors]) = match program::start(&program, &nursery.waited, &place) {
+        let (group, program) = (self.shared.groups.expect(id), program.clone());
+        self.start_thread(move |shared, place| {
+            let (status, [output, errors]) = match program::start(&program, &shared.waited, &place) {
                 Ok(running) => {
                     group.is_led_by(running.pid);
-                    (wait_for_end(running.pid, Some(group), &nursery.waited), running.printed())
+                    (wait_for_end(running.pid, Some(group), &shared.waited), running.printed())
                 }
                 Err(error) => (ChildStatus::NotStarted(os_words(&error)), Default::default()),
             };
             drop(place);
             // This fails only when the driver ended before its children, which is fine.
-            let _ = nursery.inbox.put_blocking(Arrival::ProgramEnded { id, status, output, errors });
+            let _ = shared.inbox.put_blocking(Arrival::ProgramEnded { id, status, output, errors });
         })
     }
 
     /// Waits for a process that an earlier agent has started, as for a child. `Err` says why that is not possible; then
     /// nothing is put into the inbox.
     pub(crate) fn adopt(&self, id: ChildId, process: &Process) -> Result<(), String> {
-        let (group, process) = (self.nursery.groups.expect(id), process.clone());
-        self.attend(move |nursery, place| {
-            let seen = attend_adopted(&process, &group);
+        let (group, process) = (self.shared.groups.expect(id), process.clone());
+        self.start_thread(move |shared, place| {
+            let seen = wait_for_adopted(&process, &group);
             drop(group);
-            nursery.report(id, seen, place);
+            shared.report(id, seen, place);
         })
     }
 
@@ -140,12 +140,12 @@ impl Children {
     pub(crate) fn probe(&self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
         self.has_room()?;
         let probe = probe.clone();
-        self.attend(move |nursery, _place| {
+        self.start_thread(move |shared, _place| {
             probe::perform(&probe, |found| {
                 let status = ChildStatus::Exited(found.is_err().into());
                 let output = found.unwrap_or_else(String::into_bytes);
                 let output_total = output.len() as u64;
-                let _ = nursery.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
+                let _ = shared.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
             });
         })
     }
@@ -158,23 +158,23 @@ impl Children {
     }
 
     /// Starts the thread of a child, which holds a place.
-    fn attend(&self, work: impl FnOnce(Nursery, Arc<()>) + Send + 'static) -> Result<(), String> {
-        let (place, nursery) = (self.places.clone(), self.nursery.clone());
-        thread_named("child").spawn(move || work(nursery, place)).map(drop).map_err(|error| os_words(&error))
+    fn start_thread(&self, work: impl FnOnce(Shared, Arc<()>) + Send + 'static) -> Result<(), String> {
+        let (place, shared) = (self.places.clone(), self.shared.clone());
+        thread_named("child").spawn(move || work(shared, place)).map(drop).map_err(|error| os_words(&error))
     }
 
     /// Waits until each child that is being started runs its own program. Until then it has copies of the descriptors
     /// that are open in the agent.
     pub fn settle(&self) {
-        self.nursery.waited.settle();
+        self.shared.waited.settle();
     }
 
     /// Tells the process group of a child to end. Has no effect on a child that has ended or has no group of its own.
     pub fn kill(&self, id: ChildId, how: Kill) {
-        if let Some(group) = self.nursery.groups.lock().get_mut(&id) {
+        if let Some(group) = self.shared.groups.lock().get_mut(&id) {
             group.told = Some(how);
             if let Some(leader) = group.leader {
-                tell(leader, how);
+                signal_group(leader, how);
             }
         }
     }
@@ -182,11 +182,11 @@ impl Children {
 
 /// Process groups that can be told to end.
 #[derive(Clone, Debug, Default)]
-struct Groups(Arc<Mutex<BTreeMap<ChildId, Led>>>);
+struct Groups(Arc<Mutex<BTreeMap<ChildId, GroupState>>>);
 
 /// A process group.
 #[derive(Clone, Copy, Debug, Default)]
-struct Led {
+struct GroupState {
     /// Process that leads the group. `None` before it is started.
     leader: Option<Pid>,
     /// Last order to end. It may come before the leader is started.
@@ -194,12 +194,12 @@ struct Led {
 }
 
 impl Groups {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ChildId, Led>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ChildId, GroupState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn expect(&self, id: ChildId) -> Group {
-        self.lock().insert(id, Led::default());
+        self.lock().insert(id, GroupState::default());
         Group { id, groups: self.clone() }
     }
 }
@@ -217,7 +217,7 @@ impl Group {
         let group = groups.entry(self.id).or_default();
         group.leader = Some(leader);
         if let Some(how) = group.told {
-            tell(leader, how);
+            signal_group(leader, how);
         }
     }
 
@@ -225,7 +225,7 @@ impl Group {
     fn wait_for_others(&self, leader: Pid) {
         let is_asked =
             || self.groups.lock().get(&self.id).is_some_and(|led| led.told == Some(Kill::Politely));
-        while is_asked() && is_anybody_in(leader) {
+        while is_asked() && has_processes(leader) {
             thread::sleep(limits::GROUP_POLL);
         }
     }
@@ -237,7 +237,7 @@ impl Drop for Group {
     }
 }
 
-fn tell(leader: Pid, how: Kill) {
+fn signal_group(leader: Pid, how: Kill) {
     let signal = match how {
         Kill::Politely => signal::SIGTERM,
         Kill::AtOnce => signal::SIGKILL,
@@ -247,7 +247,7 @@ fn tell(leader: Pid, how: Kill) {
 }
 
 /// Whether any process still runs in a group whose leader has exited.
-fn is_anybody_in(group: Pid) -> bool {
+fn has_processes(group: Pid) -> bool {
     process::all().any(|stat| !stat.has_ended && stat.group == group.as_raw())
 }
 
@@ -255,13 +255,18 @@ fn is_anybody_in(group: Pid) -> bool {
 struct Script {
     pid: Pid,
     group: Option<Group>,
-    ends: Ends,
+    ends: ParentPipes,
     entry: Option<events_file::OpenEntry>,
 }
 
 impl Script {
     /// Notes a child that has been started. From now on its group can be told to end.
-    fn new(pid: Pid, group: Option<Group>, ends: Ends, entry: Option<events_file::OpenEntry>) -> Script {
+    fn new(
+        pid: Pid,
+        group: Option<Group>,
+        ends: ParentPipes,
+        entry: Option<events_file::OpenEntry>,
+    ) -> Script {
         if let Some(group) = &group {
             group.is_led_by(pid);
         }
@@ -292,7 +297,7 @@ impl OpenPipes {
     }
 }
 
-impl Nursery {
+impl Shared {
     fn start(
         &self,
         spawn: &Spawn,
@@ -336,8 +341,11 @@ impl Nursery {
 }
 
 /// Waits for the end of a child, and gathers its output.
-fn see(running: io::Result<Script>, waited: &Waited) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
-    let Script { pid, group, ends: Ends { mut output, feeder }, entry } = match running {
+fn wait_with_output(
+    running: io::Result<Script>,
+    waited: &Waited,
+) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
+    let Script { pid, group, ends: ParentPipes { mut output, feeder }, entry } = match running {
         Ok(running) => running,
         Err(error) => return (ChildStatus::NotStarted(os_words(&error)), BoundedOutput::default(), None),
     };
@@ -346,7 +354,7 @@ fn see(running: io::Result<Script>, waited: &Waited) -> (ChildStatus, BoundedOut
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
         waitid(Id::Pid(pid), flags) != Ok(wait::WaitStatus::StillAlive)
     };
-    let is_closed = attend(exit_of(pid).as_ref(), has_exited, &mut output, &mut said);
+    let is_closed = collect_output(exit_of(pid).as_ref(), has_exited, &mut output, &mut said);
     let status = wait_for_end(pid, group, waited);
     if let Some(entry) = entry {
         entry.ended();
@@ -364,7 +372,7 @@ fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatu
 }
 
 /// Waits for the end of a process that is no child of this agent, and gathers its output.
-fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
+fn wait_for_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
     let (pid, mut said) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
     // The descriptor is of this process if the process still runs afterwards.
     let exit = exit_of(pid);
@@ -376,7 +384,7 @@ fn attend_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutp
         group.is_led_by(pid);
     }
     let held = process::output(process).and_then(|mut output| {
-        let is_closed = attend(exit.as_ref(), || !process::runs(process), &mut output, &mut said);
+        let is_closed = collect_output(exit.as_ref(), || !process::runs(process), &mut output, &mut said);
         (!is_closed).then_some(OpenPipes { output: Some(output), feeder: None })
     });
     while process::runs(process) {
@@ -398,7 +406,7 @@ fn exit_of(process: Pid) -> Option<OwnedFd> {
 
 /// Gathers the output of a child. Returns true when the output is closed, and false when the child has exited but a
 /// descendant has held the output open for too long.
-fn attend(
+fn collect_output(
     exit: Option<&OwnedFd>,
     has_exited: impl Fn() -> bool,
     output: &mut PipeReader,
@@ -661,7 +669,7 @@ mod tests {
             assert_eq!(ended, (ChildId(number), ChildStatus::Signaled(signal), String::new(), 0));
             wait_for_places(&children);
         }
-        assert!(children.nursery.groups.lock().is_empty());
+        assert!(children.shared.groups.lock().is_empty());
         children.kill(ChildId(1), Kill::AtOnce);
     }
 
@@ -709,7 +717,7 @@ mod tests {
             assert_eq!(end(&mut inbox).1, ChildStatus::Signaled(15));
             wait_for_places(&children);
             let killed = Instant::now();
-            while is_anybody_in(leader) {
+            while has_processes(leader) {
                 assert!(killed.elapsed() < Duration::from_mins(1), "{command}");
                 thread::yield_now();
             }
@@ -721,13 +729,13 @@ mod tests {
     fn a_child_can_be_killed_before_it_runs() {
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
-        let group = children.nursery.groups.expect(ChildId(1));
+        let group = children.shared.groups.expect(ChildId(1));
         children.kill(ChildId(1), Kill::AtOnce);
         let spawn = Spawn { own_group: true, ..shell("sleep 1000") };
-        let nursery = &children.nursery;
-        let (status, ..) = see(nursery.start(&spawn, Some(group), None), &nursery.waited);
+        let shared = &children.shared;
+        let (status, ..) = wait_with_output(shared.start(&spawn, Some(group), None), &shared.waited);
         assert_eq!((status, inbox.take()), (ChildStatus::Signaled(9), None));
-        assert!(children.nursery.groups.lock().is_empty());
+        assert!(children.shared.groups.lock().is_empty());
     }
 
     /// Waits for a process that these tests have started as another agent would.

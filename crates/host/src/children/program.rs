@@ -5,7 +5,7 @@
 
 use crate::children::orphans::Waited;
 use crate::children::output::{self, BoundedOutput};
-use crate::children::shell::{feed, outliving};
+use crate::children::shell::{feed, with_read_access};
 use crate::limits;
 use crate::os::notify;
 use crate::os::worker::thread_named;
@@ -71,7 +71,7 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
     };
     let (stdin, to_child) = io::pipe()?;
     let ((output, stdout), (errors, stderr)) = (io::pipe()?, io::pipe()?);
-    let (stdout, stderr) = (outliving(stdout), outliving(stderr));
+    let (stdout, stderr) = (with_read_access(stdout), with_read_access(stderr));
     // A program need not read its input, so nobody waits for the thread that may write it.
     feed(to_child, program.stdin.clone())?;
     let mut command = Command::new(OsStr::from_bytes(name));

@@ -42,7 +42,7 @@ pub(crate) struct Trace {
 
 /// Ends of the pipes that stay in the agent.
 #[derive(Debug)]
-pub(crate) struct Ends {
+pub(crate) struct ParentPipes {
     /// Output of the shell.
     pub(crate) output: PipeReader,
     /// Thread that writes the shell's input, if it does not fit into the pipe at once.
@@ -50,7 +50,7 @@ pub(crate) struct Ends {
 }
 
 /// Starts a shell as [`start_with`] does, without a trace.
-pub(crate) fn start(spawn: &Spawn, waited: &Waited, private: &[RawFd]) -> io::Result<(Pid, Ends)> {
+pub(crate) fn start(spawn: &Spawn, waited: &Waited, private: &[RawFd]) -> io::Result<(Pid, ParentPipes)> {
     start_with(spawn, waited, private, None)
 }
 
@@ -61,10 +61,10 @@ pub(crate) fn start_with(
     waited: &Waited,
     private: &[RawFd],
     trace: Option<&Trace>,
-) -> io::Result<(Pid, Ends)> {
+) -> io::Result<(Pid, ParentPipes)> {
     let (stdin, to_child) = io::pipe()?;
     let (output, stdout) = io::pipe()?;
-    let stdout = outliving(stdout);
+    let stdout = with_read_access(stdout);
     let feeder = feed(to_child, spawn.stdin.clone())?;
     let mut files = PosixSpawnFileActions::init()?;
     if let Some(trace) = trace {
@@ -98,12 +98,12 @@ pub(crate) fn start_with(
         args.push(trace);
     }
     let pid = waited.start(|| Ok(posix_spawn(PATH, &files, &attributes, &args, &env)?))?;
-    Ok((pid, Ends { output, feeder }))
+    Ok((pid, ParentPipes { output, feeder }))
 }
 
 /// Makes the child's end of its output one that it can also read. Without /proc it stays as it is, and a child that prints
 /// after the end of the agent is killed.
-pub(crate) fn outliving(stdout: PipeWriter) -> OwnedFd {
+pub(crate) fn with_read_access(stdout: PipeWriter) -> OwnedFd {
     make_room(&stdout, limits::CHILD_PIPE);
     let both =
         OpenOptions::new().read(true).write(true).open(format!("/proc/self/fd/{}", stdout.as_raw_fd()));

@@ -28,7 +28,7 @@ impl Console {
     }
 
     /// Prints to `out`, and does not report if its reader is gone.
-    pub(crate) fn unheard(out: impl Write + Send + 'static) -> io::Result<Console> {
+    pub(crate) fn unmonitored(out: impl Write + Send + 'static) -> io::Result<Console> {
         Console::start(out, None)
     }
 
@@ -63,7 +63,7 @@ impl Console {
             piece = (line + "\n").into();
         }
         piece.extend_from_slice(bytes);
-        match writer.give_bytes(piece) {
+        match writer.submit_bytes(piece) {
             Ok(()) => self.dropped = 0,
             Err(_) => self.dropped += 1,
         }

@@ -84,7 +84,7 @@ pub struct Driver {
     machine: Machine,
     clock: Clock,
     outbox: Outbox,
-    surroundings: ProcessEnv,
+    process_env: ProcessEnv,
     started: bool,
     /// Sockets that were opened after the start, and the way for more.
     late: (mpsc::Sender<Sockets>, mpsc::Receiver<Sockets>),
@@ -110,7 +110,7 @@ struct Machine {
     resolver: Resolver,
     users: Users,
     console: Console,
-    outlets: Writers,
+    writers: Writers,
 }
 
 /// Queue of arrivals that the driver itself produces.
@@ -131,7 +131,7 @@ impl Answers {
 #[derive(Debug)]
 enum Reading {
     /// The agent accepts more.
-    Goes,
+    Active,
     /// The agent accepts no more for now. The credit holds up the reader; it is `None` until the reader has put bytes
     /// into the inbox.
     Paused(Option<Credit>),
@@ -144,7 +144,7 @@ impl Driver {
         clock: Clock,
         (sender, inbox): (Sender, Inbox),
         console: Console,
-        outlets: Writers,
+        writers: Writers,
     ) -> Driver {
         let machine = Machine {
             answers: Answers::default(),
@@ -153,7 +153,7 @@ impl Driver {
             resolver: Resolver::new(sender.clone()),
             users: Users::new(sender),
             console,
-            outlets,
+            writers,
         };
         Driver {
             agent: Box::new(agent),
@@ -161,7 +161,7 @@ impl Driver {
             machine,
             clock,
             outbox: Outbox::new(),
-            surroundings: ProcessEnv::default(),
+            process_env: ProcessEnv::default(),
             started: false,
             late: mpsc::channel(),
             deadline: None,
@@ -196,9 +196,9 @@ impl Driver {
         }
     }
 
-    /// Names the surroundings of the agent. Must be called before the first turn.
-    pub fn settle_in(&mut self, surroundings: ProcessEnv) {
-        self.surroundings = surroundings;
+    /// Sets the process environment of the agent. Must be called before the first turn.
+    pub fn settle_in(&mut self, process_env: ProcessEnv) {
+        self.process_env = process_env;
     }
 
     /// Has the agent hear these remarks about its settings right after its start.
@@ -215,13 +215,13 @@ impl Driver {
         let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         if !self.started {
             self.started = true;
-            let surroundings = std::mem::take(&mut self.surroundings);
+            let process_env = std::mem::take(&mut self.process_env);
             // The clock of leases is told first too, so that the agent never counts on another one.
-            ended = (self.give(ExtInput::Enable, net))
-                .or_else(|| self.give(Input::Surroundings(surroundings), net))
-                .or_else(|| self.give(Input::Started, net));
-            if let Some(events) = self.machine.outlets.take_known_events().filter(|_| ended.is_none()) {
-                ended = self.give(Input::EventsRead(&events), net);
+            ended = (self.dispatch(ExtInput::Enable, net))
+                .or_else(|| self.dispatch(Input::Surroundings(process_env), net))
+                .or_else(|| self.dispatch(Input::Started, net));
+            if let Some(events) = self.machine.writers.take_known_events().filter(|_| ended.is_none()) {
+                ended = self.dispatch(Input::EventsRead(&events), net);
             }
         }
         for taken in 0..limits::ARRIVALS_PER_TURN {
@@ -236,21 +236,21 @@ impl Driver {
                 self.listen(net);
             }
             ended = match arrival {
-                AnyArrival::Released(arrival) => self.take(arrival, net),
-                AnyArrival::Extension(input) => self.give(input, net),
+                AnyArrival::Released(arrival) => self.on_arrival(arrival, net),
+                AnyArrival::Extension(input) => self.dispatch(input, net),
             };
         }
         let now = self.clock.now();
         if ended.is_none() && now >= self.next_overflow {
-            ended = self.tell_overflow(now, net);
+            ended = self.report_overflow(now, net);
         }
         self.deadline = self.agent.deadline();
         if ended.is_none() && self.deadline.is_some_and(|deadline| deadline <= now) {
-            ended = self.give(Input::Tick, net);
+            ended = self.dispatch(Input::Tick, net);
             self.deadline = self.agent.deadline();
         }
         self.was_long = self.clock.now() >= end;
-        self.tend_memory(now, ended.is_some());
+        self.trim_memory(now, ended.is_some());
         match ended {
             Some(status) => Turn::Exit(status),
             None => Turn::Continue,
@@ -262,7 +262,7 @@ impl Driver {
         self.was_long
     }
 
-    fn tend_memory(&mut self, now: Virtual, has_ended: bool) {
+    fn trim_memory(&mut self, now: Virtual, has_ended: bool) {
         if self.was_long || self.machine.conns.len() > limits::TRIM_CONNECTIONS {
             self.trim = Some(now + limits::TRIM_AFTER);
         } else if !has_ended && self.trim.take_if(|at| *at <= now).is_some() {
@@ -274,7 +274,7 @@ impl Driver {
     /// Frees the files that the next agent on this machine may need, unless the disk is too slow. The agent has ended,
     /// and the caller has closed its sockets.
     pub fn release(&mut self) {
-        self.machine.outlets.release();
+        self.machine.writers.release();
         self.machine.children.settle();
     }
 
@@ -290,7 +290,7 @@ impl Driver {
     /// Waits until everything that the agent wrote and printed has reached its destination, or until the time for that
     /// is over. The agent has ended.
     pub fn finish(&mut self) {
-        self.machine.outlets.finish();
+        self.machine.writers.finish();
         self.machine.console.finish();
     }
 
@@ -317,123 +317,123 @@ impl Driver {
         self.turns.clone()
     }
 
-    fn take(&mut self, arrival: Arrival, net: &mut impl Net) -> Option<u8> {
+    fn on_arrival(&mut self, arrival: Arrival, net: &mut impl Net) -> Option<u8> {
         match arrival {
             Arrival::Datagram { socket, from, bytes } => {
-                let ended = self.give(Input::Datagram { socket, from, bytes: &bytes }, net);
+                let ended = self.dispatch(Input::Datagram { socket, from, bytes: &bytes }, net);
                 self.inbox.recycle(bytes);
                 ended
             }
             Arrival::SendFailed { socket, to, why } => {
-                self.give(Input::SendFailed { socket, to, why: &why }, net)
+                self.dispatch(Input::SendFailed { socket, to, why: &why }, net)
             }
-            Arrival::Conn { conn, event } => self.take_conn(conn, event, net),
+            Arrival::Conn { conn, event } => self.on_conn_arrival(conn, event, net),
             Arrival::Resolved { id, result } => {
                 let result = result.as_deref().map(Cow::from).map_err(String::as_str);
-                self.give(Input::Resolved { id, result }, net)
+                self.dispatch(Input::Resolved { id, result }, net)
             }
             Arrival::ChildExited { id, status, output, output_total } => {
-                self.give(Input::ChildExited { id, status, output: &output, output_total }, net)
+                self.dispatch(Input::ChildExited { id, status, output: &output, output_total }, net)
             }
             Arrival::ProgramEnded { id, status, output, errors } => {
                 fn printed((first, last, total): &(Vec<u8>, Vec<u8>, u64)) -> Printed<'_> {
                     Printed { first, last, total: *total }
                 }
                 let (output, errors) = (printed(&output), printed(&errors));
-                self.give(Input::ProgramEnded { id, status, output, errors }, net)
+                self.dispatch(Input::ProgramEnded { id, status, output, errors }, net)
             }
             Arrival::ChildOutput { id, beginning } => {
-                self.give(Input::ChildOutput { id, beginning: &beginning }, net)
+                self.dispatch(Input::ChildOutput { id, beginning: &beginning }, net)
             }
             Arrival::Saved { id, result } => {
                 let result = match &result {
                     Ok(()) => Ok(()),
                     Err(why) => Err(why.as_str()),
                 };
-                self.give(Input::Saved { id, result }, net)
+                self.dispatch(Input::Saved { id, result }, net)
             }
             Arrival::File { id, result } => {
                 let result = match &result {
                     Ok(held) => Ok(held.clone()),
                     Err(why) => Err(why.as_str()),
                 };
-                self.give(Input::File { id, result }, net)
+                self.dispatch(Input::File { id, result }, net)
             }
-            Arrival::KeepFailed(why) => self.give(Input::KeepFailed { why: &why }, net),
-            Arrival::StoreFailed(why) => self.give(Input::StoreFailed { why: &why }, net),
+            Arrival::KeepFailed(why) => self.dispatch(Input::KeepFailed { why: &why }, net),
+            Arrival::StoreFailed(why) => self.dispatch(Input::StoreFailed { why: &why }, net),
             Arrival::ConfigRead(result) => {
                 let result = result.as_deref().map(Cow::from).map_err(String::as_str);
-                self.give(Input::ConfigRead(result), net)
+                self.dispatch(Input::ConfigRead(result), net)
             }
             Arrival::AcceptFailed { port, why } => {
-                self.give(Input::AcceptFailed { is_client: port != Port::Gossip, why: &why }, net)
+                self.dispatch(Input::AcceptFailed { is_client: port != Port::Gossip, why: &why }, net)
             }
-            Arrival::SinkFailed { sink, why } => self.give(Input::SinkFailed { sink, why: &why }, net),
+            Arrival::SinkFailed { sink, why } => self.dispatch(Input::SinkFailed { sink, why: &why }, net),
             Arrival::RecordingEnded(why) => {
-                self.machine.outlets.stop_recording();
-                self.give(Input::RecordingEnded(&why), net)
+                self.machine.writers.stop_recording();
+                self.dispatch(Input::RecordingEnded(&why), net)
             }
-            Arrival::Remarks(lines) => self.give(Input::Remarks(lines), net),
-            Arrival::Refused(by) => self.give(Input::Refused { by }, net),
-            Arrival::AddressLost { lost, now } => self.give(Input::AddressLost { lost, now }, net),
-            Arrival::AddressBack => self.give(Input::AddressBack, net),
+            Arrival::Remarks(lines) => self.dispatch(Input::Remarks(lines), net),
+            Arrival::Refused(by) => self.dispatch(Input::Refused { by }, net),
+            Arrival::AddressLost { lost, now } => self.dispatch(Input::AddressLost { lost, now }, net),
+            Arrival::AddressBack => self.dispatch(Input::AddressBack, net),
             Arrival::Listening { addr, is_open, line } => {
-                self.give(Input::Listening { addr, is_open, line }, net)
+                self.dispatch(Input::Listening { addr, is_open, line }, net)
             }
-            Arrival::Signal(signal) => self.give(Input::Signal(signal), net),
+            Arrival::Signal(signal) => self.dispatch(Input::Signal(signal), net),
             Arrival::OutputClosed => Some(OUTPUT_CLOSED_STATUS),
         }
     }
 
-    fn take_conn(&mut self, conn: Conn, event: ConnArrival, net: &mut impl Net) -> Option<u8> {
+    fn on_conn_arrival(&mut self, conn: Conn, event: ConnArrival, net: &mut impl Net) -> Option<u8> {
         if let ConnArrival::Accepted { .. } | ConnArrival::Client { .. } = event {
-            self.machine.conns.insert(conn, Reading::Goes);
+            self.machine.conns.insert(conn, Reading::Active);
         }
         let is_open = self.machine.conns.contains_key(&conn);
         match event {
             // The agent closed or aborted the connection while this arrival was on its way.
             _ if !is_open => None,
-            ConnArrival::Accepted { from } => self.give_conn(conn, ConnEvent::Accepted { from }, net),
+            ConnArrival::Accepted { from } => self.dispatch_conn(conn, ConnEvent::Accepted { from }, net),
             ConnArrival::Client { from, caller } => {
-                self.give_conn(conn, ConnEvent::Client { from, caller }, net)
+                self.dispatch_conn(conn, ConnEvent::Client { from, caller }, net)
             }
             ConnArrival::Identified { name, in_group } => {
-                self.give_conn(conn, ConnEvent::Identified { name: &name, in_group }, net)
+                self.dispatch_conn(conn, ConnEvent::Identified { name: &name, in_group }, net)
             }
-            ConnArrival::Connected => self.give_conn(conn, ConnEvent::Connected, net),
+            ConnArrival::Connected => self.dispatch_conn(conn, ConnEvent::Connected, net),
             ConnArrival::Data { bytes, credit } => {
-                let ended = self.give_conn(conn, ConnEvent::Data(&bytes), net);
+                let ended = self.dispatch_conn(conn, ConnEvent::Data(&bytes), net);
                 self.inbox.recycle(bytes);
                 if let Some(Reading::Paused(held)) = self.machine.conns.get_mut(&conn) {
                     *held = Some(credit);
                 }
                 ended
             }
-            ConnArrival::End => self.give_conn(conn, ConnEvent::End, net),
-            ConnArrival::Drained => self.give_conn(conn, ConnEvent::Drained, net),
+            ConnArrival::End => self.dispatch_conn(conn, ConnEvent::End, net),
+            ConnArrival::Drained => self.dispatch_conn(conn, ConnEvent::Drained, net),
             ConnArrival::Failed(why) => {
                 self.machine.conns.remove(&conn);
                 net.abort(conn);
-                self.give_conn(conn, ConnEvent::Failed(&why), net)
+                self.dispatch_conn(conn, ConnEvent::Failed(&why), net)
             }
         }
     }
 
-    fn give_conn(&mut self, conn: Conn, event: ConnEvent<'_>, net: &mut impl Net) -> Option<u8> {
-        self.give(Input::Conn { conn, event }, net)
+    fn dispatch_conn(&mut self, conn: Conn, event: ConnEvent<'_>, net: &mut impl Net) -> Option<u8> {
+        self.dispatch(Input::Conn { conn, event }, net)
     }
 
-    fn tell_overflow(&mut self, now: Virtual, net: &mut impl Net) -> Option<u8> {
+    fn report_overflow(&mut self, now: Virtual, net: &mut impl Net) -> Option<u8> {
         let datagrams = self.inbox.take_dropped();
         if datagrams == 0 {
             return None;
         }
         self.next_overflow = now + limits::OVERFLOW_INTERVAL;
-        self.give(Input::Overflow { datagrams }, net)
+        self.dispatch(Input::Overflow { datagrams }, net)
     }
 
     /// Gives the agent one input and performs its actions. `Some` when the agent ends.
-    fn give<'a>(&mut self, input: impl Into<AnyInput<'a>>, net: &mut impl Net) -> Option<u8> {
+    fn dispatch<'a>(&mut self, input: impl Into<AnyInput<'a>>, net: &mut impl Net) -> Option<u8> {
         let input = input.into();
         let is_preamble = matches!(
             input,
@@ -443,12 +443,12 @@ impl Driver {
         if self.started
             && !is_preamble
             && let Some(ahead) = self.clock.slept()
-            && let Some(status) = self.give(Input::Boottime { ahead }, net)
+            && let Some(status) = self.dispatch(Input::Boottime { ahead }, net)
         {
             return Some(status);
         }
         let clock = self.clock.read();
-        self.machine.answers.extend(self.machine.outlets.record_any(clock, &input));
+        self.machine.answers.extend(self.machine.writers.record_any(clock, &input));
         agent::begin(&mut self.agent, clock, input, &mut self.outbox);
         // A client gets the answer to its request before the agent goes on.
         let ended = self.perform(net);
@@ -457,7 +457,7 @@ impl Driver {
     }
 
     fn perform(&mut self, net: &mut impl Net) -> Option<u8> {
-        self.machine.outlets.record_actions(&self.outbox);
+        self.machine.writers.record_actions(&self.outbox);
         let is_last = self.outbox.has_exit();
         // The agent's last messages to clients wait until its sockets and files are free.
         let waits = |action: &AnyAction<'_>| is_last && is_for_client(action);
@@ -502,7 +502,7 @@ impl Machine {
                 }
             }
             Action::Spawn { id, spawn } => {
-                let entry = self.outlets.take_entry(id);
+                let entry = self.writers.take_entry(id);
                 if let Err(why) = self.children.spawn_with(id, spawn, entry) {
                     self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
                 }
@@ -525,16 +525,16 @@ impl Machine {
                     self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
                 }
             }
-            Action::Keep(ref op) => self.answers.extend(self.outlets.keep(op)),
+            Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),
-            Action::Save { id, path, bytes } => self.answers.extend(self.outlets.save(id, path, bytes.0)),
-            Action::File { id, path, op } => self.answers.extend(self.outlets.work_on(id, path, op)),
-            Action::Store(op) => self.answers.extend(self.outlets.store(op)),
-            Action::ReadConfig(paths) => self.answers.extend(self.outlets.read_config(paths)),
-            Action::Report { sink, bytes } => self.answers.extend(self.outlets.report(sink, bytes)),
-            Action::Notify(states) => self.answers.extend(self.outlets.notify(states)),
+            Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),
+            Action::File { id, path, op } => self.answers.extend(self.writers.work_on(id, path, op)),
+            Action::Store(op) => self.answers.extend(self.writers.store(op)),
+            Action::ReadConfig(paths) => self.answers.extend(self.writers.read_config(paths)),
+            Action::Report { sink, bytes } => self.answers.extend(self.writers.report(sink, bytes)),
+            Action::Notify(states) => self.answers.extend(self.writers.notify(states)),
             Action::Print(bytes) => self.console.print(bytes),
-            Action::PrintError(bytes) => self.outlets.print_error(bytes),
+            Action::PrintError(bytes) => self.writers.print_error(bytes),
             Action::Exit(status) => return Some(status),
         }
         None
@@ -543,7 +543,7 @@ impl Machine {
     fn perform_on(&mut self, conn: Conn, op: ConnOp<'_>, net: &mut impl Net) {
         match op {
             ConnOp::Connect { to } => {
-                self.conns.insert(conn, Reading::Goes);
+                self.conns.insert(conn, Reading::Active);
                 net.connect(conn, to);
             }
             ConnOp::Write(bytes) => net.write(conn, bytes),
@@ -553,13 +553,13 @@ impl Machine {
                 }
             }
             ConnOp::Pause => {
-                if let Some(reading @ Reading::Goes) = self.conns.get_mut(&conn) {
+                if let Some(reading @ Reading::Active) = self.conns.get_mut(&conn) {
                     *reading = Reading::Paused(None);
                 }
             }
             ConnOp::Resume => {
                 if let Some(reading) = self.conns.get_mut(&conn) {
-                    *reading = Reading::Goes;
+                    *reading = Reading::Active;
                 }
             }
             ConnOp::Close => {
@@ -639,8 +639,8 @@ mod tests {
         let agent = Agent::new(config, [7; 32], Restored::default(), clock.now());
         let (sender, inbox) = inbox();
         let console = Console::new(screen.clone(), sender.clone()).expect("a thread");
-        let outlets = Writers::new(None, Sinks::default(), sender.clone()).expect("threads");
-        let driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
+        let writers = Writers::new(None, Sinks::default(), sender.clone()).expect("threads");
+        let driver = Driver::new(agent, clock, (sender.clone(), inbox), console, writers);
         let mut lab = Lab { driver, sender, screen, net: Paper::default() };
         assert_eq!(lab.driver.turn(&mut lab.net), Turn::Continue);
         lab.screen.wait_for("==> Serf agent running!");
@@ -736,7 +736,7 @@ mod tests {
         let (path, kept, snapshot) = (folder.with("c.json", "{}"), folder.at("tags"), folder.at("s"));
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
-        lab.driver.machine.outlets =
+        lab.driver.machine.writers =
             Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         let spawn = Spawn {
             command: b"sleep 1000".to_vec(),
@@ -785,7 +785,7 @@ mod tests {
         let snapshot = folder.at("s");
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
-        lab.driver.machine.outlets =
+        lab.driver.machine.writers =
             Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         for _ in 0..LINES {
             let action = Action::Store(StoreOp::Append(b"clock: 1\n"));

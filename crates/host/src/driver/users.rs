@@ -32,8 +32,8 @@ impl Users {
         if self.worker.is_none() {
             self.worker = self.start();
         }
-        let is_asked = self.worker.as_ref().is_some_and(|worker| worker.give((conn, user)).is_ok());
-        (!is_asked).then(|| Arrival::Conn { conn, event: nobody() })
+        let is_asked = self.worker.as_ref().is_some_and(|worker| worker.submit((conn, user)).is_ok());
+        (!is_asked).then(|| Arrival::Conn { conn, event: unknown_user() })
     }
 
     fn start(&self) -> Option<Worker<(Conn, u32)>> {
@@ -42,7 +42,7 @@ impl Users {
         let thread = thread::Builder::new().name("users".to_owned());
         let worker = Worker::start(thread, limits::LOOK_UPS, move |asked| {
             while let Some((conn, user)) = asked.next() {
-                let event = account(user).unwrap_or_else(nobody);
+                let event = account(user).unwrap_or_else(unknown_user);
                 if inbox.put_blocking(Arrival::Conn { conn, event }).is_err() {
                     return;
                 }
@@ -52,7 +52,7 @@ impl Users {
     }
 }
 
-fn nobody() -> ConnArrival {
+fn unknown_user() -> ConnArrival {
     ConnArrival::Identified { name: String::new(), in_group: false }
 }
 

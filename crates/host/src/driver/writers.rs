@@ -136,19 +136,19 @@ impl Writers {
     /// Replaces a file. The answer arrives later; if it is known now, it is returned.
     pub fn save(&mut self, id: SaveId, path: &Path, bytes: &[u8]) -> Option<Arrival> {
         let job = FileJob::Save(id, path.to_owned(), Secret::from(bytes.to_vec()));
-        give(&mut self.saves, job, &self.inbox)
+        submit(&mut self.saves, job, &self.inbox)
     }
 
     /// Reads configuration files, and refuses them if they name an interface that does not exist. The answer arrives
     /// later; if it is known now, it is returned.
     pub fn read_config(&mut self, paths: &[PathBuf]) -> Option<Arrival> {
-        give(&mut self.reads, FileJob::ReadConfig(paths.to_vec(), self.flags.clone()), &self.inbox)
+        submit(&mut self.reads, FileJob::ReadConfig(paths.to_vec(), self.flags.clone()), &self.inbox)
     }
 
     /// Does something with a file that other programs read too. The answer arrives later; if it is known now, it is
     /// returned.
     pub fn work_on(&mut self, id: FileId, path: &Path, op: FileOp<'_>) -> Option<Arrival> {
-        give(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
+        submit(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
     }
 
     /// Changes the snapshot file. A failure arrives later, or is returned at once.
@@ -200,7 +200,7 @@ impl Writers {
                 Err(error) => return Some(Arrival::SinkFailed { sink, why: os_words(&error) }),
             }
         }
-        self.feeds.get(&sink)?.give(bytes);
+        self.feeds.get(&sink)?.submit(bytes);
         None
     }
 
@@ -212,7 +212,7 @@ impl Writers {
     /// Writes to standard error.
     pub fn print_error(&mut self, bytes: &[u8]) {
         // Without a thread the bytes are lost, and the agent goes on.
-        if let Ok(errors) = started(&mut self.errors, || Console::unheard(io::stderr())) {
+        if let Ok(errors) = started(&mut self.errors, || Console::unmonitored(io::stderr())) {
             errors.print(bytes);
         }
     }
@@ -285,7 +285,7 @@ fn wait_for(endings: &[Ending], until: Instant) {
 }
 
 /// Gives a job to the thread in `place`. Returns the answer if the job is not done.
-fn give(place: &mut Option<Worker<FileJob>>, job: FileJob, inbox: &Sender) -> Option<Arrival> {
+fn submit(place: &mut Option<Worker<FileJob>>, job: FileJob, inbox: &Sender) -> Option<Arrival> {
     let worker = started(place, || {
         let inbox = inbox.clone();
         Worker::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
@@ -295,7 +295,7 @@ fn give(place: &mut Option<Worker<FileJob>>, job: FileJob, inbox: &Sender) -> Op
         })
     });
     let (job, why) = match worker {
-        Ok(worker) => (worker.give(job).err()?, "too many files wait to be read or written".to_owned()),
+        Ok(worker) => (worker.submit(job).err()?, "too many files wait to be read or written".to_owned()),
         Err(error) => (job, os_words(&error)),
     };
     Some(job.refuse(&why))

@@ -8,7 +8,7 @@
 //! is not writable, it is a mount of its own, as in containers, or no new file can get its ACL or label.
 
 use crate::fs::attributes;
-use crate::fs::files::{check_writable, destination, folder_of, read_shared, said};
+use crate::fs::files::{check_writable, destination, parent_dir, path_error, read_shared};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
 use std::ffi::OsString;
@@ -24,7 +24,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32, known: Known<'_>) ->
         check_writable(path, &target)?;
     }
     match rename_draft(&target, bytes, (old.as_ref(), mode), known) {
-        Err(Unsaved::Failed(failure)) if old.is_some() && failure.is_about_the_place() => {
+        Err(Unsaved::Failed(failure)) if old.is_some() && failure.is_unreplaceable() => {
             known.check(&target)?;
             write_in_place(&target, bytes).map_err(Unsaved::Failed)
         }
@@ -43,7 +43,7 @@ fn rename_draft(
     name.push(".villein");
     let mut draft = AtomicWrite::create(target.with_file_name(name), PRIVATE)?;
     match old {
-        Some(old) => draft.resemble(target, old)?,
+        Some(old) => draft.copy_metadata(target, old)?,
         None => draft.allow(mode)?,
     }
     draft.fill(bytes)?;
@@ -83,10 +83,10 @@ pub(crate) enum Unsaved {
 }
 
 impl Unsaved {
-    pub(crate) fn said(&self, path: &Path) -> String {
+    pub(crate) fn message(&self, path: &Path) -> String {
         match self {
             Unsaved::Refused(why) => why.clone(),
-            Unsaved::Failed(failure) => failure.said(path),
+            Unsaved::Failed(failure) => failure.message(path),
             Unsaved::Changed(_) => format!("write {}: somebody else has just removed it", path.display()),
         }
     }
@@ -121,14 +121,14 @@ impl Failure {
     }
 
     /// Whether the error means that no file can be created or renamed there. The existing file may still be writable.
-    pub(crate) fn is_about_the_place(&self) -> bool {
+    pub(crate) fn is_unreplaceable(&self) -> bool {
         use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
         matches!(self.error.kind(), PermissionDenied | ReadOnlyFilesystem | ResourceBusy)
     }
 
     /// Message with the path that the operator knows.
-    pub(crate) fn said(&self, path: &Path) -> String {
-        said(self.verb, path, &self.error)
+    pub(crate) fn message(&self, path: &Path) -> String {
+        path_error(self.verb, path, &self.error)
     }
 }
 
@@ -150,7 +150,7 @@ impl AtomicWrite {
 
     /// Takes over the attributes of the old file, and its mode, group and owner if it may. If the group cannot be kept, the
     /// new group gets only the rights of all others, because the group's rights were meant for the old one.
-    pub(crate) fn resemble(&self, path: &Path, old: &Metadata) -> Result<(), Failure> {
+    pub(crate) fn copy_metadata(&self, path: &Path, old: &Metadata) -> Result<(), Failure> {
         let file = self.file();
         let own = file.metadata().map_err(Failure::of("stat"))?;
         let mut mode = old.mode() & 0o7777;
@@ -186,7 +186,7 @@ impl AtomicWrite {
     pub(crate) fn put(mut self, target: &Path) -> Result<File, Failure> {
         fs::rename(&self.path, target).map_err(Failure::of("rename"))?;
         // Some file systems cannot sync a directory. The new content is there in any case.
-        let _ = File::open(folder_of(target)).and_then(|folder| folder.sync_all());
+        let _ = File::open(parent_dir(target)).and_then(|folder| folder.sync_all());
         Ok(self.file.take().expect("a draft has its file until it is put"))
     }
 
@@ -202,7 +202,7 @@ impl AtomicWrite {
             exchange().map_err(|errno| Failure::of("rename")(errno.into()))?;
             return Err(changed);
         }
-        let _ = File::open(folder_of(target)).and_then(|folder| folder.sync_all());
+        let _ = File::open(parent_dir(target)).and_then(|folder| folder.sync_all());
         Ok(())
     }
 
@@ -282,7 +282,7 @@ mod tests {
             (Errno::ENOENT, false),
         ] {
             let failure = Failure { verb: "open", error: errno.into() };
-            assert_eq!(failure.is_about_the_place(), is_about_the_place, "{errno}");
+            assert_eq!(failure.is_unreplaceable(), is_about_the_place, "{errno}");
         }
         let folder = Folder::new();
         let path = folder.with("tags.json", "a longer text");
@@ -301,7 +301,10 @@ mod tests {
         assert_eq!(folder.names(), ["target"]);
         let draft = AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
         let failure = draft.put(&folder.at("nodir/x")).expect_err("there is no such directory");
-        assert_eq!(failure.said(&target), format!("rename {}: no such file or directory", target.display()));
+        assert_eq!(
+            failure.message(&target),
+            format!("rename {}: no such file or directory", target.display())
+        );
         assert_eq!((folder.names(), read(&target)), (vec!["target".to_owned()], Ok(Some(b"old".to_vec()))));
     }
 }

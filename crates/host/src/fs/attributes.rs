@@ -14,18 +14,18 @@ const ACL: &[u8] = b"system.posix_acl_access";
 const OF_CONTENTS: [&[u8]; 3] = [b"security.capability", b"security.ima", b"security.evm"];
 
 pub(crate) fn copy(old: &Path, new: &File) -> Result<(), Errno> {
-    let names = match fetched(|buffer| listxattr(old, buffer)) {
+    let names = match read_buffer(|buffer| listxattr(old, buffer)) {
         Err(Errno::NOTSUP | Errno::NOSYS) => return Ok(()),
         names => names?,
     };
-    let own = |name: &[u8]| fetched(|buffer| fgetxattr(new, name, buffer));
+    let own = |name: &[u8]| read_buffer(|buffer| fgetxattr(new, name, buffer));
     // A new file inherits the default ACL of its directory, which the old one may not have had.
     if own(ACL).is_ok() {
         fremovexattr(new, ACL)?;
     }
     for name in names.split(|&byte| byte == 0).filter(|name| !name.is_empty() && !OF_CONTENTS.contains(name))
     {
-        let value = fetched(|buffer| getxattr(old, name, buffer))?;
+        let value = read_buffer(|buffer| getxattr(old, name, buffer))?;
         // Setting a label takes a privilege, also if it is the same one.
         if own(name).as_ref() != Ok(&value) {
             fsetxattr(new, name, &value, XattrFlags::empty())?;
@@ -34,7 +34,7 @@ pub(crate) fn copy(old: &Path, new: &File) -> Result<(), Errno> {
     Ok(())
 }
 
-fn fetched(call: impl FnOnce(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
+fn read_buffer(call: impl FnOnce(&mut [u8]) -> Result<usize, Errno>) -> Result<Vec<u8>, Errno> {
     let mut buffer = vec![0; FILE_ATTRIBUTE];
     let length = call(&mut buffer)?;
     buffer.truncate(length);
@@ -65,7 +65,7 @@ mod tests {
         if let Err(why) = set(&marked, ACL, &acl()).and_then(|()| set(&marked, b"user.note", b"mine")) {
             return eprintln!("SKIPPED: {} has no extended attributes: {why}", folder.0.display());
         }
-        let get = |path: &Path, name: &[u8]| fetched(|buffer| getxattr(path, name, buffer));
+        let get = |path: &Path, name: &[u8]| read_buffer(|buffer| getxattr(path, name, buffer));
         assert_eq!(exchange(&marked, Some(b"old"), b"new", 0o644), Ok(None));
         assert_eq!(save(&marked, b"newer"), Ok(()));
         assert_eq!((get(&marked, ACL), mode(&marked)), (Ok(acl()), 0o660));

@@ -5,7 +5,7 @@
 //! and editors save files under other names than they show. Neither kind is read, and both are reported. Invariant: a
 //! report changes nothing about the files that are read.
 
-use crate::fs::files::said;
+use crate::fs::files::path_error;
 use crate::limits;
 use std::fs;
 use std::io;
@@ -38,7 +38,7 @@ impl Listing {
     /// Lists the files in this directory, without directories, devices and the like. Whether they can be read shows
     /// later.
     pub(crate) fn of(folder: &Path) -> Result<Listing, String> {
-        let failed = |error: io::Error| said("open", folder, &error);
+        let failed = |error: io::Error| path_error("open", folder, &error);
         let shown: PathBuf = folder.components().filter(|part| *part != Component::CurDir).collect();
         let (mut read, mut left, mut likely) = (Vec::new(), Vec::new(), Vec::new());
         for entry in fs::read_dir(folder).map_err(failed)? {

@@ -1,7 +1,7 @@
 //! Operations on files that other programs or other agents use too.
 
 use super::files::{
-    check_distinct, destination, exchange, read, read_shared, read_whole, remove, said, save,
+    check_distinct, destination, exchange, path_error, read, read_shared, read_whole, remove, save,
 };
 use crate::limits;
 use std::fs::{File, TryLockError};
@@ -47,7 +47,7 @@ fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
         }
         Ok(_) => Ok(None),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(said("open", path, &error)),
+        Err(error) => Err(path_error("open", path, &error)),
     }
 }
 

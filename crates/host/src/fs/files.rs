@@ -31,14 +31,14 @@ pub fn read_config(paths: &[PathBuf]) -> Result<ConfigRead, String> {
     let mut read = ConfigRead::default();
     let mut total = 0;
     for path in paths {
-        let Listing { files, passed_over } = config_files(path).map_err(|why| unread(path, &why))?;
+        let Listing { files, passed_over } = config_files(path).map_err(|why| read_error(path, &why))?;
         read.passed_over.extend(passed_over);
         for path in files {
-            let bytes = read_existing(&path).map_err(|why| unread(&path, &why))?;
+            let bytes = read_existing(&path).map_err(|why| read_error(&path, &why))?;
             total += bytes.len();
             if total > limits::CONFIG_BYTES {
                 let bound = limits::CONFIG_BYTES;
-                return Err(unread(&path, &format!("all files together are larger than {bound} bytes")));
+                return Err(read_error(&path, &format!("all files together are larger than {bound} bytes")));
             }
             read.files.push(ConfigFile { path: path.display().to_string(), bytes });
         }
@@ -49,7 +49,7 @@ pub fn read_config(paths: &[PathBuf]) -> Result<ConfigRead, String> {
 /// Lists the files that `path` stands for: the file itself, or the configuration files in a directory. `Err` is for
 /// instance `open PATH: permission denied`.
 pub fn config_files(path: &Path) -> Result<Listing, String> {
-    let found = fs::metadata(path).map_err(|error| said("open", path, &error))?;
+    let found = fs::metadata(path).map_err(|error| path_error("open", path, &error))?;
     if found.is_dir() {
         return Listing::of(path);
     }
@@ -63,7 +63,7 @@ pub(crate) fn is_for_everybody(path: &Path) -> bool {
     allows(&path, 0o004) && path.ancestors().skip(1).all(|folder| allows(folder, 0o001))
 }
 
-fn unread(path: &Path, why: &str) -> String {
+fn read_error(path: &Path, why: &str) -> String {
     format!("Error reading '{}': {why}", path.display())
 }
 
@@ -78,7 +78,7 @@ pub fn beginning(path: &Path, bytes: usize) -> Option<Vec<u8>> {
 
 /// Reads a file as [`read`] does, but the file must exist.
 pub fn read_existing(path: &Path) -> Result<Vec<u8>, String> {
-    read(path)?.ok_or_else(|| said("open", path, &Errno::ENOENT.into()))
+    read(path)?.ok_or_else(|| path_error("open", path, &Errno::ENOENT.into()))
 }
 
 /// Reads a whole file of at most [`limits::FILE`] bytes; `None` if it does not exist. `Err` is for instance
@@ -108,14 +108,14 @@ fn read_up_to(path: &Path, bound: usize) -> Result<Option<Vec<u8>>, String> {
     match File::open(path) {
         Ok(file) => read_whole(&file, path, bound).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(said("open", path, &error)),
+        Err(error) => Err(path_error("open", path, &error)),
     }
 }
 
 /// Reads the rest of `file`. Messages call it `path`.
 pub(crate) fn read_whole(file: &File, path: &Path, bound: usize) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    file.take(bound as u64 + 1).read_to_end(&mut bytes).map_err(|error| said("read", path, &error))?;
+    file.take(bound as u64 + 1).read_to_end(&mut bytes).map_err(|error| path_error("read", path, &error))?;
     if bytes.len() > bound {
         return Err(format!("read {}: larger than {bound} bytes", path.display()));
     }
@@ -126,7 +126,7 @@ pub(crate) fn read_whole(file: &File, path: &Path, bound: usize) -> Result<Vec<u
 /// only. `Err` is for instance `open PATH: permission denied`; the old bytes are then still there, unless the file had
 /// to be written in place.
 pub fn save(path: &Path, bytes: &[u8]) -> Result<(), String> {
-    replace(path, bytes, PRIVATE, Known::Nothing).map_err(|unsaved| unsaved.said(path))
+    replace(path, bytes, PRIVATE, Known::Nothing).map_err(|unsaved| unsaved.message(path))
 }
 
 /// Replaces the file at `path` as [`save`] does, unless it no longer holds `old`; `None` if there was none. Then it stays,
@@ -134,14 +134,14 @@ pub fn save(path: &Path, bytes: &[u8]) -> Result<(), String> {
 pub fn exchange(path: &Path, old: Option<&[u8]>, new: &[u8], mode: u32) -> Result<Option<Vec<u8>>, String> {
     match replace(path, new, mode, Known::Holds(old)) {
         Err(Unsaved::Changed(Some(now))) => Ok(Some(now)),
-        replaced => replaced.map(|()| None).map_err(|unsaved| unsaved.said(path)),
+        replaced => replaced.map(|()| None).map_err(|unsaved| unsaved.message(path)),
     }
 }
 
 /// Removes a file, if it exists.
 pub fn remove(path: &Path) -> Result<(), String> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(said("remove", path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(path_error("remove", path, &error)),
         _ => Ok(()),
     }
 }
@@ -152,21 +152,21 @@ pub fn check_savable(path: &Path) -> Result<(), String> {
     if old.is_some() {
         return check_writable(path, &target);
     }
-    access(folder_of(&target), AccessFlags::W_OK | AccessFlags::X_OK)
-        .map_err(|errno| said("open", path, &errno.into()))
+    access(parent_dir(&target), AccessFlags::W_OK | AccessFlags::X_OK)
+        .map_err(|errno| path_error("open", path, &errno.into()))
 }
 
 /// Checks that the file itself is writable. A read-only file could still be replaced, but its owner wants it to stay as
 /// it is.
 pub(crate) fn check_writable(path: &Path, target: &Path) -> Result<(), String> {
     let opened = OpenOptions::new().write(true).open(target);
-    opened.map(drop).map_err(|error| said("open", path, &error))
+    opened.map(drop).map_err(|error| path_error("open", path, &error))
 }
 
 /// Follows the symbolic links from `path`, and returns the target with its metadata, if it exists. Only a regular file
 /// is accepted: a rename would turn a device into a file.
 pub(crate) fn destination(path: &Path) -> Result<(PathBuf, Option<Metadata>), String> {
-    let refused = |error: &io::Error| said("open", path, error);
+    let refused = |error: &io::Error| path_error("open", path, error);
     let target = follow(path).map_err(|error| refused(&error))?;
     match fs::metadata(&target) {
         Ok(old) if old.is_file() => Ok((target, Some(old))),
@@ -182,7 +182,7 @@ fn follow(path: &Path) -> io::Result<PathBuf> {
     let mut target = path.to_owned();
     for _ in 0..limits::LINKS {
         match fs::read_link(&target) {
-            Ok(next) => target = folder_of(&target).join(next),
+            Ok(next) => target = parent_dir(&target).join(next),
             // This is not a link, or it does not exist. Opening it later reports any error.
             Err(_) => return Ok(target),
         }
@@ -190,7 +190,7 @@ fn follow(path: &Path) -> io::Result<PathBuf> {
     Err(Errno::ELOOP.into())
 }
 
-pub(crate) fn folder_of(path: &Path) -> &Path {
+pub(crate) fn parent_dir(path: &Path) -> &Path {
     match path.parent() {
         Some(folder) if folder.as_os_str().is_empty() => Path::new("."),
         Some(folder) => folder,
@@ -199,7 +199,7 @@ pub(crate) fn folder_of(path: &Path) -> &Path {
 }
 
 /// Formats an error as in `open PATH: permission denied`.
-pub(crate) fn said(verb: &str, path: &Path, error: &io::Error) -> String {
+pub(crate) fn path_error(verb: &str, path: &Path, error: &io::Error) -> String {
     format!("{verb} {}: {}", path.display(), os_words(error))
 }
 

@@ -7,7 +7,7 @@
 //!
 //! Invariant: from its creation on, only the owner can read the file, because it contains secrets.
 
-use crate::fs::files::{folder_of, said};
+use crate::fs::files::{parent_dir, path_error};
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::worker::{Ending, Worker, thread_named};
@@ -44,10 +44,10 @@ impl Recording {
         let earlier = earlier(path);
         if is_recording(path)? {
             is_recording(&earlier)?;
-            fs::rename(path, &earlier).map_err(|error| said("rename", path, &error))?;
+            fs::rename(path, &earlier).map_err(|error| path_error("rename", path, &error))?;
         }
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-        let file = file.map_err(|error| said("open", path, &error))?;
+        let file = file.map_err(|error| path_error("open", path, &error))?;
         // The file is new, so no other agent can have locked it. On a file system without locks nothing protects it.
         let _ = file.try_lock();
         Ok(Recording { file, path: path.to_owned(), limit })
@@ -60,8 +60,8 @@ impl Recording {
             let Some(file) = open(path)? else { break };
             check_beginning(&file, path)?;
         }
-        let folder = access(folder_of(path), AccessFlags::W_OK | AccessFlags::X_OK);
-        folder.map_err(|errno| said("open", path, &errno.into()))
+        let folder = access(parent_dir(path), AccessFlags::W_OK | AccessFlags::X_OK);
+        folder.map_err(|errno| path_error("open", path, &errno.into()))
     }
 }
 
@@ -87,13 +87,15 @@ fn open(path: &Path) -> Result<Option<File>, String> {
     match File::open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(said("open", path, &error)),
+        Err(error) => Err(path_error("open", path, &error)),
     }
 }
 
 fn check_beginning(file: &File, path: &Path) -> Result<(), String> {
     let mut start = Vec::new();
-    file.take(MAGIC.len() as u64).read_to_end(&mut start).map_err(|error| said("open", path, &error))?;
+    file.take(MAGIC.len() as u64)
+        .read_to_end(&mut start)
+        .map_err(|error| path_error("open", path, &error))?;
     if MAGIC.starts_with(&start) {
         return Ok(());
     }
@@ -147,7 +149,7 @@ impl Recorder {
                 let _ = jobs.next_within(limits::RECORDING_PAUSE);
                 if let Err(error) = there.write() {
                     // This fails only when the driver is gone.
-                    let _ = inbox.put_blocking(Arrival::RecordingEnded(said("write", &path, &error)));
+                    let _ = inbox.put_blocking(Arrival::RecordingEnded(path_error("write", &path, &error)));
                     return;
                 }
             }
@@ -164,7 +166,7 @@ impl Recorder {
         let (scribe, frame) = (Scribe::default(), Vec::new());
         let mut recorder = Recorder { scribe, frame, clock: header.clock, shared, worker, limit, length: 0 };
         Scribe::begin(header, &mut recorder.frame);
-        recorder.hand_over();
+        recorder.submit_frame();
         Ok(recorder)
     }
 
@@ -175,7 +177,7 @@ impl Recorder {
         let length = self.length + self.frame.len() as u64;
         let (end, why) = if length > self.limit << 20 {
             (End::Full, format!("it has reached its limit of {} MiB", self.limit))
-        } else if self.hand_over() {
+        } else if self.submit_frame() {
             return Ok(());
         } else {
             (End::Behind, "the disk is too slow for what is to be written".to_owned())
@@ -197,7 +199,7 @@ impl Recorder {
         waiting.append(&mut self.frame);
         drop(waiting);
         // If there is no room, the thread has a job already and will write this too.
-        let _ = self.worker.give(());
+        let _ = self.worker.submit(());
     }
 
     /// Ends the recording because the agent has ended. Everything recorded is still written.
@@ -207,7 +209,7 @@ impl Recorder {
     }
 
     /// Gives the frame to the thread that writes. `false` if too much is waiting there.
-    fn hand_over(&mut self) -> bool {
+    fn submit_frame(&mut self) -> bool {
         let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if waiting.len() > limits::RECORDING_BACKLOG {
             return false;
@@ -218,7 +220,7 @@ impl Recorder {
         drop(waiting);
         if was_empty {
             // If there is no room, the thread has a job already and will write this too.
-            let _ = self.worker.give(());
+            let _ = self.worker.submit(());
         }
         true
     }

@@ -9,7 +9,7 @@
 //! Invariant: as long as a snapshot is open, its file is locked (flock), and no other agent uses it.
 
 use crate::fs::atomic_write::{AtomicWrite, Failure};
-use crate::fs::files::{destination, folder_of, read_whole, said};
+use crate::fs::files::{destination, parent_dir, path_error, read_whole};
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::worker::{Ending, Jobs, Worker, thread_named};
@@ -81,15 +81,15 @@ impl Snapshot {
     /// locked. Whether another agent uses the file is not checked, because it may be the agent that is to be restarted.
     pub fn look(path: &Path) -> Result<Vec<u8>, String> {
         let (target, old) = destination(path)?;
-        let refused = |error: &io::Error| said("open", path, error);
+        let refused = |error: &io::Error| path_error("open", path, error);
         let opened = match old {
             Some(_) => OpenOptions::new().read(true).append(true).open(&target).map(Some),
-            None => access(folder_of(&target), AccessFlags::W_OK | AccessFlags::X_OK)
+            None => access(parent_dir(&target), AccessFlags::W_OK | AccessFlags::X_OK)
                 .map(|()| None)
                 .map_err(io::Error::from),
         };
         let file = match opened {
-            Err(error) if is_the_disks(&error) => readable(&target),
+            Err(error) if is_disk_error(&error) => readable(&target),
             opened => opened,
         };
         file.map_err(|error| refused(&error))?.map_or(Ok(Vec::new()), |file| read_all(&file, path, SNAPSHOT))
@@ -101,11 +101,11 @@ impl Snapshot {
         open: impl Fn(&Path) -> io::Result<File>,
     ) -> Result<(Snapshot, Vec<u8>), String> {
         let (target, _) = destination(path)?;
-        let refused = |error: &io::Error| said("open", path, error);
+        let refused = |error: &io::Error| path_error("open", path, error);
         for _ in 0..limits::SNAPSHOT_ATTEMPTS {
             let (file, unfit) = match open(&target) {
                 Ok(file) => (Some(file), None),
-                Err(error) if is_the_disks(&error) => {
+                Err(error) if is_disk_error(&error) => {
                     (readable(&target).map_err(|error| refused(&error))?, Some(refused(&error)))
                 }
                 Err(error) => return Err(refused(&error)),
@@ -137,7 +137,7 @@ impl Snapshot {
     }
 
     /// Why the file cannot be written now, if it cannot.
-    pub(crate) fn trouble(&self) -> Option<&str> {
+    pub(crate) fn write_error(&self) -> Option<&str> {
         match &self.hold {
             Hold::Fit(_) => None,
             Hold::Unfit(_, why) => Some(why),
@@ -155,7 +155,7 @@ impl Snapshot {
             Hold::Fit(file) => file,
             Hold::Unfit(_, why) => return Err(why.clone()),
         };
-        let failed = |error: &io::Error| said("write", &self.shown, error);
+        let failed = |error: &io::Error| path_error("write", &self.shown, error);
         let before = file.metadata().map_err(|error| failed(&error))?.len();
         if !is_at(file, &self.target) {
             return Err(format!("write {}: the file has been moved or removed", self.shown.display()));
@@ -164,7 +164,7 @@ impl Snapshot {
         let why = failed(&error);
         if file.set_len(before).is_err() {
             // The file may now end with a partial line, which would spoil the next one.
-            self.make_unfit(why.clone());
+            self.mark_unwritable(why.clone());
         }
         Err(why)
     }
@@ -172,7 +172,7 @@ impl Snapshot {
     /// Replaces the whole content with a few bytes, which a crash may lose.
     pub(crate) fn restart(&mut self, bytes: &[u8]) -> Result<(), String> {
         if let Hold::Fit(file) = &self.hold {
-            file.set_len(0).map_err(|error| said("write", &self.shown, &error))?;
+            file.set_len(0).map_err(|error| path_error("write", &self.shown, &error))?;
         }
         self.append(bytes)
     }
@@ -199,14 +199,14 @@ impl Snapshot {
             }
             // The directory accepts no new file, or the file is a mount of its own. Without overwriting it would grow
             // without end.
-            (Err(failure), Hold::Fit(file)) if failure.is_about_the_place() && is_at(file, &self.target) => {
-                let result = overwrite(file, lines).map_err(|error| said("write", &self.shown, &error));
+            (Err(failure), Hold::Fit(file)) if failure.is_unreplaceable() && is_at(file, &self.target) => {
+                let result = overwrite(file, lines).map_err(|error| path_error("write", &self.shown, &error));
                 if let Err(why) = &result {
-                    self.make_unfit(why.clone());
+                    self.mark_unwritable(why.clone());
                 }
                 result
             }
-            (Err(failure), _) => Err(failure.said(&compact(&self.shown))),
+            (Err(failure), _) => Err(failure.message(&compact(&self.shown))),
         }
     }
 
@@ -214,7 +214,7 @@ impl Snapshot {
     fn renamed(&self, lines: &[u8]) -> Result<File, Failure> {
         let mut draft = AtomicWrite::create(compact(&self.target), self.kind.mode)?;
         if let Ok(old) = fs::metadata(&self.target) {
-            draft.resemble(&self.target, &old)?;
+            draft.copy_metadata(&self.target, &old)?;
         }
         draft.fill(lines)?;
         // The file is locked before other agents can see it. This can fail only on a file system without locks, where
@@ -225,12 +225,12 @@ impl Snapshot {
 
     fn sync(&self) -> Result<(), String> {
         match &self.hold {
-            Hold::Fit(file) => file.sync_data().map_err(|error| said("sync", &self.shown, &error)),
+            Hold::Fit(file) => file.sync_data().map_err(|error| path_error("sync", &self.shown, &error)),
             Hold::Unfit(_, why) => Err(why.clone()),
         }
     }
 
-    fn make_unfit(&mut self, why: String) {
+    fn mark_unwritable(&mut self, why: String) {
         self.hold = match std::mem::replace(&mut self.hold, Hold::Unfit(None, String::new())) {
             Hold::Fit(file) => Hold::Unfit(Some(file), why),
             Hold::Unfit(file, _) => Hold::Unfit(file, why),
@@ -239,7 +239,7 @@ impl Snapshot {
 }
 
 /// Whether the error is about the state of the disk, which may improve, and not about the operator's settings.
-fn is_the_disks(error: &io::Error) -> bool {
+fn is_disk_error(error: &io::Error) -> bool {
     use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     matches!(error.kind(), ReadOnlyFilesystem | StorageFull | QuotaExceeded)
 }
@@ -322,7 +322,7 @@ impl Writer {
             StoreOp::Replace(lines) => Job::Replace(lines.to_vec()),
             StoreOp::Sync => Job::Sync,
         };
-        let refused = self.worker.give(job).err();
+        let refused = self.worker.submit(job).err();
         let was_crowded = std::mem::replace(&mut self.crowded, refused.is_some());
         match refused {
             None => None,
@@ -557,7 +557,7 @@ mod tests {
     }
 
     fn os_words_of(path: &Path, errno: i32) -> String {
-        said("open", path, &io::Error::from_raw_os_error(errno))
+        path_error("open", path, &io::Error::from_raw_os_error(errno))
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl Network {
         names.dedup();
         let folder = Path::new(INTERFACES);
         let (cards, others): (Vec<_>, Vec<_>) =
-            names.into_iter().partition(|name| has_card(folder, name, LAYERS));
+            names.into_iter().partition(|name| has_physical_device(folder, name, LAYERS));
         let is_inner = |name: &String| folder.join(name).join("bridge").exists() && !has_tunnel(folder, name);
         let inner_bridges = others.into_iter().filter(is_inner).collect();
         let of_ipv6 = || default_route_of_ipv6(&fs::read_to_string("/proc/net/ipv6_route").ok()?);
@@ -127,7 +127,7 @@ pub(crate) fn is_additional(addr: &InterfaceAddr, all: &[InterfaceAddr]) -> bool
 }
 
 /// Whether this interface, or one below it, has a network card.
-fn has_card(folder: &Path, name: &str, layers: u32) -> bool {
+fn has_physical_device(folder: &Path, name: &str, layers: u32) -> bool {
     let interface = folder.join(name);
     if interface.join("device").exists() {
         return true;
@@ -135,7 +135,9 @@ fn has_card(folder: &Path, name: &str, layers: u32) -> bool {
     let Some(layers) = layers.checked_sub(1) else { return false };
     let Ok(entries) = fs::read_dir(&interface) else { return false };
     let mut names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    names.any(|name| name.strip_prefix("lower_").is_some_and(|lower| has_card(folder, lower, layers)))
+    names.any(|name| {
+        name.strip_prefix("lower_").is_some_and(|lower| has_physical_device(folder, lower, layers))
+    })
 }
 
 /// Whether this bridge has a port that carries frames to other hosts.

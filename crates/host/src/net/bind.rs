@@ -43,7 +43,7 @@ pub struct Rpc {
 }
 
 /// Returns the parsed address of a port for clients, its port, and the addresses to try.
-pub(crate) fn client_places(text: &str) -> Result<(HostPort, u16, Vec<SocketAddr>), String> {
+pub(crate) fn client_addrs(text: &str) -> Result<(HostPort, u16, Vec<SocketAddr>), String> {
     let parsed = HostPort::parse(text)?;
     let port = parsed.needed_port(text)?;
     if parsed.host.is_empty() {
@@ -107,10 +107,10 @@ pub(crate) fn try_clients(text: &str) -> Result<Clients, BindError> {
 }
 
 fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError> {
-    let (parsed, port, hosts) = client_places(text).map_err(|why| format!("listen tcp: {why}"))?;
+    let (parsed, port, hosts) = client_addrs(text).map_err(|why| format!("listen tcp: {why}"))?;
     let mut refused = BindError::default();
     for addr in hosts {
-        match tcp(addr).and_then(ask_for_signs_of_life) {
+        match tcp(addr).and_then(enable_keepalive) {
             Ok(listener) => {
                 let port = port_of(listener.local_addr());
                 let shown =
@@ -158,7 +158,7 @@ pub(crate) fn try_dns(text: &str) -> Result<(Listeners, String), BindError> {
     let failed =
         |why: String, remedy: &str| format!("Cannot answer DNS on '{text}': {why} ({remedy} with dns_addr)");
     let another = "choose another address, such as 127.0.0.1:7353,";
-    let (parsed, _, hosts) = client_places(text).map_err(|why| failed(why, another))?;
+    let (parsed, _, hosts) = client_addrs(text).map_err(|why| failed(why, another))?;
     let mut refused = BindError::default();
     for addr in hosts {
         match both(addr) {
@@ -213,7 +213,7 @@ pub(crate) fn is_here(ip: IpAddr) -> io::Result<()> {
 
 /// Turns on TCP keepalive. Accepted connections inherit it from their listener, so that a client that vanishes does not
 /// keep its place for ever.
-fn ask_for_signs_of_life(listener: TcpListener) -> io::Result<TcpListener> {
+fn enable_keepalive(listener: TcpListener) -> io::Result<TcpListener> {
     let (after, pause, attempts) = limits::KEEPALIVE;
     let keepalive = TcpKeepalive::new().with_time(after).with_interval(pause).with_retries(attempts);
     SockRef::from(&listener).set_tcp_keepalive(&keepalive)?;

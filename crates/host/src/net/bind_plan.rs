@@ -196,7 +196,7 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
         if let Some(path) = text.strip_prefix(UNIX) {
             return check_place(Path::new(path));
         }
-        let (parsed, _, hosts) = bind::client_places(text)?;
+        let (parsed, _, hosts) = bind::client_addrs(text)?;
         let ip = hosts.first().filter(|_| !parsed.host.is_empty()).map(SocketAddr::ip);
         ip.map_or(Ok(()), is_here)
     };

@@ -103,7 +103,7 @@ impl Callers {
             let answer = &answer[..length];
             // An earlier answer may have been left over.
             if answer.get(8..12) == Some(&number.to_ne_bytes()[..]) {
-                return understood(answer);
+                return parse_reply(answer);
             }
         }
     }
@@ -139,7 +139,7 @@ fn question(number: u32, [own, other]: [SocketAddr; 2]) -> Vec<u8> {
 }
 
 /// The socket in an answer: `inet_diag_msg` behind `nlmsghdr`. `None` if there is no such socket.
-fn understood(answer: &[u8]) -> Option<Found> {
+fn parse_reply(answer: &[u8]) -> Option<Found> {
     let number = |at: usize| Some(u32::from_ne_bytes(answer.get(at..at + 4)?.try_into().ok()?));
     let is_found = answer.get(4..6)? == BY_FAMILY.to_ne_bytes();
     is_found.then_some(Found { state: *answer.get(17)?, uid: number(80)?, inode: number(84)? })

@@ -174,13 +174,13 @@ impl Link {
                 stream.write_all(piece)
             }
             Link::LocalDatagrams(socket) => socket.send(piece).map(drop),
-            Link::LocalStream(stream) => stream.write_all(&in_one_line(piece)),
+            Link::LocalStream(stream) => stream.write_all(&single_line(piece)),
         }
     }
 }
 
 /// Puts a message into one line, because in a stream only the line break separates it from the next one.
-fn in_one_line(piece: &[u8]) -> Vec<u8> {
+fn single_line(piece: &[u8]) -> Vec<u8> {
     let text = piece.trim_ascii_end();
     let mut line: Vec<u8> = text.iter().map(|&byte| if byte == b'\n' { b' ' } else { byte }).collect();
     line.push(b'\n');
@@ -230,8 +230,8 @@ impl Feed {
     }
 
     /// Gives the thread a piece, or throws it away if too many are waiting.
-    pub(crate) fn give(&self, piece: &[u8]) {
-        if self.worker.give_bytes(piece.to_vec()).is_err() {
+    pub(crate) fn submit(&self, piece: &[u8]) {
+        if self.worker.submit_bytes(piece.to_vec()).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -286,12 +286,12 @@ impl Delivery {
             if let Link::Udp(socket) = link {
                 self.refused.truncate(limits::REFUSALS - 1);
                 self.refused.extend(socket.peer_addr());
-                refusal = Some(self.said(&error));
+                refusal = Some(self.error_message(&error));
             }
             self.link = None;
         }
         let mut link = self.target.connect(&self.refused)?;
-        link.send(piece).map_err(|error| self.said(&error))?;
+        link.send(piece).map_err(|error| self.error_message(&error))?;
         let is_refused =
             |socket: &UdpSocket| socket.peer_addr().is_ok_and(|addr| self.refused.contains(&addr));
         let nobody_is_left = matches!(&link, Link::Udp(socket) if is_refused(socket));
@@ -307,7 +307,7 @@ impl Delivery {
         }
     }
 
-    fn said(&self, error: &io::Error) -> String {
+    fn error_message(&self, error: &io::Error) -> String {
         format!("{}: {}", self.target.shown(), os_words(error))
     }
 }
@@ -359,7 +359,7 @@ mod tests {
         let addr = server.local_addr().expect("it is bound");
         let (feed, mut inbox) = feed(Target::Datagrams(addr.to_string()));
         for piece in [&b"a:1|c\nb:2|c\n"[..], b"c:3|c\n"] {
-            feed.give(piece);
+            feed.submit(piece);
             assert_eq!(received(|buffer| server.recv(buffer)), piece);
         }
         assert_eq!(told(feed, &mut inbox), [""; 0]);
@@ -428,7 +428,7 @@ mod tests {
             drop(server);
             let (feed, mut inbox) = feed(Target::Stream(addr.to_string()));
             for _ in 0..5 {
-                feed.give(b"x\n");
+                feed.submit(b"x\n");
             }
             assert_eq!(told(feed, &mut inbox), [format!("{addr}: connection refused")]);
 
@@ -467,14 +467,14 @@ mod tests {
             let daemon = UnixDatagram::bind(&paths[2]).expect("the directory can be written");
             daemon.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
             let (feed, mut inbox) = feed(Target::Local(paths.clone()));
-            feed.give(b"<133>one");
+            feed.submit(b"<133>one");
             assert_eq!(received(|buffer| daemon.recv(buffer)), b"<133>one");
             // The daemon restarts, this time with a stream socket.
             let listener = UnixListener::bind(&paths[1]).expect("the directory can be written");
             SockRef::from(&listener).set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
             drop(daemon);
-            feed.give(b"<133>two\n\t* of\n\n");
-            feed.give(b"<133>three\n");
+            feed.submit(b"<133>two\n\t* of\n\n");
+            feed.submit(b"<133>three\n");
             let (stream, _) = listener.accept().expect("it is connected");
             let lines = io::BufReader::new(stream).lines().take(2).map(|line| line.expect("it is text"));
             assert_eq!(lines.collect::<Vec<_>>(), ["<133>two \t* of", "<133>three"], "a message is a line");
@@ -496,7 +496,7 @@ mod tests {
         });
         let feed = Feed { worker: worker.expect("a thread"), lost };
         for _ in 0..4 {
-            feed.give(b"x");
+            feed.submit(b"x");
         }
         go.send(()).expect("it waits");
         feed.close().wait(Instant::now() + PATIENCE);

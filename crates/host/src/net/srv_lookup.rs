@@ -72,7 +72,7 @@ impl Servers {
     }
 
     /// Full names that `name` may stand for, in the order in which they are tried.
-    fn meanings(&self, name: &str) -> Vec<String> {
+    fn search_names(&self, name: &str) -> Vec<String> {
         if let Some(absolute) = name.strip_suffix('.') {
             return vec![absolute.to_owned()];
         }
@@ -102,7 +102,7 @@ pub(crate) fn providers(name: &str, servers: &Servers) -> Result<Vec<Provider>, 
 /// Returns the addresses of a host in the same way, those of IPv4 first.
 pub(crate) fn addresses(name: &str, servers: &Servers) -> Result<Vec<IpAddr>, String> {
     search(name, servers, |meaning, until| {
-        let of = |kind, until| ask_all(meaning, &Wanted { kind, take: addresses_in }, servers, until);
+        let of = |kind, until| ask_all(meaning, &RecordType { kind, take: addresses_in }, servers, until);
         let mut found = of(TYPE::A, share(until, 2))?;
         match of(TYPE::AAAA, until) {
             Ok(more) => found.extend(more),
@@ -114,12 +114,12 @@ pub(crate) fn addresses(name: &str, servers: &Servers) -> Result<Vec<IpAddr>, St
 }
 
 /// A kind of record, and how the answers become a result.
-struct Wanted<T> {
+struct RecordType<T> {
     kind: TYPE,
     take: fn(Vec<ResourceRecord<'_>>) -> Vec<T>,
 }
 
-const PROVIDERS: Wanted<Provider> = Wanted { kind: TYPE::SRV, take: providers_in };
+const PROVIDERS: RecordType<Provider> = RecordType { kind: TYPE::SRV, take: providers_in };
 
 /// Asks about each full name that `name` may stand for, until there is a result.
 fn search<T>(
@@ -128,7 +128,7 @@ fn search<T>(
     ask: impl Fn(&Name<'_>, Instant) -> Result<Vec<T>, (SocketAddr, io::Error)>,
 ) -> Result<Vec<T>, String> {
     let deadline = Instant::now() + limits::SERVICE_LOOKUP;
-    let meanings = servers.meanings(name);
+    let meanings = servers.search_names(name);
     let mut failure = None;
     for (at, meaning) in meanings.iter().enumerate() {
         let Ok(meaning) = Name::new(meaning) else { continue };
@@ -158,7 +158,7 @@ fn share(deadline: Instant, attempts: usize) -> Instant {
 /// Asks the servers until one of them answers; the answer may be an empty list. `Err` is the last failure.
 fn ask_all<T>(
     name: &Name<'_>,
-    wanted: &Wanted<T>,
+    wanted: &RecordType<T>,
     servers: &Servers,
     deadline: Instant,
 ) -> Result<Vec<T>, (SocketAddr, io::Error)> {
@@ -175,7 +175,12 @@ fn ask_all<T>(
     Err(failure.expect("there is a server, and it is tried"))
 }
 
-fn ask<T>(name: &Name<'_>, wanted: &Wanted<T>, server: SocketAddr, deadline: Instant) -> io::Result<Vec<T>> {
+fn ask<T>(
+    name: &Name<'_>,
+    wanted: &RecordType<T>,
+    server: SocketAddr,
+    deadline: Instant,
+) -> io::Result<Vec<T>> {
     let patience = || deadline.min(Instant::now() + limits::SERVICE_PATIENCE);
     let until = patience();
     let id = random_id()?;
@@ -255,7 +260,7 @@ fn is_answer(bytes: &[u8], id: u16) -> bool {
 }
 
 /// Parses a server's answer about `name`; `None` if it is about something else.
-fn read<T>(bytes: &[u8], name: &Name<'_>, wanted: &Wanted<T>) -> Option<io::Result<Vec<T>>> {
+fn read<T>(bytes: &[u8], name: &Name<'_>, wanted: &RecordType<T>) -> Option<io::Result<Vec<T>>> {
     let packet = Packet::parse(bytes).ok()?;
     let is_about = |question: &Question<'_>| question.qname == *name && question.qtype == wanted.kind.into();
     if !packet.questions.iter().any(is_about) {
@@ -453,7 +458,7 @@ pub(crate) mod tests {
     fn a_search_domain_that_fails_is_not_the_last_one() {
         let search = ["broken.test", "silent.test"].map(str::to_owned).to_vec();
         let servers = Servers { search, dots: 5, ..serve(&[Mood::Honest], &[(1, 0, 7, "a.test")]) };
-        assert_eq!(servers.meanings("_serf._tcp.example.test").len(), 3, "the name itself is the last");
+        assert_eq!(servers.search_names("_serf._tcp.example.test").len(), 3, "the name itself is the last");
         assert_eq!(providers("_serf._tcp.example.test", &servers), Ok(vec![provider("a.test", 7)]));
     }
 
@@ -481,12 +486,12 @@ pub(crate) mod tests {
             (servers.search.as_slice(), servers.dots),
             (&["a.test".to_owned(), "b.test".to_owned()][..], 5)
         );
-        assert_eq!(servers.meanings("_x._tcp"), ["_x._tcp.a.test", "_x._tcp.b.test", "_x._tcp"]);
+        assert_eq!(servers.search_names("_x._tcp"), ["_x._tcp.a.test", "_x._tcp.b.test", "_x._tcp"]);
         assert_eq!(
-            servers.meanings("a.b.c.d.e.f"),
+            servers.search_names("a.b.c.d.e.f"),
             ["a.b.c.d.e.f", "a.b.c.d.e.f.a.test", "a.b.c.d.e.f.b.test"]
         );
-        assert_eq!(servers.meanings("_x._tcp."), ["_x._tcp"]);
+        assert_eq!(servers.search_names("_x._tcp."), ["_x._tcp"]);
         let none = Servers::parse("");
         assert_eq!(none.addrs, ["127.0.0.1:53".parse().expect("an address")]);
         assert_eq!((none.search, none.dots), (Vec::new(), 1));

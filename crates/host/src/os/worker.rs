@@ -73,11 +73,11 @@ impl<J: Send + 'static> Worker<J> {
     }
 
     /// Gives the thread a job. `Err` returns the job if there is no room or the thread has ended.
-    pub(crate) fn give(&self, job: J) -> Result<(), J> {
-        self.give_weighing(1, job)
+    pub(crate) fn submit(&self, job: J) -> Result<(), J> {
+        self.submit_weighted(1, job)
     }
 
-    fn give_weighing(&self, weight: usize, job: J) -> Result<(), J> {
+    fn submit_weighted(&self, weight: usize, job: J) -> Result<(), J> {
         // Only the owner of the worker adds to the weight, so it cannot grow between these lines.
         if self.waiting.load(Ordering::Relaxed).saturating_add(weight) > self.room {
             return Err(job);
@@ -94,8 +94,8 @@ impl<J: Send + 'static> Worker<J> {
 
 impl Worker<Vec<u8>> {
     /// Gives the thread a piece of text, which takes as much room as it has bytes.
-    pub(crate) fn give_bytes(&self, bytes: Vec<u8>) -> Result<(), Vec<u8>> {
-        self.give_weighing(bytes.len(), bytes)
+    pub(crate) fn submit_bytes(&self, bytes: Vec<u8>) -> Result<(), Vec<u8>> {
+        self.submit_weighted(bytes.len(), bytes)
     }
 }
 
@@ -131,7 +131,10 @@ mod tests {
             }
         })
         .expect("a thread");
-        assert_eq!((1..=4).map(|job| worker.give(job)).collect::<Vec<_>>(), [Ok(()), Ok(()), Err(3), Err(4)]);
+        assert_eq!(
+            (1..=4).map(|job| worker.submit(job)).collect::<Vec<_>>(),
+            [Ok(()), Ok(()), Err(3), Err(4)]
+        );
         let ending = worker.close();
         go.send(()).expect("it waits");
         ending.wait(Instant::now() + std::time::Duration::from_mins(1));
@@ -150,7 +153,7 @@ mod tests {
             assert_eq!(pieces.waiting.load(Ordering::Relaxed), 0);
         })
         .expect("a thread");
-        let given = ["abc", "def", "de"].map(|piece| worker.give_bytes(piece.into()).is_ok());
+        let given = ["abc", "def", "de"].map(|piece| worker.submit_bytes(piece.into()).is_ok());
         assert_eq!(given, [true, false, true]);
         go.send(()).expect("it waits");
         let Worker { jobs, done, .. } = worker;

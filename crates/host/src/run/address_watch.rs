@@ -79,7 +79,7 @@ fn follow(
         };
         // A new IPv6 address cannot be used at once. The kernel tells when it can.
         let listens = |ip: &IpAddr| {
-            own_port.is_none_or(|port| gossip(*ip, port).map(|new| late.gossip_on(new)).is_ok())
+            own_port.is_none_or(|port| gossip(*ip, port).map(|new| late.replace_gossip_sockets(new)).is_ok())
         };
         let now = next.filter(listens);
         let was_lost = std::mem::replace(&mut is_lost, !is_there && now.is_none() && interface.is_some());

@@ -98,14 +98,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Shared<S> {
 }
 
 /// Limited number of accepted connections that exist at the same time.
-pub(crate) struct Places {
+pub(crate) struct ConnectionSlots {
     pub(crate) taken: Rc<()>,
     limit: usize,
 }
 
-impl Places {
-    pub(crate) fn new(limit: usize) -> Places {
-        Places { taken: Rc::new(()), limit }
+impl ConnectionSlots {
+    pub(crate) fn new(limit: usize) -> ConnectionSlots {
+        ConnectionSlots { taken: Rc::new(()), limit }
     }
 
     /// Takes a place, which is free again when the returned value is dropped. `None` if all are taken.
@@ -157,7 +157,7 @@ impl<L: EventLoop> Links<L> {
 
     /// Takes a place for a connection accepted on `port`. If none is free, connections that are closed and still
     /// deliver bytes are dropped, oldest first.
-    pub(crate) async fn place(&self, port: Port, places: &Places) -> Option<Rc<()>> {
+    pub(crate) async fn place(&self, port: Port, places: &ConnectionSlots) -> Option<Rc<()>> {
         loop {
             if let Some(place) = places.take() {
                 return Some(place);
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn places_are_bounded_and_come_back() {
-        let places = Places::new(2);
+        let places = ConnectionSlots::new(2);
         let (first, second) = (places.take(), places.take());
         assert!(first.is_some() && second.is_some() && places.take().is_none());
         drop(first);

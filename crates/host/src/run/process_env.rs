@@ -4,7 +4,7 @@
 //! [`RUN_DIR`]. Agents of one machine may share it, so each has names of its own there. Invariant: nobody but root and
 //! the user of this process can write into the folder; otherwise it is not used.
 
-use crate::fs::files::said;
+use crate::fs::files::path_error;
 use crate::os::process;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, Uid, access};
@@ -58,13 +58,13 @@ fn run_files(file: &File, name: &Text) -> Result<Text, String> {
     if file.lease_voters.is_empty() {
         return Ok(Text::default());
     }
-    let folder = run_folder(file);
+    let folder = run_dir(file);
     open(&folder)?;
     Ok(folder.join(own_name(file, name)).into_os_string().into_vec().into())
 }
 
 /// The run folder. It need not exist.
-fn run_folder(file: &File) -> PathBuf {
+fn run_dir(file: &File) -> PathBuf {
     let made = || {
         let folders = std::env::var_os(RUN_DIRS)?;
         std::env::split_paths(&folders).next().filter(|folder| folder.is_absolute())
@@ -74,7 +74,7 @@ fn run_folder(file: &File) -> PathBuf {
 
 /// Makes the run folder if it is missing, and checks it. `Err` is for instance `open PATH: permission denied`.
 fn open(folder: &Path) -> Result<(), String> {
-    let refused = |error: &io::Error| said("open", folder, error);
+    let refused = |error: &io::Error| path_error("open", folder, error);
     match DirBuilder::new().mode(0o755).create(folder) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(refused(&error)),
         _ => {}

@@ -55,7 +55,7 @@ fn none() -> Sockets {
 
 impl Rebinder {
     /// Hands over the sockets that replace those for gossip. The arrival that tells the agent must follow.
-    pub(crate) fn gossip_on(&self, Listeners { udp, tcp, .. }: Listeners) {
+    pub(crate) fn replace_gossip_sockets(&self, Listeners { udp, tcp, .. }: Listeners) {
         let sockets =
             Sockets { udp: vec![(Socket::Gossip, udp)], tcp: vec![(Port::Gossip, tcp.into())], ..none() };
         // This fails only when the agent has ended.
@@ -65,10 +65,10 @@ impl Rebinder {
     /// Tells the agent of a port that is taken, and tries it until it is free.
     pub(crate) fn wait_for(self, taken: Taken) -> io::Result<()> {
         let wait = move || {
-            let tell = |is_open, line| {
+            let report = |is_open, line| {
                 self.inbox.put_blocking(Arrival::Listening { addr: taken.addr.clone(), is_open, line }).ok()
             };
-            tell(false, format!("{}; the agent runs without it, and tries again", taken.why))?;
+            report(false, format!("{}; the agent runs without it, and tries again", taken.why))?;
             let sockets = loop {
                 thread::sleep(limits::PORT_RETRY);
                 if let Some(sockets) = taken.open() {
@@ -77,7 +77,7 @@ impl Rebinder {
             };
             self.sockets.send(sockets).ok()?;
             let what = if taken.port == Port::Dns { "DNS" } else { "HTTP" };
-            tell(true, format!("{what} is answered on {} now", taken.addr))
+            report(true, format!("{what} is answered on {} now", taken.addr))
         };
         // The address may be a name, and the system's resolver needs a stack of the usual size.
         thread::Builder::new().name("port".to_owned()).spawn(wait).map(drop)

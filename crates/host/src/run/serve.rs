@@ -19,7 +19,7 @@ use crate::net::peer_uid::Callers;
 use crate::net::sockets::Sockets;
 use crate::port::Port;
 use crate::run::boot::{Boot, Route};
-use crate::run::connections::{Links, Places};
+use crate::run::connections::{ConnectionSlots, Links};
 use async_executor::{LocalExecutor, Task};
 use futures_lite::future;
 use std::cell::Cell;
@@ -42,7 +42,7 @@ pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
     let Boot { driver, inbox, sockets } = boot;
     let executor = Rc::new(LocalExecutor::new());
     let links = Rc::new(Links::new(executor.clone(), inbox.clone()));
-    let mut verbs = Verbs::<L> {
+    let mut verbs = Network::<L> {
         executor: Rc::downgrade(&executor),
         inbox,
         accepted: Rc::default(),
@@ -57,8 +57,8 @@ pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
     Ok(executor.run(driving).await)
 }
 
-async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Verbs<L>) -> u8 {
-    let mut alarm = Alarm::default();
+async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Network<L>) -> u8 {
+    let mut alarm = Timer::default();
     loop {
         if let Turn::Exit(status) = driver.turn(verbs) {
             // A client that hears that the leave is complete may start another agent at once, with the same addresses
@@ -88,9 +88,9 @@ async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Verbs<L>) -> u8 {
 /// Timer of the deadline. It is kept from turn to turn, because most turns do not move the deadline and a new timer
 /// costs time.
 #[derive(Default)]
-struct Alarm(Option<(Instant, Pin<Box<dyn Future<Output = ()>>>)>);
+struct Timer(Option<(Instant, Pin<Box<dyn Future<Output = ()>>>)>);
 
-impl Alarm {
+impl Timer {
     /// Waits until `then`. The future may be dropped at any time.
     async fn at<L: EventLoop>(&mut self, then: Instant) {
         let (_, timer) = match self.0.take_if(|(time, _)| *time == then) {
@@ -149,7 +149,7 @@ async fn accept<L: EventLoop>(
 ) {
     let (shortest, longest) = limits::ACCEPT_BACKOFF;
     let mut pause = shortest;
-    let places = Places::new(match port {
+    let places = ConnectionSlots::new(match port {
         Port::Gossip => limits::GOSSIP_CONNECTIONS,
         Port::Rpc => limits::RPC_CONNECTIONS,
         Port::Dns => limits::DNS_CONNECTIONS,
@@ -214,7 +214,7 @@ struct Reader {
 }
 
 /// Network operations of the driver.
-struct Verbs<L: EventLoop> {
+struct Network<L: EventLoop> {
     executor: Weak<LocalExecutor<'static>>,
     inbox: Sender,
     /// Number for the next connection. Several listeners may have one protocol, and no two of its connections one number.
@@ -225,7 +225,7 @@ struct Verbs<L: EventLoop> {
     links: Rc<Links<L>>,
 }
 
-impl<L: EventLoop> Verbs<L> {
+impl<L: EventLoop> Network<L> {
     /// Closes all sockets on the agent's addresses. Accepted connections stay open; they do not keep another program
     /// from listening on the same address.
     async fn close_sockets(&mut self) {
@@ -237,7 +237,7 @@ impl<L: EventLoop> Verbs<L> {
     }
 }
 
-impl<L: EventLoop> Net for Verbs<L> {
+impl<L: EventLoop> Net for Network<L> {
     fn send(&mut self, socket: Socket, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         if socket == Socket::Mdns(Via::Query) {
             // An answer is heard only on an interface that is in the multicast group, so membership is renewed before

@@ -286,7 +286,7 @@ fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<St
     let why = match opened {
         Err(why) if file.events_file.is_some() => return Err(format!("{SETUP_FAILED}: {why}")),
         Err(why) => why,
-        Ok(events) => match events.file.trouble() {
+        Ok(events) => match events.file.write_error() {
             None => return Ok((Some(events), None)),
             Some(why) => why.to_owned(),
         },
