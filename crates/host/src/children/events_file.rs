@@ -1,11 +1,11 @@
-//! The events file on the disk: what waits for handlers, for the next agent.
+//! The events file: events that are queued for handlers, persisted for the next run of the agent.
 //!
-//! Decides what a failure leaves behind: an empty file, because an old one would have the next agent run events again.
 //! The agent decides what is written. A thread writes it in order, and a script starts only when its own record and all
-//! earlier ones are in the file. The thread of the script then adds which process it is, and that it has ended, at once:
-//! the agent may be killed at any moment.
+//! earlier ones are in the file. The script's thread records its process and its exit immediately, because the agent
+//! may be killed at any time. A write failure truncates the file, because a stale one would make the next run repeat
+//! events.
 //!
-//! Invariant: while the file cannot be written, and after the end of the agent, nothing is written until it is replaced.
+//! Invariant: after a write failure or the agent's shutdown, nothing is written until the file is replaced.
 
 use crate::children::shell::Trace;
 use crate::fs::snapshot::Snapshot;

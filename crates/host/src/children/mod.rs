@@ -1,16 +1,15 @@
-//! Children: `/bin/sh -c`, with bytes for stdin and one pipe for stdout and stderr (agent.md 12.2).
+//! Child processes: `/bin/sh -c`, with bytes for stdin and one pipe for stdout and stderr (agent.md 12.2).
 //!
-//! Each child has a thread, which starts the child, reads its output, waits for it, and puts [`Arrival::ChildExited`]
-//! into the inbox, exactly once. A child has ended when its process has exited and its output is closed. If a descendant
-//! keeps the output open, the thread waits for it only for [`limits::CHILD_GRACE`]; after that it reads the output to
-//! the end and throws it away. Children are not killed when the agent ends.
+//! Each child has a thread that spawns it, reads its output, waits for it, and sends [`Arrival::ChildExited`] exactly
+//! once. A child has finished when its process has exited and its output is closed. If a descendant keeps the output
+//! open, the thread waits for [`limits::CHILD_GRACE`], then discards the rest. Children are not killed when the agent
+//! exits.
 //!
-//! Invariants: a child holds its place from its start until its output is closed and its input is taken or closed. So
-//! the number of places limits processes, threads and pipes alike. A process group is told to end only while its leader
-//! is not reaped, because until then no other process can get the same number. Therefore the thread first waits for the
-//! leader without reaping it, then removes it from [`Groups`], and only then reaps it. A group that was told to end has
-//! ended when no process is left in it: the leader is mostly the shell, which ends at once, while the script still
-//! cleans up.
+//! Invariants: a child occupies a slot from its start until its output is closed and its input is consumed or closed,
+//! so the number of slots limits processes, threads and pipes alike. A process group is signaled only while its leader
+//! is not reaped, because until then its ID cannot be reused. So the thread waits for the leader without reaping it,
+//! removes it from [`Groups`], and only then reaps it. A signaled group has finished when it is empty: the leader is
+//! usually the shell, which exits at once while the script still cleans up.
 
 pub(crate) mod events_file;
 mod next;

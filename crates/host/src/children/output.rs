@@ -1,4 +1,4 @@
-//! Beginning and end of what a child prints, however much that is.
+//! Bounded capture of a child's output: its first and last bytes.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};

@@ -1,5 +1,5 @@
-//! Carries out the probes of services: a connection, or a look at the kernel's tables of sockets. Both may wait, so each has a
-//! thread for its time.
+//! Runs service probes: a connection attempt, or a lookup in the kernel's socket tables. Both may block, so each probe
+//! runs on its own thread.
 
 use crate::limits::PROBE_REST;
 use crate::net::resolve;

@@ -1,7 +1,7 @@
-//! A program without a shell, perhaps for another user.
+//! Runs a program without a shell, optionally as another user.
 //!
-//! It leads a process group of its own. Invariant: a program for another user has none of the agent's rights: it runs
-//! with the groups of that user, or not at all.
+//! The program leads its own process group. Invariant: a program for another user has none of the agent's privileges:
+//! it runs with that user's groups, or not at all.
 
 use crate::children::orphans::Waited;
 use crate::children::output::{self, BoundedOutput};

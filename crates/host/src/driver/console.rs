@@ -1,8 +1,7 @@
-//! Writes standard output and standard error on a thread, so that a slow reader, or none at all, does not stop the
-//! agent.
+//! Writes standard output and standard error on a thread, so that a slow or absent reader does not block the agent.
 //!
-//! Invariant: each piece is printed as a whole, and in order. When too much is waiting, the newest piece is dropped,
-//! and the next one that finds room says how many are missing.
+//! Invariant: each write is printed whole and in order. When the queue is full, new writes are dropped, and the next
+//! one that fits reports how many were lost.
 
 use crate::inbox::{Arrival, Sender};
 use crate::limits;

@@ -1,10 +1,10 @@
-//! Gives an agent its inputs, one at a time, and performs the agent's actions in order.
+//! Dispatches inputs to an agent, one at a time, and performs its actions in order.
 //!
-//! The driver decides nothing. It keeps the promises that agent and runtime make to each other: the agent hears nothing
-//! more of a connection that is over, even if the runtime still reports on it; and every child, name lookup and failed
-//! datagram gets exactly one answer.
+//! The driver makes no decisions. It enforces the contract between agent and runtime: the agent gets no events for a
+//! closed connection, even if the runtime still reports some; and every child, name lookup and failed datagram gets
+//! exactly one result.
 //!
-//! Invariant: [`turn`](Driver::turn) never waits.
+//! Invariant: [`turn`](Driver::turn) never blocks.
 
 pub(crate) mod console;
 pub(crate) mod signals;

@@ -1,8 +1,7 @@
-//! Looks up the names and groups of users, on a thread.
+//! Looks up user names and groups on a thread.
 //!
-//! The databases of users may be on another machine (`nsswitch.conf`), whose answer takes long or never comes. So nobody
-//! waits for this thread, and the agent has a limit of its own. Invariant: each question gets one answer, unless a
-//! database never does.
+//! The user database may be remote (`nsswitch.conf`) and may respond slowly or never. So nothing waits for this thread,
+//! and the agent has its own timeout. Invariant: each lookup gets one result, unless the database hangs.
 
 use crate::inbox::{Arrival, ConnArrival, Sender};
 use crate::limits;

@@ -1,11 +1,11 @@
-//! A draft: a file that replaces another one when it is complete.
+//! Replaces a file atomically.
 //!
-//! The draft lies beside the target; it is written, synced and renamed, so that a reader finds either the old or the new
-//! bytes at any time, even after a crash. Mode, group and owner are kept as far as the system allows. Lines that other
-//! programs add to the target meanwhile are not lost: the caller hears of them.
+//! A temporary file beside the target is written, synced and renamed, so a reader sees either the old or the new
+//! contents, even after a crash. Mode, group and owner are preserved where the system allows. Concurrent changes by
+//! other programs are not lost: they are reported to the caller.
 //!
-//! Invariant: a file is written in place, where a crash could cut it off, only if it cannot be replaced: its directory
-//! is not writable, it is a mount of its own, as in containers, or no new file can get its ACL or label.
+//! Invariant: a file is written in place, where a crash could truncate it, only if it cannot be replaced: its directory
+//! is not writable, it is a mount point, as in containers, or its ACL or label cannot be copied.
 
 use crate::fs::attributes;
 use crate::fs::files::{check_writable, destination, parent_dir, path_error, read_shared};

@@ -1,6 +1,6 @@
-//! Copies the extended attributes of a file to the one that replaces it: the ACL, the security label, notes of users.
+//! Copies the extended attributes of a file to its replacement: the ACL, the security label and user attributes.
 //!
-//! Invariant: after a success the new file gives nobody a right that the old one did not give.
+//! Invariant: on success, the new file grants no permission that the old one did not.
 
 use crate::limits::FILE_ATTRIBUTE;
 use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr, getxattr, listxattr};

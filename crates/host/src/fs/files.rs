@@ -1,6 +1,6 @@
 //! Reads configuration files, and replaces whole files of the agent (agent.md 4.1, 13 and 14).
 //!
-//! Decides where a file is: symbolic links stay and lead to the new file. A [draft](crate::fs::atomic_write) replaces it, and
+//! Decides where a file is: symbolic links stay and lead to the new file. [`atomic_write`](crate::fs::atomic_write) replaces it, and
 //! [`Listing`] decides which files of a configuration directory are read. Invariant: only regular files are replaced.
 
 pub use super::file_ops::work_on;

@@ -3,7 +3,7 @@
 //! Decides where a recording begins and ends; its format is decided in [`villein_agent::recording`]. Each input is in
 //! memory before the agent handles it, and a thread writes the gathered bytes to the disk; a panic writes the rest
 //! first. A recording has no gaps: when it reaches its size limit, or the disk is too slow, the recording ends, the
-//! agent is told, and the agent goes on.
+//! agent is notified and keeps running.
 //!
 //! Invariant: from its creation on, only the owner can read the file, because it contains secrets.
 

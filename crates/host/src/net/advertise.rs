@@ -1,4 +1,4 @@
-//! Chooses the address that others are told when the agent listens on all addresses (agent.md 5.1).
+//! Chooses the advertise address when the agent listens on all addresses (agent.md 5.1).
 //!
 //! The choice depends only on the addresses and interfaces of the machine. It is a private address that no other host
 //! has. If there are several, these questions decide, one after the other:

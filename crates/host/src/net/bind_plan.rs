@@ -1,7 +1,7 @@
-//! The addresses of an agent: what its settings about addresses and interfaces mean on this machine (agent.md 5).
+//! Resolves the address and interface settings on this machine (agent.md 5).
 //!
-//! Decides where the agent listens and which address others are told; [`crate::net::bind`] opens the sockets. [`hindrances`]
-//! checks whether an agent could start here. Invariant: nothing here takes a port that a running agent has.
+//! Chooses the bind and advertise addresses; [`crate::net::bind`] opens the sockets. [`hindrances`] checks whether an
+//! agent could start here. Invariant: nothing here binds a port that a running agent uses.
 
 use crate::limits;
 use crate::net::address::{Bind, GOSSIP_PORT, HostPort, in_brackets, parse_advertise};

@@ -1,11 +1,11 @@
-//! UDP sockets that answer from the address that was asked, and that tell when nothing listens at a destination.
+//! UDP sockets that reply from the address that was queried, and that report ICMP port unreachable.
 //!
-//! A socket that listens on every address of the machine sends from the one that the system prefers, and resolvers
-//! ignore answers from another address than the one they asked. So for DNS such a socket keeps in mind at which address
-//! each question arrived. Invariant: it keeps no more of them than questions can wait.
+//! A socket bound to the wildcard address sends from the system's preferred address, and resolvers ignore replies from
+//! an address that they did not query. So a DNS socket remembers the destination address of each query. Invariant: it
+//! remembers no more addresses than queries can be queued.
 //!
-//! The gossip socket asks the kernel for the errors that other hosts report (`ip(7)`, `IP_RECVERR`). Such an error also
-//! fails the next send, whatever its destination is, so that one is repeated.
+//! The gossip socket subscribes to ICMP errors (`ip(7)`, `IP_RECVERR`). Such an error also fails the next send to any
+//! destination, so that send is retried.
 
 use crate::limits;
 use nix::cmsg_space;

@@ -1,4 +1,4 @@
-//! Looks up hosts without the C library, for the static program: in `/etc/hosts`, then at the name servers of
+//! Looks up hosts without the C library, for the static binary: in `/etc/hosts`, then at the name servers of
 //! `/etc/resolv.conf`.
 
 use crate::net::srv_lookup::{self, Servers};

@@ -1,6 +1,6 @@
 //! Network interfaces and their addresses, and the interface that a setting names (agent.md 5.2).
 //!
-//! [`all`] reads them from the system. [`crate::net::advertise`] chooses the address that others are told.
+//! [`all`] reads them from the system. [`crate::net::advertise`] chooses the advertise address.
 
 use crate::net::address::Bind;
 use crate::net::advertise::is_additional;

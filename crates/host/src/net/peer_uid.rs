@@ -1,11 +1,10 @@
-//! Finds the user of this host at the other end of a TCP connection.
+//! Finds the local user at the other end of a TCP connection.
 //!
-//! The kernel knows the user of every socket, also of the client's end of a connection within this host, for as long as
-//! the client holds it. It is asked for this one socket by netlink (`sock_diag(7)`), which costs microseconds however
-//! many connections there are. A kernel without that part is asked by its table in `/proc/net`.
+//! The kernel knows the owner of a client socket while the client keeps it open. A netlink query (`sock_diag(7)`) for
+//! that socket takes microseconds, regardless of the number of connections. The fallback is the table in `/proc/net`.
 //!
-//! Invariant: a user is named only for the other end of this very connection. A socket without a file (inode 0) belongs
-//! to a client that has gone, and says user 0 whoever that was.
+//! Invariant: a user is returned only for the peer of this exact connection. A socket with inode 0 belongs to a client
+//! that has exited, and always shows uid 0.
 
 use crate::inbox::canonical;
 use crate::limits;

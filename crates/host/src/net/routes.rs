@@ -1,4 +1,4 @@
-//! Finds the addresses from which this host would reach others. The kernel is asked; nothing is sent to them.
+//! Finds the source addresses for reaching other hosts. Queries the kernel's routes and sends no packets.
 
 use crate::limits;
 use crate::net::address::{GOSSIP_PORT, HostPort};

@@ -1,12 +1,12 @@
-//! Sends metrics, log lines and the state of the agent to receivers outside the cluster: statsd, statsite and syslog
-//! (agent.md 16 and 17), and the service manager.
+//! Sends metrics, log lines and the agent's state to statsd, statsite, syslog (agent.md 16 and 17) and the service
+//! manager.
 //!
-//! Each sink has a thread, which looks up the name, connects, and sends the pieces in order. If sending fails, it looks
-//! up the name again, and tries once more over a new connection. Then the piece is thrown away: metrics and log lines
-//! must not hold up the agent.
+//! Each sink has a thread that resolves the name, connects, and sends messages in order. After a send error it resolves
+//! the name again and retries once on a new connection, then drops the message: metrics and logs must not block the
+//! agent.
 //!
-//! Invariant: without a connection, nothing is tried after a failure for [`limits::SINK_REST`], and so nothing is
-//! reported either. The agent decides which failures an operator sees.
+//! Invariant: after a failure, a disconnected sink neither retries nor reports for [`limits::SINK_REST`]. The agent
+//! decides which failures are logged.
 
 use crate::inbox::{Arrival, Sender};
 use crate::limits;

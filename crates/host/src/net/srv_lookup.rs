@@ -2,7 +2,7 @@
 //!
 //! The system's resolver, which is used for all other names, cannot look up such records. So the query is sent from
 //! here: over UDP, and over TCP if the answer does not fit, to one server after the other as in resolv.conf(5). The
-//! hosts in the answer are names again, which the caller looks up. The static program asks for [addresses] here too.
+//! hosts in the answer are names again, which the caller looks up. The static binary asks for [addresses] here too.
 //!
 //! Invariant: a lookup takes no longer than [`limits::SERVICE_LOOKUP`], whatever the servers do, and only an answer to
 //! the query that was sent is used.

@@ -1,6 +1,6 @@
 //! Users and groups of this machine.
 //!
-//! The usual program asks the C library, which knows every source in `nsswitch.conf`. The static one reads `/etc/passwd`
+//! The dynamic binary asks the C library, which knows every source in `nsswitch.conf`. The static one reads `/etc/passwd`
 //! and `/etc/group` itself, because a static C library would load modules that do not fit it.
 
 use crate::os::IS_STATIC;

@@ -1,4 +1,4 @@
-//! Gives memory that was needed once back to the system.
+//! Returns free heap memory to the operating system.
 
 /// The allocator of the GNU C library keeps what is free unless it lies at the end of its heap.
 #[cfg(target_env = "gnu")]

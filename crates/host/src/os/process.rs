@@ -1,7 +1,7 @@
-//! Processes as /proc shows them. The next agent finds those that have outlived theirs, and reads what they print.
+//! Processes in /proc. After a restart, the agent finds the children of its previous run and reads their output.
 //!
-//! A number alone does not name a process, because the system uses it again. With the time of its start and the run of
-//! the kernel it does. Invariant: no function waits, and without /proc no process is found.
+//! A PID alone does not identify a process, because PIDs are reused; with the start time and the boot ID it does.
+//! Invariant: no function blocks, and without /proc no process is found.
 
 use nix::unistd::Pid;
 use std::fs::{self, File};

@@ -1,8 +1,7 @@
-//! A thread with a bounded queue of jobs, taken in order.
+//! A thread with a bounded FIFO queue of jobs.
 //!
-//! Decides nothing about the jobs. A caller learns at once when there is no room for a job. Invariants: giving a job
-//! never waits; a closed worker still finishes the jobs that it has; the waiting jobs together never weigh more than
-//! the room.
+//! Invariants: submitting a job never blocks, and fails if the queue is full; a closed worker still finishes its queued
+//! jobs; their total weight never exceeds the capacity.
 
 use crate::limits;
 use std::io;

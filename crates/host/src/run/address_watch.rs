@@ -1,10 +1,11 @@
-//! Tells the agent when this host loses the address that others are told.
+//! Notifies the agent when this host loses its advertise address.
 //!
-//! An agent that listens on all addresses goes on working when its host gets another one, as DHCP may do; only the others
-//! do not know where. The kernel reports changed addresses on a netlink socket, so nothing is polled. Decides which
-//! address is the new one: one of the same interface, because an address of another one (a bridge of containers, a
-//! tunnel) may lead nowhere. An agent that listens on a private address alone gets new sockets; one that has found none takes
-//! the first that comes. Invariant: nothing is reported while the host has the address that others are told.
+//! An agent bound to the wildcard address keeps working when DHCP assigns a new one, but its peers cannot find it. The
+//! kernel reports address changes over netlink, so nothing is polled. The replacement is an address of the same
+//! interface, because one of a container bridge or a tunnel may be unreachable. An agent bound to a single private
+//! address gets new sockets; one that has found no address takes the first that appears.
+//!
+//! Invariant: nothing is reported while the host has the advertise address.
 
 use crate::inbox::Arrival;
 use crate::limits;

@@ -3,7 +3,7 @@
 //!
 //! Invariants: the driver can no longer reach a connection that it has closed or aborted. The work that is left for a
 //! closed one (to deliver the last bytes, and to wait until the peer has taken them) is limited by
-//! [`limits::CLOSE_LINGER`], and ends early when a new connection needs the place. A reader has at most one piece of
+//! [`limits::CLOSE_LINGER`], and ends early when a new connection needs the slot. A reader has at most one piece of
 //! bytes in the inbox.
 
 use crate::event_loop::EventLoop;

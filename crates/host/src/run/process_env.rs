@@ -1,8 +1,8 @@
-//! Surroundings of the agent's process: the folder for files that last until the next boot, and what ends with it.
+//! The process environment of the agent: its run directory, for files that last until reboot, and what exits with it.
 //!
-//! The run folder is the one of the setting `run_dir`, the first one that systemd has made for the service, or
-//! [`RUN_DIR`]. Agents of one machine may share it, so each has names of its own there. Invariant: nobody but root and
-//! the user of this process can write into the folder; otherwise it is not used.
+//! The run directory is the setting `run_dir`, systemd's first runtime directory for the service, or [`RUN_DIR`].
+//! Agents on one machine may share it, so each uses its own file names. Invariant: the directory is used only if nobody
+//! but root and this process's user can write to it.
 
 use crate::fs::files::path_error;
 use crate::os::process;

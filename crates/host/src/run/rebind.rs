@@ -1,7 +1,8 @@
-//! Sockets that an agent gets while it runs: ports for HTTP and DNS that were taken at its start, and those for gossip at a
-//! new private address.
+//! Sockets that are bound after the start: HTTP and DNS ports that were in use, and gossip ports at a new private
+//! address.
 //!
-//! They are opened on a thread and handed to the driver. Invariant: the agent hears of a socket after the driver has it.
+//! A thread opens them and passes them to the driver. Invariant: the agent is notified only after the driver has the
+//! socket.
 
 use crate::inbox::{Arrival, Sender};
 use crate::limits;

@@ -1,4 +1,4 @@
-//! Commands about whether the agent's host takes work.
+//! Commands that drain the agent's host and return it to service.
 
 use super::{Client, RpcError};
 use crate::request::{Drain, DrainService, Heed, Request};
