@@ -64,6 +64,7 @@ impl Agent {
         }
     }
 
+    #[expect(clippy::needless_pass_by_value, reason = "no variant has data yet")]
     pub(super) fn on_extension(&mut self, input: ExtInput, out: &mut Outbox) {
         match input {
             ExtInput::Enable => (self.has_extensions, out.has_extensions) = (true, true),

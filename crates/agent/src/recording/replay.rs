@@ -75,7 +75,7 @@ impl<'a> Replay<'a> {
         self.outbox.clear();
         let current = match input.clone() {
             AnyInput::Released(input) => of_today(input).into(),
-            input => input,
+            input @ AnyInput::Extension(_) => input,
         };
         agent::begin(&mut self.agent, clock, current, &mut self.outbox);
         self.agent.finish(&mut self.outbox);
