@@ -4,7 +4,7 @@ use crate::event_loop::EventLoop;
 use crate::inbox::{Arrival, ConnArrival, Inbox, inbox};
 use crate::limits;
 use crate::port::Port;
-use crate::run::connections::{Links, Places};
+use crate::run::connections::{ConnectionSlots, Links};
 use async_executor::LocalExecutor;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
@@ -161,7 +161,7 @@ async fn a_reader_has_one_piece_of_bytes_on_its_way<L: EventLoop>() {
 
 async fn the_connection_closed_first_makes_room<L: EventLoop>() {
     let mut lab = lab::<L>();
-    let places = Places::new(2);
+    let places = ConnectionSlots::new(2);
     lab.links.close(CONN);
     let mut peers = Vec::new();
     for number in 2..=5 {
