@@ -190,13 +190,13 @@ impl Events {
 
     /// Queues a change of the file. For a child that starts then, its [`Entry`] is returned. `Err` if there is no room.
     pub(crate) fn keep(&self, op: &KeepOp<'_>) -> Result<Option<(ChildId, Entry)>, ()> {
-        let give = |job| self.worker.submit(job).map_err(drop);
+        let submit = |job| self.worker.submit(job).map_err(drop);
         match op {
-            KeepOp::Append(records) => give(Job::Append(records.0.to_vec(), None))?,
-            KeepOp::Replace(records) => give(Job::Replace(records.0.to_vec()))?,
+            KeepOp::Append(records) => submit(Job::Append(records.0.to_vec(), None))?,
+            KeepOp::Replace(records) => submit(Job::Replace(records.0.to_vec()))?,
             KeepOp::Start { id, records, proves_end } => {
                 let (go, gate) = channel();
-                give(Job::Append(records.0.to_vec(), Some(go)))?;
+                submit(Job::Append(records.0.to_vec(), Some(go)))?;
                 let (starting, running) = self.children.clone();
                 let entry = Entry {
                     id: *id,

@@ -53,7 +53,7 @@ impl<J> Jobs<J> {
 
 impl<J: Send + 'static> Worker<J> {
     /// Starts a thread that does `work`. `room` is the number of jobs that may wait, or the number of bytes for jobs
-    /// given with `give_bytes`. `Jobs` ends when the worker is closed.
+    /// submitted with `submit_bytes`. `Jobs` ends when the worker is closed.
     pub(crate) fn start(
         thread: thread::Builder,
         room: usize,
