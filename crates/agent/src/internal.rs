@@ -7,6 +7,10 @@ pub mod agent {
 }
 
 pub mod config {
+    pub mod diagnostic {
+        pub use crate::config::diagnostic::*;
+    }
+
     pub mod entry {
         pub mod check {
             pub use crate::config::entry::check::*;

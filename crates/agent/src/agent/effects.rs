@@ -56,7 +56,7 @@ impl Agent {
                 if let Some(notifier) = &mut self.notifier {
                     notifier.begin_reload(out);
                 }
-                out.read_config(self.config.sources.paths.clone());
+                out.read_config(self.reloader.paths().to_vec());
             }
             Transition::Reloaded => {
                 if let Some(notifier) = &mut self.notifier {

@@ -36,7 +36,7 @@ impl Agent {
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
             Input::Surroundings(environment) => {
-                self.config.surroundings = environment;
+                self.settings.process_env = environment;
                 self.send(health::Input::BootKnown, out);
             }
             Input::Remarks(lines) => with_cx!(self, out, |cx| self.doctor.settings.take(lines, cx)),
@@ -74,8 +74,7 @@ impl Agent {
     fn start(&mut self, out: &mut Outbox) {
         self.telemetry.begin_interval(self.clock);
         self.counters.started_at = self.clock.unix_seconds;
-        self.local.configured_key =
-            crate::config::settings::key(&self.config.sources.merged).ok().flatten().and_then(Result::ok);
+
         self.status.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
@@ -150,7 +149,7 @@ impl Agent {
 
     fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, out: &mut Outbox) {
         if let Some(now) = now {
-            self.config.node.addr = self.config.node.addr.with_ip(now);
+            self.settings.node.addr = self.settings.node.addr.with_ip(now);
         }
         self.send(cluster::Input::AddressLost { lost, now }, out);
     }

@@ -8,8 +8,8 @@ use self::sd_notify::Notifier;
 use self::ticks::Shared;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
-use crate::config::Config;
-use crate::config::reload::Reloading;
+use crate::config::reload::Reloader;
+use crate::config::{Config, Settings};
 use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::FanOuts;
@@ -48,7 +48,7 @@ use villein_core::time::Instant;
 #[derive(Debug)]
 pub struct Agent {
     // The parts of the context.
-    config: Config,
+    settings: Settings,
     clock: Clock,
     node: Node,
     member_cache: MemberCache,
@@ -82,7 +82,7 @@ pub struct Agent {
     fan_outs: FanOuts,
     shared: Shared,
     service_changes: Changes,
-    reloading: Reloading,
+    reloader: Reloader,
     overflow: Throttle,
     notifier: Option<Notifier>,
     /// Set only in a replay.
@@ -100,7 +100,7 @@ macro_rules! with_cx {
     ($agent:ident, $out:expr, |$cx:ident| $body:expr) => {{
         let $cx = &mut crate::cx::Cx {
             clock: $agent.clock,
-            config: &$agent.config,
+            settings: &$agent.settings,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
             member_cache: &mut $agent.member_cache,
@@ -138,29 +138,32 @@ mod ticks;
 impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
-    pub fn new(mut config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
+    pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
+        let (reloader, notifier) =
+            (Reloader::new(config.sources.clone()), config.service_manager.map(Notifier::new));
+        let mut settings = Settings::new(config);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed] =
             std::array::from_fn(|_| rng.seed());
         let features =
-            Features::new(&mut config, &restored, &Seeds { discovery, healing, events, leases }, now);
+            Features::new(&mut settings, &restored, &Seeds { discovery, healing, events, leases }, now);
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
-            node: Node::new(config.node.clone(), node_seed, restored, now),
+            node: Node::new(settings.node.clone(), node_seed, restored, now),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
             ids: Ids::default(),
-            log: Log::new(&config),
-            telemetry: Telemetry::new(&config),
+            log: Log::new(&settings),
+            telemetry: Telemetry::new(&settings),
             effects: VecDeque::new(),
             features,
             status: StatusCollector::default(),
             local: LocalState::default(),
             doctor: Doctor::new(doctor_seed),
             why: Why::new(why_seed),
-            journal: Journal::new(config.node.name.clone()),
+            journal: Journal::new(settings.node.name.clone()),
             drain: DrainBarrier::default(),
             rpc: Rpc::default(),
             http: Http::default(),
@@ -171,14 +174,14 @@ impl Agent {
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
             service_changes: Changes::default(),
-            reloading: Reloading::new(&config),
+            reloader,
             overflow: Throttle::default(),
-            notifier: config.service_manager.map(Notifier::new),
+            notifier,
             observer: None,
             has_started: false,
             has_extensions: false,
             is_tick: false,
-            config,
+            settings,
         }
     }
 
@@ -266,7 +269,7 @@ impl Agent {
 
     /// Settings as the console shows them.
     pub fn banner(&self) -> String {
-        cluster::banner(&self.config)
+        cluster::banner(&self.settings)
     }
 
     /// All members in any state, as clients see them.

@@ -42,7 +42,7 @@ impl Agent {
         let speaker = (note.level(), component);
         if note.level() == Level::Info || self.log.admits(note.name(), speaker, self.clock.now) {
             let mut text = note.to_string();
-            if let Some(path) = &self.config.sources.merged.snapshot_path
+            if let Some(path) = &self.settings.snapshot_path
                 && note.is_about_snapshot()
             {
                 text = format!("{text} in {}", path.display());

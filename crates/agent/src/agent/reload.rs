@@ -12,7 +12,7 @@ impl Agent {
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
-        let plan = plan.and_then(|files| self.reloading.plan(files, &self.config, &tags));
+        let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));
         self.doctor.settings.on_reload(plan.is_ok());
         let plan = match plan {
             Ok(plan) => plan,
@@ -27,23 +27,10 @@ impl Agent {
                 });
             }
         };
-        if let Ok(level) = plan.log_level {
-            self.log.set_level(level);
-            self.config.log_level = level;
-        }
-        self.local.configured_key = plan.key;
-        self.config.handlers = plan.handlers;
-        self.config.files = plan.files;
-        self.config.checks = plan.checks;
-        self.config.exec = plan.exec;
-        self.config.rpc_changes = plan.rpc_changes;
-        self.config.duties = plan.duties;
-        self.config.services = plan.services;
-        self.config.away_time = plan.away_time;
-        self.config.leave_on_terminate = plan.leave_on_terminate;
-        self.config.skip_leave_on_interrupt = plan.skip_leave_on_interrupt;
+        self.log.set_level(plan.dynamic.log_level);
+        self.settings.dynamic = plan.dynamic;
         with_cx!(self, out, |cx| {
-            for notice in plan.notices.iter().chain(plan.log_level.as_ref().err()) {
+            for notice in &plan.notices {
                 cx.announce(notice);
             }
             self.features.reload(cx);

@@ -5,11 +5,13 @@
 
 mod compat;
 pub mod decode;
+pub(crate) mod diagnostic;
 pub(crate) mod entry;
 pub mod kept;
 pub(crate) mod lint;
 mod merge;
 pub mod origin;
+mod parsed;
 pub(crate) mod recorded;
 pub(crate) mod reload;
 pub mod settings;
@@ -17,6 +19,7 @@ pub mod table;
 
 use self::entry::exec::Allowed;
 use self::entry::handler::Handler;
+pub(crate) use self::parsed::Settings;
 pub use self::recorded::{HostFacts, RecordedConfig};
 #[doc(hidden)] // Their names up to release 0.3.0.
 pub use self::recorded::{HostFacts as Found, RecordedConfig as Recipe};

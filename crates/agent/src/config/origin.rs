@@ -3,12 +3,11 @@
 //! Invariant: an element of a list is named by its index in its own file.
 
 use super::decode::{Decoded, Problem};
+use super::entry::Entry;
 use super::merge::same_names;
 use super::table::{File, Slot};
 use crate::config::lint::Flaw;
 use std::collections::BTreeMap;
-use std::path::{Component, PathBuf};
-use villein_core::text::Text;
 
 /// Sources of settings in their order, each with its path.
 #[derive(Debug, Default)]
@@ -49,27 +48,25 @@ impl Origins {
 
     /// Entries whose path or name stands in an earlier file too. No agent starts with them.
     pub fn copies(&self) -> Vec<Problem> {
-        let mut found = Vec::new();
-        for (list, key) in [("files", "path"), ("checks", "name"), ("duties", "name"), ("services", "name")] {
-            let mut first = BTreeMap::new();
-            let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
-                identities(&decoded.file, list)
-                    .into_iter()
-                    .enumerate()
-                    .map(move |(index, name)| (at, index, name))
-            });
-            for (merged, (at, index, name)) in entries.enumerate() {
-                let Some(name) = name else { continue };
-                let (earlier, index) = *first.entry(name.clone()).or_insert((at, index));
-                if earlier != at {
-                    let reason = format!(
-                        "'{name}' stands in {} too",
-                        self.shown(earlier, &format!("{list}[{index}].{key}"))
-                    );
-                    let remedy =
-                        "delete one entry, or give a spare copy of a file a name that does not end in .json";
-                    found.push(Flaw::new(reason, remedy).at(&format!("{list}[{merged}].{key}")));
-                }
+        let files = self.duplicates(|file| &file.files);
+        let (checks, duties) = (self.duplicates(|file| &file.checks), self.duplicates(|file| &file.duties));
+        [files, checks, duties, self.duplicates(|file| &file.services)].concat()
+    }
+
+    fn duplicates<E: Entry>(&self, list: fn(&File) -> &Vec<E>) -> Vec<Problem> {
+        let (mut found, mut first) = (Vec::new(), BTreeMap::new());
+        let key = |index: usize| format!("{}[{index}].{}", E::LIST, E::ID);
+        let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
+            list(&decoded.file).iter().enumerate().map(move |(index, entry)| (at, index, entry.id()))
+        });
+        for (merged, (at, index, id)) in entries.enumerate() {
+            let Some(id) = id else { continue };
+            let (earlier, index) = *first.entry(id.clone()).or_insert((at, index));
+            if earlier != at {
+                let reason = format!("'{id}' stands in {} too", self.shown(earlier, &key(index)));
+                let remedy =
+                    "delete one entry, or give a spare copy of a file a name that does not end in .json";
+                found.push(Flaw::new(reason, remedy).at(&key(merged)));
             }
         }
         found
@@ -131,18 +128,4 @@ fn length(file: &File, list: &str) -> Option<usize> {
         "services" => file.services.len(),
         _ => return None,
     })
-}
-
-/// The path or name of each entry of a list.
-fn identities(file: &File, list: &str) -> Vec<Option<Text>> {
-    let plain = |path: &PathBuf| {
-        let path: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
-        Text::from(path.as_os_str().as_encoded_bytes())
-    };
-    match list {
-        "files" => file.files.iter().map(|spec| spec.path.as_ref().map(plain)).collect(),
-        "checks" => file.checks.iter().map(|spec| spec.name.clone()).collect(),
-        "services" => file.services.iter().map(|spec| spec.name.clone()).collect(),
-        _ => file.duties.iter().map(|spec| spec.name.clone()).collect(),
-    }
 }

@@ -1,26 +1,26 @@
-//! Reads the configuration again, on SIGHUP (agent.md 10.2 and 20.3).
+//! Plans a reload of the configuration, on SIGHUP (agent.md 10.2 and 20.3).
 //!
-//! Decides which settings take effect at once: log level, handlers, tags, and the meaning of signals. For all others it
-//! only reports that a restart is needed, or would be refused. The agent carries out the changes. Invariant: unreadable
-//! files and invalid handlers, `files` or discovery settings change nothing; if only the log level is invalid, only the
-//! level is refused.
+//! The [`Dynamic`] settings and the tags take effect at once. For all other keys the plan only warns that they need a
+//! restart, or that a restart would be refused. The agent applies the plan. Invariant: an unreadable file or an invalid
+//! dynamic setting changes nothing, except that an invalid log level is refused alone.
 
-use crate::config::entry::exec::Allowed;
-use crate::config::entry::handler::Handler;
+use crate::config::diagnostic::{Diagnostic, Severity};
+use crate::config::parsed::{Dynamic, Settings};
 use crate::config::settings::{self, Merged};
-use crate::config::{Changes, CheckSpec, Config, DutySpec, File, FileSpec, ServiceSpec, Setting};
+use crate::config::table::Record;
+use crate::config::{File, Setting, Sources};
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
 use std::collections::BTreeSet;
-use villein_core::crypto::Key;
+use std::path::PathBuf;
 use villein_core::member::Tags;
-use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Duration;
 
-/// Names of the tags that come from the configuration. All other tags were set while the agent ran, and stay.
+/// What a reload needs to know about the start and about earlier reloads.
 #[derive(Debug)]
-pub(crate) struct Reloading {
+pub(crate) struct Reloader {
+    sources: Sources,
+    /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
     mentioned: BTreeSet<Text>,
 }
 
@@ -29,71 +29,48 @@ pub(crate) struct Reloading {
 pub(crate) struct Plan {
     /// Messages to print first.
     pub(crate) notices: Vec<String>,
-    /// The new log level, or why the old one stays.
-    pub(crate) log_level: Result<Level, String>,
-    pub(crate) handlers: Vec<Handler>,
-    pub(crate) files: Vec<FileSpec>,
-    pub(crate) checks: Vec<CheckSpec>,
-    pub(crate) exec: Allowed,
-    pub(crate) duties: Vec<DutySpec>,
-    pub(crate) services: Vec<ServiceSpec>,
-    pub(crate) rpc_changes: Changes,
+    pub(crate) dynamic: Dynamic,
     /// Change of tags: `None` if they are already right, or an error that says why they stay.
     pub(crate) tags: Result<Option<TagChange>, String>,
     /// Tags of the settings; `None` if they are refused.
     pub(crate) configured_tags: Option<Tags>,
-    pub(crate) key: Option<Key>,
-    pub(crate) away_time: Duration,
-    pub(crate) leave_on_terminate: bool,
-    pub(crate) skip_leave_on_interrupt: bool,
     /// Warnings for the log.
     pub(crate) warnings: Vec<String>,
 }
 
-impl Reloading {
-    /// Creates the state for an agent that starts with this configuration.
-    pub(crate) fn new(config: &Config) -> Reloading {
-        let tags = settings::tags(&config.sources.merged).unwrap_or_default();
-        Reloading { mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect() }
+impl Reloader {
+    pub(crate) fn new(sources: Sources) -> Reloader {
+        let tags = settings::tags(&sources.merged).unwrap_or_default();
+        Reloader { sources, mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect() }
     }
 
-    /// Plans the changes that these files make, for an agent with these tags. `Err` is the message for the operator.
+    /// Files and directories to read.
+    pub(crate) fn paths(&self) -> &[PathBuf] {
+        &self.sources.paths
+    }
+
+    /// Plans the changes that these files make to an agent with these settings and tags. `Err` is the message for the
+    /// operator.
     pub(crate) fn plan(
         &mut self,
         files: &[ConfigFile],
-        config: &Config,
-        current: &Tags,
+        current: &Settings,
+        tags: &Tags,
     ) -> Result<Plan, String> {
-        let Merged { file, mut warnings } = settings::merge(files, &config.sources.flags)?;
-        let handlers = settings::handlers(&file)?;
-        let (followed, checks) = (settings::files(&file)?, settings::checks(&file)?);
-        let services = settings::services(&file)?;
-        let exec = settings::exec(&file)?;
-        let rpc_changes = settings::rpc_changes(&file)?;
-        // The voters stay the same until the next start.
-        let duties = settings::duties(&file)?;
+        let Merged { file, mut warnings } = settings::merge(files, &self.sources.flags)?;
+        let dynamic = Dynamic::parse(&file, current)?;
         settings::discovery(&file)?;
         warnings.extend(refused_later(&file));
-        let waiting = config.sources.merged.keys_for_a_restart(&file);
+        let waiting = self.sources.merged.keys_for_a_restart(&file);
         if !waiting.is_empty() {
             warnings.push(format!("only a restart changes these settings: {}", waiting.join(", ")));
         }
+        let notices = settings::notices(&file).into_iter().map(|(_, text)| text);
         Ok(Plan {
-            notices: settings::notices(&file).into_iter().map(|(_, text)| text).collect(),
-            log_level: settings::log_level(&file),
-            handlers,
-            files: followed,
-            checks,
-            exec,
-            duties,
-            services,
-            rpc_changes,
-            tags: self.change_of_tags(&file, current),
-            key: settings::key(&file).ok().flatten().and_then(Result::ok),
-            away_time: settings::away_time(&file),
+            notices: notices.chain(settings::log_level(&file).err()).collect(),
+            dynamic,
+            tags: self.change_of_tags(&file, tags),
             configured_tags: settings::tags(&file).ok(),
-            leave_on_terminate: file.leave_on_terminate == Some(true),
-            skip_leave_on_interrupt: file.skip_leave_on_interrupt == Some(true),
             warnings,
         })
     }
@@ -116,7 +93,11 @@ impl Reloading {
 /// their errors were already reported.
 fn refused_later(file: &File) -> impl Iterator<Item = String> + use<> {
     let needs_no_facility = settings::syslog(file).is_ok();
-    let problems = settings::problems(file).into_iter().chain(settings::conflicts(file));
+    // Lists of entries are dynamic, so their errors have already ended the reload.
+    let refusals = file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason));
+    let conflicts =
+        settings::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
+    let problems = refusals.chain(conflicts).collect::<Vec<_>>().into_iter();
     let problems = problems.filter(move |problem| match problem.key.as_str() {
         "tags_file" => false,
         "syslog_facility" => !needs_no_facility,

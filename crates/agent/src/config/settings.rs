@@ -8,13 +8,14 @@
 pub use super::compat::{kept_keys, kept_tags};
 
 use super::decode::{Problem, decode};
+use super::diagnostic::Diagnostic;
 use super::lint::suspicious::odd;
 use super::origin::Origins;
 use super::table::{CheckSpec, DutySpec, File, FileSpec, Record, ServiceSpec};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
 use crate::config::entry::exec::Allowed;
 use crate::config::entry::handler::Handler;
-use crate::config::entry::{check, duty, file, service};
+use crate::config::entry::{check, duty, entries, file, service};
 use crate::config::kept;
 use crate::io::{ConfigFile, Sink};
 use crate::model::domain::Domain;
@@ -104,26 +105,17 @@ pub fn handlers(file: &File) -> Result<Vec<Handler>, String> {
 
 /// Files that follow the cluster.
 pub fn files(file: &File) -> Result<Vec<FileSpec>, String> {
-    match file::faults(&file.files).into_iter().next() {
-        Some((key, why)) => Err(format!("Invalid file that follows the cluster: '{key}' {why}")),
-        None => Ok(file.files.clone()),
-    }
+    entries(&file.files, file::parse).strict().map(|_| file.files.clone())
 }
 
 /// Checks of this host.
 pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
-    match check::faults(&file.checks).into_iter().next() {
-        Some((key, why)) => Err(format!("Invalid check of this host: '{key}' {why}")),
-        None => Ok(file.checks.clone()),
-    }
+    entries(&file.checks, check::parse).strict().map(|_| file.checks.clone())
 }
 
 /// Services of this host.
 pub fn services(file: &File) -> Result<Vec<ServiceSpec>, String> {
-    match service::faults(&file.services).into_iter().next() {
-        Some((key, why)) => Err(format!("Invalid service of this host: '{key}' {why}")),
-        None => Ok(file.services.clone()),
-    }
+    entries(&file.services, service::parse).strict().map(|_| file.services.clone())
 }
 
 /// Commands that this host runs for others.
@@ -138,11 +130,9 @@ fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
 
 /// Duties that this host offers.
 pub fn duties(file: &File) -> Result<Vec<DutySpec>, String> {
-    let alone = duty::need_voters(file).err().map(|why| ("duties".to_owned(), why));
-    match duty::faults(file).into_iter().chain(alone).next() {
-        Some((key, why)) => Err(format!("Invalid duty of this host: '{key}' {why}")),
-        None => Ok(file.duties.clone()),
-    }
+    let mut duties = duty::validate(file);
+    duties.errors.extend(duty::need_voters(file).err());
+    duties.strict().map(|_| file.duties.clone())
 }
 
 /// Domain below which members have names, if the agent answers DNS.
@@ -411,15 +401,22 @@ pub fn agent(file: &File, node: NodeConfig, machine: Machine) -> Config {
 /// Finds everything that is wrong with single keys, whatever the machine and the other sources are. Line numbers are
 /// not known here.
 pub fn problems(file: &File) -> Vec<Problem> {
+    key_errors(file).into_iter().map(Problem::from).collect()
+}
+
+pub(super) fn key_errors(file: &File) -> Vec<Diagnostic> {
     let handlers = file.event_handlers.iter().enumerate().filter_map(|(index, spec)| {
         let error = Handler::from_spec(spec).err()?;
-        Some((format!("event_handlers[{index}]"), error.to_string()))
+        Some(Diagnostic::fatal(format!("event_handlers[{index}]"), error.to_string()))
     });
-    let others = file.refusals().map(|(key, reason)| (key.to_owned(), reason));
-    let others = others.chain(file::faults(&file.files)).chain(check::faults(&file.checks));
-    let others = others.chain(duty::faults(file)).chain(service::faults(&file.services));
-    let others = others.chain(allowed(file).err().map(|(at, why)| (format!("exec.allow[{at}]"), why)));
-    handlers.chain(others).map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()
+    let mut errors: Vec<Diagnostic> = handlers.collect();
+    errors.extend(file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason)));
+    errors.extend(entries(&file.files, file::parse).errors);
+    errors.extend(entries(&file.checks, check::parse).errors);
+    errors.extend(duty::validate(file).errors);
+    errors.extend(entries(&file.services, service::parse).errors);
+    errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
+    errors
 }
 
 /// Finds all conflicts between keys of the combined sources, each reported for the key that causes it.
@@ -432,7 +429,7 @@ pub fn conflicts(file: &File) -> Vec<Problem> {
         ("node_name", name),
         ("tags", too_long),
         ("tags_file", tags(file).err()),
-        ("duties", duty::need_voters(file).err()),
+        ("duties", duty::need_voters(file).err().map(|error| error.reason)),
     ];
     let conflicts = conflicts.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
     conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() }).collect()

@@ -7,7 +7,7 @@
 //! Invariant: a line gets one number, stays at least among the last [`LOG_LINES`], and contains no control character
 //! that its writer did not intend.
 
-use crate::config::{Config, Facility, LogFormat};
+use crate::config::{Facility, LogFormat, Settings};
 use crate::cx::throttle::{Bursts, Hidden, Repeats, Speaker};
 use crate::io::{Clock, Outbox, Sink};
 use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
@@ -53,16 +53,16 @@ pub(crate) struct Log {
 
 impl Log {
     /// Creates an empty log whose console is still closed.
-    pub(crate) fn new(config: &Config) -> Log {
+    pub(crate) fn new(settings: &Settings) -> Log {
         Log {
             lines: VecDeque::new(),
             bytes: 0,
             end: 0,
-            console_level: config.log_level,
-            console_format: config.log_format,
-            console_is_journal: config.journal,
+            console_level: settings.dynamic.log_level,
+            console_format: settings.log_format,
+            console_is_journal: settings.journal,
             console_open: false,
-            syslog: config.syslog.map(|facility| Syslog { facility, pid: config.machine.pid }),
+            syslog: settings.syslog.map(|facility| Syslog { facility, pid: settings.machine.pid }),
             bursts: Bursts::default(),
             repeats: Repeats::default(),
             time: (None, String::new()),
@@ -317,7 +317,7 @@ pub(crate) fn level_named(name: &str) -> Option<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Machine;
+    use crate::config::{Config, Machine};
     use crate::io::Action;
     use crate::limits::{BURST_LINES, LOSS_INTERVAL};
     use std::net::{IpAddr, Ipv4Addr};
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn the_console_shows_what_was_collected_when_it_opens() {
-        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
         log.write(clock(0, 0), (Level::Info, "agent"), "one", None, &mut out);
         log.write(clock(0, 0), (Level::Debug, "agent"), "hidden", None, &mut out);
         assert!(out.is_empty());
@@ -379,7 +379,7 @@ mod tests {
     fn all_that_was_said_before_the_console_opened_is_shown_or_missed() {
         let line = "x".repeat(LOG_LINE_BYTES);
         for (count, missing) in [(LOG_BACKLOG / LOG_LINE_BYTES, false), (2 * LOG_LINES, true)] {
-            let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
+            let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
             for number in 0..count {
                 log.write(clock(0, 0), (Level::Info, "agent"), &format!("{number}{line}"), None, &mut out);
                 log.forget(u64::MAX);
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_kept_by_number() {
-        let (mut log, mut out) = (Log::new(&config(Level::Err)), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Err))), Outbox::new());
         for number in 0..LOG_LINES as u64 + 3 {
             log.write(clock(0, 0), (Level::Trace, "agent"), &number.to_string(), None, &mut out);
         }
@@ -415,7 +415,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_cut_between_characters() {
-        let (mut log, mut out) = (Log::new(&config(Level::Err)), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Err))), Outbox::new());
         log.write(clock(0, 0), (Level::Info, "agent"), &"\u{e9}".repeat(LOG_LINE_BYTES), None, &mut out);
         let kept = log.line(0).unwrap().text.len();
         assert!(kept <= LOG_LINE_BYTES + 40 && kept > LOG_LINE_BYTES - 2, "{kept}");
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn lines_can_be_objects() {
         let config = Config { log_format: LogFormat::Json, ..config(Level::Info) };
-        let (mut log, mut out) = (Log::new(&config), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
         log.open_console(&mut out);
         log.write(clock(0, -5400), (Level::Warn, "agent.ipc"), "say \"no\"\n\tand: why", None, &mut out);
         assert_eq!(
@@ -439,7 +439,7 @@ mod tests {
     #[test]
     fn the_journal_learns_the_level_of_each_line() {
         let config = Config { journal: true, ..config(Level::Trace) };
-        let (mut log, mut out) = (Log::new(&config), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
         log.write(clock(0, 0), (Level::Warn, "agent"), "early", None, &mut out);
         log.open_console(&mut out);
         for level in [Level::Trace, Level::Debug, Level::Info, Level::Err] {
@@ -463,7 +463,7 @@ mod tests {
     fn objects_are_the_same_in_the_journal() {
         let texts = [false, true].map(|journal| {
             let config = Config { log_format: LogFormat::Json, journal, ..config(Level::Info) };
-            let (mut log, mut out) = (Log::new(&config), Outbox::new());
+            let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
             log.open_console(&mut out);
             log.write(clock(0, 0), (Level::Err, "agent"), "one\ntwo", None, &mut out);
             printed(&out)
@@ -475,7 +475,7 @@ mod tests {
     #[test]
     fn syslog_gets_what_the_console_shows_at_once() {
         let config = Config { syslog: Some(Facility(16)), journal: true, ..config(Level::Info) };
-        let (mut log, mut out) = (Log::new(&config), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
         let levels = [Level::Trace, Level::Debug, Level::Info, Level::Warn, Level::Err];
         for level in levels {
             log.write(clock(1_795_380_331, 0), (level, "agent"), "x", None, &mut out);
@@ -499,7 +499,7 @@ mod tests {
 
     #[test]
     fn a_line_that_repeats_is_folded() {
-        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
         log.open_console(&mut out);
         let at = |now: Instant| Clock { now, ..clock(0, 0) };
         let again = |log: &mut Log, out: &mut Outbox, count: u32| {
@@ -524,7 +524,7 @@ mod tests {
 
     #[test]
     fn the_end_tells_what_was_held_back() {
-        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
+        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
         log.open_console(&mut out);
         let speaker = (Level::Info, "agent");
         for _ in 0..BURST_LINES + 2 {

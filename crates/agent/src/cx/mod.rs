@@ -24,7 +24,7 @@ use self::ids::Ids;
 use self::log::Log;
 use self::member_cache::MemberCache;
 use self::telemetry::Telemetry;
-use crate::config::{Config, LogFormat};
+use crate::config::{LogFormat, Settings};
 use crate::cx::faults::Faults;
 use crate::cx::request::{RequestId, Response};
 use crate::io::conn::is_on_socket;
@@ -44,7 +44,7 @@ use villein_core::note::Level;
 /// Context of a part while it handles something.
 pub(crate) struct Cx<'a> {
     pub(crate) clock: Clock,
-    pub(crate) config: &'a Config,
+    pub(crate) settings: &'a Settings,
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
@@ -99,7 +99,7 @@ impl Cx<'_> {
 
     /// Prints text that is not a log line. With JSON logs it goes to standard error, to keep it out of the log.
     pub(crate) fn print(&mut self, text: &str) {
-        match self.config.log_format {
+        match self.settings.log_format {
             LogFormat::Text => self.out.print(text.as_bytes()),
             LogFormat::Json => self.out.print_error(text.as_bytes()),
         }

@@ -6,7 +6,7 @@
 //!
 //! Invariant: the kept intervals, the names in one interval and the bytes that wait for a sink are bounded.
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::io::{Clock, Outbox, Sink, StoreOp};
 use crate::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
 use crate::text::escape;
@@ -63,8 +63,8 @@ type Tallies = BTreeMap<String, Tally>;
 
 impl Telemetry {
     /// Creates empty metrics.
-    pub(crate) fn new(config: &Config) -> Telemetry {
-        Telemetry::of(config.metric_sinks.clone(), config.host_name.clone())
+    pub(crate) fn new(settings: &Settings) -> Telemetry {
+        Telemetry::of(settings.metric_sinks.clone(), settings.host_name.clone())
     }
 
     fn of(sinks: Vec<Sink>, host_name: String) -> Telemetry {

@@ -9,7 +9,7 @@ use super::log::Log;
 use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
 use super::telemetry::Telemetry;
-use crate::config::{Config, Machine};
+use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,7 +25,7 @@ pub(crate) const CLIENT: RequestId = RequestId { conn: Conn::Rpc(1), seq: 1 };
 /// Owns everything that a [`Cx`] borrows. Effects are collected, not applied.
 pub(crate) struct TestCx {
     pub(crate) clock: Clock,
-    pub(crate) config: Config,
+    pub(crate) settings: Settings,
     pub(crate) counters: Counters,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) out: Outbox,
@@ -46,27 +46,31 @@ pub(crate) fn config() -> Config {
 
 impl TestCx {
     pub(crate) fn new(config: Config) -> TestCx {
-        let (mut log, mut out) = (Log::new(&config), Outbox::new());
+        TestCx::of(Settings::new(config))
+    }
+
+    pub(crate) fn of(settings: Settings) -> TestCx {
+        let (mut log, mut out) = (Log::new(&settings), Outbox::new());
         log.open_console(&mut out);
         TestCx {
             clock: Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 },
             counters: Counters::default(),
             effects: VecDeque::new(),
             out,
-            node: Node::new(config.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
+            node: Node::new(settings.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             ids: Ids::default(),
             log,
-            telemetry: Telemetry::new(&config),
-            config,
+            telemetry: Telemetry::new(&settings),
+            settings,
         }
     }
 
     pub(crate) fn cx(&mut self) -> Cx<'_> {
         Cx {
             clock: self.clock,
-            config: &self.config,
+            settings: &self.settings,
             node: &self.node,
             stale: None,
             member_cache: &mut self.member_cache,

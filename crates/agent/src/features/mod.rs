@@ -17,7 +17,7 @@ pub(crate) mod files;
 pub(crate) mod handlers;
 pub(crate) mod health;
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 
 use villein_core::snapshot::Restored;
@@ -120,17 +120,17 @@ pub(crate) struct Seeds {
 impl Features {
     /// Creates the features of an agent that has not started. Restored tags and the health tags are added to `config`, so
     /// that the node announces them from its first packet on.
-    pub(crate) fn new(config: &mut Config, restored: &Restored, seeds: &Seeds, now: Instant) -> Features {
-        let tags = cluster::RuntimeTags::restore(config, &restored.own_tags);
-        let health = health::Health::new(config, restored, now);
+    pub(crate) fn new(settings: &mut Settings, restored: &Restored, seeds: &Seeds, now: Instant) -> Features {
+        let tags = cluster::RuntimeTags::restore(settings, &restored.own_tags);
+        let health = health::Health::new(settings, restored, now);
         Features {
-            cluster: cluster::Cluster::new(config, restored, tags, [seeds.discovery, seeds.healing], now),
-            handlers: handlers::Handlers::new(&config.handlers, seeds.events),
+            cluster: cluster::Cluster::new(settings, restored, tags, [seeds.discovery, seeds.healing], now),
+            handlers: handlers::Handlers::new(&settings.dynamic.handlers, seeds.events),
             files: files::Files::new(restored),
             health,
             exec: exec::Exec::default(),
             duties: duties::Duties::new(seeds.leases),
-            dns: dns::Dns::new(config),
+            dns: dns::Dns::new(settings),
             has_input: [false; _],
         }
     }

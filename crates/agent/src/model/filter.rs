@@ -10,7 +10,7 @@ use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 
 /// Compiled expressions; a missing expression matches everything.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Filter {
     name: Option<Expression>,
     status: Option<Expression>,

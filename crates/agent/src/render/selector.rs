@@ -10,7 +10,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
 
 /// Expressions that choose members, and the service that these must have.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Choice {
     filter: Filter,
     service: Option<Text>,

@@ -9,14 +9,14 @@ use super::request::Request;
 use super::response::{Refusal, refuse};
 use crate::api::access::Need;
 use crate::api::rpc::equal_in_constant_time;
-use crate::config::{Config, DNS_DOMAIN};
+use crate::config::Settings;
 use crate::io::conn::is_on_socket;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
 
 /// Whether a request has a token that is none of this agent's.
-pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, config: &Config) -> bool {
-    let tokens = [&config.rpc_auth, &config.http_read_token];
+pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
+    let tokens = [&settings.rpc_auth, &settings.http_read_token];
     let mut known = tokens.into_iter().filter(|token| !token.is_empty()).peekable();
     let given = request.token.as_deref().filter(|token| !token.is_empty() && !is_on_socket(peer));
     known.peek().is_some()
@@ -24,12 +24,17 @@ pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, config: &Conf
 }
 
 /// Checks a request. `Err` is the answer.
-pub(super) fn check(request: &Request, peer: SocketAddr, need: Need, config: &Config) -> Result<(), Refusal> {
+pub(super) fn check(
+    request: &Request,
+    peer: SocketAddr,
+    need: Need,
+    settings: &Settings,
+) -> Result<(), Refusal> {
     if is_on_socket(peer) {
         return Ok(());
     }
     let host = request.host.as_deref().unwrap_or_default();
-    if !host.is_empty() && !is_own(name_of(host), config) {
+    if !host.is_empty() && !is_own(name_of(host), settings) {
         let why =
             format!("this agent is not '{}': use its address, or add the name to http_hosts", name_of(host));
         return Err(refuse(403, &why));
@@ -43,21 +48,21 @@ pub(super) fn check(request: &Request, peer: SocketAddr, need: Need, config: &Co
         !token.is_empty()
             && request.token.as_deref().is_some_and(|given| equal_in_constant_time(given, token.reveal()))
     };
-    let may_change = knows(&config.rpc_auth);
+    let may_change = knows(&settings.rpc_auth);
     let is_free = peer.ip().to_canonical().is_loopback()
-        && config.rpc_auth.is_empty()
-        && config.http_read_token.is_empty();
+        && settings.rpc_auth.is_empty()
+        && settings.http_read_token.is_empty();
     match need {
         Need::Nothing => Ok(()),
-        Need::Read if is_free || may_change || knows(&config.http_read_token) => Ok(()),
+        Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
         Need::Change | Need::Keys if may_change => Ok(()),
-        Need::Change | Need::Keys if config.rpc_auth.is_empty() => {
+        Need::Change | Need::Keys if settings.rpc_auth.is_empty() => {
             Err(refuse(403, "changes need the Unix socket, or a token: set rpc_auth"))
         }
-        Need::Read if config.rpc_auth.is_empty() && config.http_read_token.is_empty() => {
+        Need::Read if settings.rpc_auth.is_empty() && settings.http_read_token.is_empty() => {
             Err(refuse(403, "from other hosts reading needs a token: set http_read_token or rpc_auth"))
         }
-        Need::Change | Need::Keys if knows(&config.http_read_token) => {
+        Need::Change | Need::Keys if knows(&settings.http_read_token) => {
             Err(refuse(403, "this token can only read"))
         }
         Need::Read | Need::Change | Need::Keys => {
@@ -75,24 +80,23 @@ fn name_of(host: &str) -> &str {
 }
 
 /// Whether a name means this host. No web site can have an address as its name.
-fn is_own(name: &str, config: &Config) -> bool {
+fn is_own(name: &str, settings: &Settings) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let is = |own: &str| name.eq_ignore_ascii_case(own);
     name.parse::<IpAddr>().is_ok()
         || is("localhost")
-        || is(&config.host_name)
-        || is(config.host_name.split('.').next().unwrap_or_default())
-        || is(&config.node.name.to_string())
-        || config.http_hosts.iter().any(|own| is(own.trim_end_matches('.')))
-        || full_names(config).any(|own| is(&own))
+        || is(&settings.host_name)
+        || is(settings.host_name.split('.').next().unwrap_or_default())
+        || is(&settings.node.name.to_string())
+        || settings.http_hosts.iter().any(|own| is(own.trim_end_matches('.')))
+        || full_names(settings).any(|own| is(&own))
 }
 
 /// Names that this node has in the cluster's DNS and in hosts files. Another agent may be the one that answers DNS.
-fn full_names(config: &Config) -> impl Iterator<Item = String> {
-    let of_dns = config.sources.merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), ToString::to_string);
-    let of_files = config.files.iter().filter_map(|file| Some(file.domain.as_ref()?.to_string()));
-    let node = config.node.name.to_string();
-    of_files.chain([of_dns]).map(move |domain| {
+fn full_names(settings: &Settings) -> impl Iterator<Item = String> {
+    let of_files = settings.dynamic.files.iter().filter_map(|file| file.domain());
+    let node = settings.node.name.to_string();
+    of_files.chain([&*settings.dns_domain]).map(move |domain| {
         format!("{}.{}", node.split('.').next().unwrap_or_default(), domain.trim_matches('.'))
     })
 }
@@ -100,18 +104,19 @@ fn full_names(config: &Config) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{FileSpec, Machine};
+    use crate::config::{Config, FileSpec, Machine};
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
 
-    fn config(auth: &str, read: &str) -> Config {
+    fn config(auth: &str, read: &str) -> Settings {
         let addr = WireAddr::from_ip([127, 0, 0, 1].into());
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut config = Config::new(NodeConfig::new("web1".into(), addr, 7946), machine);
         (config.rpc_auth, config.http_read_token) = (auth.into(), read.into());
         config.http_hosts = vec!["status.example.com".to_owned()];
-        config.files = vec![FileSpec { domain: Some("lan".into()), ..FileSpec::default() }];
-        config
+        let (path, format) = (Some("/etc/hosts".into()), Some("hosts".into()));
+        config.files = vec![FileSpec { path, format, domain: Some("lan".into()), ..FileSpec::default() }];
+        Settings::new(config)
     }
 
     fn status(peer: &str, need: Need, tokens: (&str, &str), headers: &str) -> u16 {

@@ -77,9 +77,9 @@ impl EventLog {
     /// Makes the journal of this agent, and begins to read that of the last one.
     pub(super) fn open(cx: &mut Cx<'_>) -> EventLog {
         let start =
-            format!("{} {} {}", cx.clock.unix_seconds, cx.clock.now.as_nanos(), cx.config.machine.pid);
+            format!("{} {} {}", cx.clock.unix_seconds, cx.clock.now.as_nanos(), cx.settings.machine.pid);
         let mut journal = EventLog::new(cx.node.name(), start.as_bytes());
-        if let Some(snapshot) = &cx.config.sources.merged.snapshot_path
+        if let Some(snapshot) = &cx.settings.snapshot_path
             && snapshot.as_os_str() != "/dev/null"
         {
             let (id, path) = (cx.ids.new_file(FileOwner::Http), snapshot.with_added_extension("stream"));

@@ -54,7 +54,7 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     let mut page = Page { text: String::new(), is_open };
     let stats = cx.node.stats();
     let alive = stats.members.saturating_sub(stats.failed + stats.left);
-    let runtime = &cx.config.runtime_name;
+    let runtime = &cx.settings.runtime_name;
     let version = concat!("version=", env!("CARGO_PKG_VERSION"));
     page.put("build_info", "gauge", "Version of the agent.", &[(version, 1.0)]);
     // Targets have a label `name` of their own, which hides this one.
@@ -157,7 +157,7 @@ fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         (
             "voters_missing",
             "Voters that are no members, have left, or cannot vote.",
-            cx.config.lease_voters.iter().filter(is_missing).count() as f64,
+            cx.settings.lease_voters.iter().filter(is_missing).count() as f64,
         ),
         ("queue_limit_messages", "Most messages that one queue holds.", SERF_QUEUE as f64),
         ("start_time_seconds", "Time at which this agent started.", cx.counters.started_at as f64),
@@ -170,13 +170,13 @@ fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
 
 /// Writes which duties and locks this host holds.
 fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
-    if cx.config.lease_voters.is_empty() {
+    if cx.settings.lease_voters.is_empty() {
         return;
     }
     // A duty that this host cannot do is not absent, so that an alarm sees when nobody has it.
     let report = view.features.duties.report();
     let (leases, blocked) = (report.leases(), report.blocked());
-    let configured: BTreeSet<&Text> = cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()).collect();
+    let configured: BTreeSet<&Text> = cx.settings.dynamic.duty_names().collect();
     let names = leases.keys().chain(blocked.keys().copied()).chain(configured.iter().copied());
     // Names that differ only in invalid UTF-8 share a label.
     let duties: BTreeMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();

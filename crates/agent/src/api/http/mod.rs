@@ -135,7 +135,7 @@ impl Http {
             session.began_at = (!session.input.is_empty()).then_some(cx.clock.now);
             session.is_last |= request.is_last;
             session.in_chunks = request.takes_chunks;
-            if access::has_wrong_token(&request, session.peer, cx.config) {
+            if access::has_wrong_token(&request, session.peer, cx.settings) {
                 cx.count_wrong_token(session.peer);
                 session.wrong_tokens += 1;
                 session.is_last |= session.wrong_tokens >= WRONG_TOKENS;
@@ -305,7 +305,7 @@ impl Http {
         fields: impl FnOnce(&Cx<'_>) -> Option<Map<String, Value>>,
         cx: &mut Cx<'_>,
     ) {
-        if !cx.config.answers_http && self.journal.is_none() {
+        if !cx.settings.answers_http && self.journal.is_none() {
             return;
         }
         let journal = self.journal.get_or_insert_with(|| EventLog::open(cx));

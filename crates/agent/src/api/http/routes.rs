@@ -85,7 +85,7 @@ pub(super) fn next(
         return Next::Answer(refuse(404, "there is nothing at this path"));
     };
     let asked = if request.method == Method::Head { Method::Get } else { request.method };
-    if let Err(refusal) = access::check(request, peer, need, cx.config) {
+    if let Err(refusal) = access::check(request, peer, need, cx.settings) {
         return Next::Answer(refusal);
     }
     if asked != method {
@@ -99,7 +99,7 @@ pub(super) fn next(
     }
     let forward = |body| Next::Forward {
         body,
-        may_change: access::check(request, peer, Need::Change, cx.config).is_ok(),
+        may_change: access::check(request, peer, Need::Change, cx.settings).is_ok(),
     };
     let result = match path[..] {
         [""] => Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.to_vec()) }),

@@ -7,7 +7,7 @@
 use super::keys;
 use super::session::{Outcome, Session};
 use crate::api::access::{Need, Who};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::request::RequestKind;
 use crate::io::conn::is_on_socket;
@@ -50,12 +50,12 @@ impl User {
 
 impl Session {
     /// Whether the client has shown the token, or needs none.
-    pub(super) fn is_admitted(&self, config: &Config) -> bool {
-        self.authenticated || config.rpc_auth.is_empty() || is_on_socket(self.peer)
+    pub(super) fn is_admitted(&self, settings: &Settings) -> bool {
+        self.authenticated || settings.rpc_auth.is_empty() || is_on_socket(self.peer)
     }
 
     /// Who the client is. `Err` is the number of a user who has to be looked up first.
-    fn who(&self, config: &Config) -> Result<Who, u32> {
+    fn who(&self, settings: &Settings) -> Result<Who, u32> {
         if self.authenticated || is_on_socket(self.peer) {
             return Ok(Who::Trusted);
         }
@@ -65,7 +65,8 @@ impl Session {
             (Caller::User(user), None) => return Err(user),
             (Caller::User(_), Some(account)) => account,
         };
-        let is_runner = !account.name.is_empty() && config.exec.user.as_ref() == Some(&account.name);
+        let is_runner =
+            !account.name.is_empty() && settings.dynamic.exec.user.as_ref() == Some(&account.name);
         Ok(match () {
             () if account.in_group => Who::Trusted,
             () if is_runner => Who::Runner,
@@ -74,8 +75,8 @@ impl Session {
     }
 
     /// Whether the client has this permission, as far as its user is known.
-    pub(super) fn may(&self, need: Need, config: &Config) -> bool {
-        self.who(config).unwrap_or(Who::Anybody).may(need, config.rpc_changes)
+    pub(super) fn may(&self, need: Need, settings: &Settings) -> bool {
+        self.who(settings).unwrap_or(Who::Anybody).may(need, settings.dynamic.rpc_changes)
     }
 
     /// Carries out a request if this client may make it.
@@ -83,15 +84,15 @@ impl Session {
         let need = Need::of(&request);
         // Everybody gets an answer to `stats` and `doctor`, but some of it is not for everybody.
         let wanted = if matches!(request, Request::Stats | Request::Doctor(_)) { Need::Change } else { need };
-        if !Who::Anybody.may(wanted, cx.config.rpc_changes)
-            && let Err(user) = self.who(cx.config)
+        if !Who::Anybody.may(wanted, cx.settings.dynamic.rpc_changes)
+            && let Err(user) = self.who(cx.settings)
         {
             self.user.held = Some(Box::new((seq, request)));
             self.wait(seq);
             cx.out.on(Conn::Rpc(self.conn), ConnOp::Identify { user });
             return Outcome::Held;
         }
-        if self.may(need, cx.config) {
+        if self.may(need, cx.settings) {
             self.carry_out(seq, request, cx)
         } else {
             self.refuse_permission(seq, &request, cx)

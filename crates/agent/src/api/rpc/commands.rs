@@ -41,7 +41,7 @@ impl Session {
             self.refuse(seq, refusal::HANDSHAKE_REQUIRED, cx);
             return Outcome::Refused("Failed to evaluate request: Handshake required".to_owned());
         }
-        if !self.is_admitted(cx.config) && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
+        if !self.is_admitted(cx.settings) && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
             let text = "Client sending commands before auth";
             cx.log_sparingly("commands before auth", (Level::Warn, "agent.ipc"), text);
             return self.refuse(seq, refusal::AUTHENTICATION_REQUIRED, cx);
@@ -59,7 +59,7 @@ impl Session {
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
-            Request::Lock(_) | Request::Duties if cx.config.lease_voters.is_empty() => {
+            Request::Lock(_) | Request::Duties if cx.settings.lease_voters.is_empty() => {
                 self.refuse(seq, NO_VOTERS, cx)
             }
 
@@ -100,7 +100,7 @@ impl Session {
     /// Hands a request to the agent, which routes it to a feature or an operation.
     fn forward(&self, seq: u64, body: Request, cx: &mut Cx<'_>) {
         let (id, may_change) =
-            (RequestId { conn: Conn::Rpc(self.conn), seq }, self.may(Need::Change, cx.config));
+            (RequestId { conn: Conn::Rpc(self.conn), seq }, self.may(Need::Change, cx.settings));
         cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
     }
 
@@ -126,7 +126,7 @@ impl Session {
     }
 
     fn auth(&mut self, seq: u64, token: &[u8], cx: &mut Cx<'_>) -> Outcome {
-        if !equal_in_constant_time(token, cx.config.rpc_auth.reveal()) {
+        if !equal_in_constant_time(token, cx.settings.rpc_auth.reveal()) {
             cx.count_wrong_token(self.peer);
             self.refuse(seq, refusal::INVALID_TOKEN, cx);
             self.wrong_tokens += 1;
@@ -211,7 +211,7 @@ impl Session {
         let change = crate::model::tags::TagChange { delete: body.delete_tags, set: body.tags };
         let tags = change.applied_to(cx.node.local_member().tags);
         let services = service::of(&tags);
-        let excess = crate::model::tags::excess(&tags, &services, cx.config.node.protocol);
+        let excess = crate::model::tags::excess(&tags, &services, cx.settings.node.protocol);
         if !services.is_empty() && excess > 0 {
             return self.refuse(
                 seq,
@@ -308,8 +308,9 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
 
 /// Reason why this agent cannot know all members; empty if it can.
 fn why_incomplete(cx: &Cx<'_>) -> &'static str {
-    let config = cx.config;
-    let seeks = !config.start_join.is_empty() || !config.retry_join.is_empty() || config.discover.is_some();
+    let settings = cx.settings;
+    let seeks =
+        !settings.start_join.is_empty() || !settings.retry_join.is_empty() || settings.discover.is_some();
     let is_alone = cx.node.members().nth(1).is_none();
     if matches!(cx.node.local_member().status, Status::Leaving | Status::Left) {
         incomplete::LEAVING

@@ -16,7 +16,7 @@ mod streams;
 use self::access::Account;
 pub(crate) use self::commands::equal_in_constant_time;
 use self::session::{Outcome, Session};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestKind, Response};
@@ -99,7 +99,7 @@ impl Rpc {
 
     /// Closes a connection to make room for a new one, so that a client with many connections cannot lock others out.
     fn make_room(&mut self, cx: &mut Cx<'_>) {
-        let Some((session, what)) = self.least_needed(cx.config) else { return };
+        let Some((session, what)) = self.least_needed(cx.settings) else { return };
         let (conn, peer) = (session.conn, session.peer);
         let why = format!("Closed the {what} connection of {peer}: a new client takes its place");
         self.close_with_reason(conn, &why, cx);
@@ -110,11 +110,11 @@ impl Rpc {
     /// has been silent for the longest time. If all are busy, the choice falls on the address with the most
     /// connections, and there on the connection of middle age. So connections that were there before a flood survive,
     /// and so do new ones if a client has left many old ones open.
-    fn least_needed(&self, config: &Config) -> Option<(&Session, &'static str)> {
+    fn least_needed(&self, settings: &Settings) -> Option<(&Session, &'static str)> {
         let asking: BTreeSet<u64> = self.queries.values().map(|ticket| ticket.conn).collect();
         let sessions = || self.sessions.values();
         let silence = |session: &&Session| (session.active_at, session.conn);
-        if let Some(silent) = sessions().filter(|session| session.is_greeting(config)).min_by_key(silence) {
+        if let Some(silent) = sessions().filter(|session| session.is_greeting(settings)).min_by_key(silence) {
             return Some((silent, "silent"));
         }
         let is_idle = |session: &&Session| session.is_idle() && !asking.contains(&session.conn);
@@ -146,7 +146,7 @@ impl Rpc {
         if let Some(session) = self.sessions.get(&conn) {
             if session.buffered() > RPC_INPUT_BYTES {
                 self.close_with_reason(conn, "Closed a connection: too many requests wait on it", cx);
-            } else if session.is_greeting(cx.config) && session.buffered() > RPC_GREETING_BYTES {
+            } else if session.is_greeting(cx.settings) && session.buffered() > RPC_GREETING_BYTES {
                 self.close_with_reason(
                     conn,
                     "Closed a connection: a long request before it introduced itself",
@@ -156,7 +156,7 @@ impl Rpc {
         }
         if let Some(session) = self.sessions.get_mut(&conn) {
             session.pace(cx);
-            if !session.is_greeting(cx.config) {
+            if !session.is_greeting(cx.settings) {
                 self.greeting.retain(|&(_, greeting)| greeting != conn);
             }
         }

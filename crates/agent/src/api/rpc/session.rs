@@ -9,7 +9,7 @@
 
 use super::access::User;
 use super::streams::{Backlog, Monitor, Room, Stream};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
@@ -102,8 +102,8 @@ impl Session {
     }
 
     /// Whether the handshake, or the authentication if a token is required, is still missing.
-    pub(super) fn is_greeting(&self, config: &Config) -> bool {
-        !self.greeted || !self.is_admitted(config)
+    pub(super) fn is_greeting(&self, settings: &Settings) -> bool {
+        !self.greeted || !self.is_admitted(settings)
     }
 
     /// Whether the client has no subscription, command or lease, and does not wait for an answer.

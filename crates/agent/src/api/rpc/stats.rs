@@ -44,14 +44,14 @@ const HIDDEN: &str = "for root and the group villein";
 /// All sections of the answer, with or without the commands of handlers.
 pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stats {
     let local = cx.node.local_member();
-    let machine = &cx.config.machine;
+    let machine = &cx.settings.machine;
     let cpus = machine.cpu_count.to_string();
     let agent = section([("name", local.name.clone())]);
     let runtime = section([
         ("os", machine.os.as_str().into()),
         ("arch", machine.arch.as_str().into()),
         ("version", concat!("villein ", env!("CARGO_PKG_VERSION")).into()),
-        ("event_loop", cx.config.runtime_name.as_str().into()),
+        ("event_loop", cx.settings.runtime_name.as_str().into()),
         ("max_procs", cpus.as_str().into()),
         ("goroutines", "1".into()),
         ("cpu_count", cpus.as_str().into()),
@@ -105,7 +105,7 @@ fn serf(cx: &Cx<'_>) -> TextMap {
         ("query_queue", number(stats.query_queue as u64)),
         ("encrypted", stats.encrypted.to_string().into()),
     ]);
-    if cx.config.node.coordinates {
+    if cx.settings.node.coordinates {
         section.insert("coordinate_resets".into(), number(stats.coordinate_resets));
     }
     section
@@ -169,7 +169,7 @@ pub(crate) fn sums_of_dropped(cx: &Cx<'_>) -> [(&'static str, u64); 8] {
 /// Commands by `EVENT:NAME`, with an empty name for all names. Commands with the same filter are listed in their order.
 fn event_handlers(with_commands: bool, cx: &Cx<'_>) -> TextMap {
     let mut section = TextMap::new();
-    for handler in &cx.config.handlers {
+    for handler in &cx.settings.dynamic.handlers {
         for mut word in handler.filter.words() {
             if !word.contains(&b':') {
                 word.push(b':');
@@ -189,7 +189,7 @@ fn event_handlers(with_commands: bool, cx: &Cx<'_>) -> TextMap {
 /// One line about each handler. Keys begin with the number of the handler, padded to equal length, so that they sort in
 /// the order of the configuration. The command comes last, because it may contain anything.
 fn handlers(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> TextMap {
-    let handlers = &cx.config.handlers;
+    let handlers = &cx.settings.dynamic.handlers;
     let digits = handlers.len().to_string().len();
     let counts = view.features.handlers.report().counts();
     let entry = |((number, handler), counts): ((usize, &Handler), HandlerCounts)| {

@@ -2,6 +2,8 @@
 //!
 //! The driver only carries a [`Probe`](crate::io::Probe) out; what is sent, and what the answer means, is decided here.
 
+use super::{Entry, entries};
+use crate::config::diagnostic::Diagnostic;
 use crate::config::table::CheckSpec;
 use crate::limits::CHECK_PAUSE;
 use crate::text::escape;
@@ -114,23 +116,23 @@ fn http_status(answer: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Finds everything that is wrong with the entries of `checks`: the place of each fault, and the reason.
-pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
-    let (mut found, mut names) = (Vec::new(), std::collections::BTreeSet::new());
-    for (index, spec) in specs.iter().enumerate() {
-        if let Err((key, why)) = rule(spec) {
-            found.push((format!("checks[{index}].{key}"), why));
-        }
-        if spec.name.as_ref().is_some_and(|name| !names.insert(name)) {
-            found.push((format!("checks[{index}].name"), "stands in an earlier entry too".to_owned()));
-        }
+impl Entry for CheckSpec {
+    const LIST: &'static str = "checks";
+    const NOUN: &'static str = "check of this host";
+
+    fn id(&self) -> Option<Text> {
+        self.name.clone()
     }
-    found
 }
 
-pub(crate) fn rule(spec: &CheckSpec) -> Result<CheckRule, (&'static str, String)> {
+/// Finds all errors in the entries of `checks`: the key and the reason of each.
+pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
+    entries(specs, parse).error_pairs()
+}
+
+pub(crate) fn parse(spec: &CheckSpec) -> Result<CheckRule, Diagnostic> {
     let given = |key, text: &Option<Text>| {
-        text.clone().filter(|text| !text.is_empty()).ok_or((key, "is missing".to_owned()))
+        text.clone().filter(|text| !text.is_empty()).ok_or_else(|| Diagnostic::missing(key, "is missing"))
     };
     let (name, command) = (given("name", &spec.name)?.to_string(), given("command", &spec.command)?);
     CheckRule::new(
@@ -176,14 +178,15 @@ impl CheckRule {
         name: String,
         method: CheckKind,
         [every_ns, timeout_ns, failures]: [Option<i64>; 3],
-    ) -> Result<CheckRule, (&'static str, String)> {
-        let time = |key, nanos: Option<i64>| {
+    ) -> Result<CheckRule, Diagnostic> {
+        let time = |key: &str, nanos: Option<i64>| {
             let time = u64::try_from(nanos.unwrap_or(10_000_000_000)).ok().map(Duration::from_nanos);
-            time.filter(|time| *time >= CHECK_PAUSE).ok_or((key, "must be at least 100ms".to_owned()))
+            time.filter(|time| *time >= CHECK_PAUSE)
+                .ok_or_else(|| Diagnostic::fatal(key, "must be at least 100ms"))
         };
         let (every, timeout) = (time("every", every_ns)?, time("timeout", timeout_ns)?);
         let failures = match failures.unwrap_or(3) {
-            ..1 => return Err(("failures", "must be at least 1".to_owned())),
+            ..1 => return Err(Diagnostic::fatal("failures", "must be at least 1")),
             failures => u32::try_from(failures).unwrap_or(u32::MAX),
         };
         Ok(CheckRule { target, name, method, every, timeout, failures })

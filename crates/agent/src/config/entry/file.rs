@@ -1,13 +1,16 @@
 //! An entry of `files`, checked: which file holds which members, and how it is replaced.
 
+use super::{Entry, entries};
+use crate::config::diagnostic::Diagnostic;
 use crate::config::table::FileSpec;
+use crate::config::table::Record;
 use crate::model::filter::Filter;
 use crate::render::hosts::is_host_name;
 use crate::render::selector::Choice;
 use crate::render::template::Template;
 use crate::render::{Form, OWN_PORT};
 use crate::text::suggest::nearest;
-use std::collections::BTreeSet;
+
 use std::path::Component;
 use std::path::PathBuf;
 use villein_core::text::Text;
@@ -24,9 +27,9 @@ pub const MODE: u32 = 0o644;
 pub const ANY: &str = "any";
 
 /// A file that follows the cluster.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FileRule {
-    pub(crate) spec: FileSpec,
+    spec: FileSpec,
     pub(crate) plan: Plan,
     /// Command that has a service read the file.
     pub(crate) reload: Option<Text>,
@@ -51,30 +54,20 @@ pub type Fault = (&'static str, String);
 impl FileRule {
     /// Checks an entry.
     pub fn new(spec: &FileSpec) -> Result<FileRule, Fault> {
-        let path = spec.path.clone().filter(|path| path.file_name().is_some());
-        let path = path.ok_or(("path", "names no file".to_owned()))?;
-        let mode = spec
-            .mode
-            .as_ref()
-            .map_or(Ok(MODE), |text| mode(&text.to_string()))
-            .map_err(|why| ("mode", why))?;
-        let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
-        let source = source(spec)?;
-        let at_least = usize::try_from(spec.at_least.unwrap_or(1));
-        let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
-        let filter = Filter::new(&chosen(spec, &source)).map_err(|why| ("tags", why))?;
-        if !filter.can_match() {
-            return Err(("status", "matches none: alive, leaving, left, failed, or any".to_owned()));
+        parse(spec).map_err(to_fault)
+    }
+
+    /// Whether both were parsed from equal entries.
+    pub(crate) fn is_same(&self, other: &FileRule) -> bool {
+        self.spec == other.spec
+    }
+
+    /// Domain that a hosts file adds to the names.
+    pub(crate) fn domain(&self) -> Option<&str> {
+        match &self.source {
+            Source::Format(Form::Hosts { domain }) => domain.as_deref(),
+            _ => None,
         }
-        Ok(FileRule {
-            choice: Choice::with(filter, spec.service.as_ref()).map_err(|why| ("service", why.to_owned()))?,
-            plan: Plan { path, mode, check: given(&spec.check), is_strange: false },
-            reload: given(&spec.reload),
-            at_least: at_least.map_err(|_| ("at_least", "must not be negative".to_owned()))?,
-            settle: Duration::from_nanos(settle.map_err(|_| ("settle", "must not be negative".to_owned()))?),
-            source,
-            spec: spec.clone(),
-        })
     }
 
     /// Whether members that have left for good are omitted: the default of the hosts format, which no expression for the
@@ -85,7 +78,37 @@ impl FileRule {
     }
 }
 
-fn source(spec: &FileSpec) -> Result<Source, Fault> {
+pub(crate) fn parse(spec: &FileSpec) -> Result<FileRule, Diagnostic> {
+    let path = spec.path.clone().filter(|path| path.file_name().is_some());
+    let path = path.ok_or_else(|| Diagnostic::missing("path", "names no file"))?;
+    let mode = spec
+        .mode
+        .as_ref()
+        .map_or(Ok(MODE), |text| mode(&text.to_string()))
+        .map_err(|why| Diagnostic::fatal("mode", why))?;
+    let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
+    let source = source(spec)?;
+    let at_least = usize::try_from(spec.at_least.unwrap_or(1));
+    let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
+    let filter = Filter::new(&chosen(spec, &source)).map_err(|why| Diagnostic::fatal("tags", why))?;
+    if !filter.can_match() {
+        return Err(Diagnostic::fatal("status", "matches none: alive, leaving, left, failed, or any"));
+    }
+    Ok(FileRule {
+        choice: Choice::with(filter, spec.service.as_ref())
+            .map_err(|why| Diagnostic::fatal("service", why))?,
+        plan: Plan { path, mode, check: given(&spec.check), is_strange: false },
+        reload: given(&spec.reload),
+        at_least: at_least.map_err(|_| Diagnostic::fatal("at_least", "must not be negative"))?,
+        settle: Duration::from_nanos(
+            settle.map_err(|_| Diagnostic::fatal("settle", "must not be negative"))?,
+        ),
+        source,
+        spec: spec.clone(),
+    })
+}
+
+fn source(spec: &FileSpec) -> Result<Source, Diagnostic> {
     let format = spec.format.as_ref().map(Text::to_string);
     let form = match (format.as_deref(), &spec.template) {
         (None, Some(template)) => {
@@ -93,15 +116,18 @@ fn source(spec: &FileSpec) -> Result<Source, Fault> {
             return Ok(Source::Template(template.clone()));
         }
         (Some(_), Some(_)) => {
-            return Err(("format", "stands beside 'template': one of them makes the file".to_owned()));
+            return Err(Diagnostic::fatal("format", "stands beside 'template': one of them makes the file"));
         }
         (None, None) => {
-            return Err(("format", format!("is missing: {} or a 'template'", FORMATS.join(", "))));
+            return Err(Diagnostic::missing(
+                "format",
+                format!("is missing: {} or a 'template'", FORMATS.join(", ")),
+            ));
         }
         (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
             Form::Prometheus { port: OWN_PORT }
         }
-        (Some(name), None) => form(name, spec.port, spec.domain.as_ref())?,
+        (Some(name), None) => parse_form(name, spec.port, spec.domain.as_ref())?,
     };
     refuse_others(
         spec,
@@ -115,28 +141,38 @@ fn source(spec: &FileSpec) -> Result<Source, Fault> {
 
 /// The format with this name.
 pub fn form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Fault> {
+    parse_form(name, port, domain).map_err(to_fault)
+}
+
+fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Diagnostic> {
     match name {
         "hosts" => {
             let domain = domain.map(|domain| domain.to_string().trim_matches('.').to_lowercase());
             match domain {
-                Some(domain) if !is_host_name(&domain) => Err(("domain", format!("'{domain}' is no domain"))),
+                Some(domain) if !is_host_name(&domain) => {
+                    Err(Diagnostic::fatal("domain", format!("'{domain}' is no domain")))
+                }
                 domain => Ok(Form::Hosts { domain }),
             }
         }
         "prometheus" => {
-            let port = port.ok_or((
-                "port",
-                "is missing: the port that Prometheus asks, such as 9100; or name a service".to_owned(),
-            ))?;
+            let port = port.ok_or_else(|| {
+                Diagnostic::missing(
+                    "port",
+                    "is missing: the port that Prometheus asks, such as 9100; or name a service",
+                )
+            })?;
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
-            Ok(Form::Prometheus { port: port.ok_or(("port", "is no port: 1 to 65535".to_owned()))? })
+            Ok(Form::Prometheus {
+                port: port.ok_or_else(|| Diagnostic::fatal("port", "is no port: 1 to 65535"))?,
+            })
         }
         "ansible" => Ok(Form::Ansible),
         "json" => Ok(Form::Json),
         other => {
             let meant = nearest(other, &FORMATS).map(|meant| format!("; did you mean {meant}?"));
             let all = FORMATS.join(", ");
-            Err((
+            Err(Diagnostic::fatal(
                 "format",
                 format!("'{other}' is unknown{}", meant.unwrap_or_else(|| format!(": there are {all}"))),
             ))
@@ -144,10 +180,10 @@ pub fn form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form
     }
 }
 
-fn refuse_others(spec: &FileSpec, odd: &[(&'static str, bool)]) -> Result<(), Fault> {
-    let odd = odd.iter().find(|(_, is_there)| *is_there);
+fn refuse_others(spec: &FileSpec, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
+    let unused = keys.iter().find(|(_, is_there)| *is_there);
     let what = spec.format.as_ref().map_or_else(|| "a template".to_owned(), Text::to_string);
-    odd.map_or(Ok(()), |(key, _)| Err((key, format!("means nothing for {what}"))))
+    unused.map_or(Ok(()), |(key, _)| Err(Diagnostic::fatal(*key, format!("means nothing for {what}"))))
 }
 
 /// Expressions that choose the members.
@@ -185,20 +221,27 @@ pub struct Plan {
     pub is_strange: bool,
 }
 
-/// Finds everything that is wrong with the entries of `files`, whatever the machine is: the place of each fault, and the
-/// reason.
-pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
-    let (mut found, mut paths) = (Vec::new(), BTreeSet::<PathBuf>::new());
-    for (index, spec) in specs.iter().enumerate() {
-        if let Err((key, why)) = FileRule::new(spec) {
-            found.push((format!("files[{index}].{key}"), why));
-        }
-        let plain = |path: &PathBuf| path.components().filter(|part| *part != Component::CurDir).collect();
-        if spec.path.as_ref().is_some_and(|path| !paths.insert(plain(path))) {
-            found.push((format!("files[{index}].path"), "stands in an earlier entry too".to_owned()));
-        }
+impl Entry for FileSpec {
+    const LIST: &'static str = "files";
+    const NOUN: &'static str = "file that follows the cluster";
+    const ID: &'static str = "path";
+
+    fn id(&self) -> Option<Text> {
+        let path: PathBuf =
+            self.path.as_ref()?.components().filter(|part| *part != Component::CurDir).collect();
+        Some(path.as_os_str().as_encoded_bytes().into())
     }
-    found
+}
+
+/// Finds all errors in the entries of `files` that do not depend on the machine: the key and the reason of each.
+pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
+    entries(specs, parse).error_pairs()
+}
+
+/// Converts an error to its released form.
+fn to_fault(error: Diagnostic) -> Fault {
+    let setting = FileSpec::KEYS.iter().find(|setting| setting.key == error.key);
+    (setting.map_or("", |setting| setting.key), error.reason)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Parsers for the entries of the configuration that have a structure of their own, one file for each kind.
+//! Parsers for structured configuration entries, one file for each kind.
 
 pub(crate) mod check;
 pub(crate) mod duty;
@@ -7,3 +7,63 @@ pub(crate) mod file;
 pub(crate) mod handler;
 pub(crate) mod join;
 pub(crate) mod service;
+
+use super::diagnostic::Diagnostic;
+use std::collections::BTreeSet;
+use villein_core::text::Text;
+
+/// An element of a list of objects, such as `checks`, as it is written in the configuration.
+pub(crate) trait Entry {
+    /// Key of the list.
+    const LIST: &'static str;
+    /// What error messages call one element.
+    const NOUN: &'static str;
+    /// Key whose value must be unique in the list.
+    const ID: &'static str = "name";
+    /// Whether two such values that differ only in case are duplicates.
+    const IGNORES_CASE: bool = false;
+
+    /// Value of the key [`ID`](Entry::ID).
+    fn id(&self) -> Option<Text>;
+}
+
+/// A parsed list.
+pub(crate) struct Entries<T> {
+    /// The entries that could be parsed, including duplicates.
+    pub(crate) parsed: Vec<T>,
+    /// All errors, in the order of the list.
+    pub(crate) errors: Vec<Diagnostic>,
+    noun: &'static str,
+}
+
+/// Parses every entry of a list, and finds duplicates. `parse` names keys relative to its entry.
+pub(crate) fn entries<E: Entry, T>(list: &[E], parse: impl Fn(&E) -> Result<T, Diagnostic>) -> Entries<T> {
+    let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (index, entry) in list.iter().enumerate() {
+        let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
+        match parse(entry) {
+            Ok(value) => parsed.push(value),
+            Err(error) => errors.push(Diagnostic { key: full(&error.key), ..error }),
+        }
+        let id = entry.id().map(|id| if E::IGNORES_CASE { id.to_ascii_lowercase() } else { id.to_vec() });
+        if id.is_some_and(|id| !ids.insert(id)) {
+            errors.push(Diagnostic::fatal(full(E::ID), "stands in an earlier entry too"));
+        }
+    }
+    Entries { parsed, errors, noun: E::NOUN }
+}
+
+impl<T> Entries<T> {
+    /// Returns all entries, or the first error as a message for the operator.
+    pub(crate) fn strict(self) -> Result<Vec<T>, String> {
+        match self.errors.first() {
+            Some(Diagnostic { key, reason, .. }) => Err(format!("Invalid {}: '{key}' {reason}", self.noun)),
+            None => Ok(self.parsed),
+        }
+    }
+
+    /// The errors in their released form: key and reason.
+    fn error_pairs(self) -> Vec<(String, String)> {
+        self.errors.into_iter().map(|error| (error.key, error.reason)).collect()
+    }
+}

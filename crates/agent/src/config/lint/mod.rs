@@ -20,7 +20,7 @@ use crate::config::File;
 use crate::config::decode::Problem;
 use crate::config::entry::check::CheckKind;
 use crate::config::entry::handler::Handler;
-use crate::config::entry::service;
+use crate::config::entry::{entries, service};
 use crate::config::table::{Record, Slot};
 use crate::model::tags;
 use villein_core::gotext::duration;
@@ -175,7 +175,8 @@ pub fn remarks(file: &File) -> Vec<Problem> {
 
 /// Judges whether the services can travel in the tags.
 fn of_services(file: &File) -> Option<Flaw> {
-    let services = Some(service::services(&file.services)).filter(|all| !all.is_empty())?;
+    let rules = Some(entries(&file.services, service::parse).parsed).filter(|all| !all.is_empty())?;
+    let services: Vec<_> = rules.into_iter().map(|rule| rule.service).collect();
     if file.protocol == Some(2) {
         return Some(Flaw::new("cannot be told with protocol 2, which has no tags", "leave protocol out"));
     }

@@ -11,7 +11,7 @@
 //!
 //! Invariant: an agent that hears two or more others is not fully partitioned.
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
@@ -58,20 +58,20 @@ pub(crate) struct Connectivity {
 }
 
 impl Connectivity {
-    pub(crate) fn new(config: &Config, restored: &Restored) -> Connectivity {
-        let remembered = restored.alive.iter().filter(|(name, _)| *name != config.node.name).count();
-        let joins = !config.start_join.is_empty() || !config.retry_join.is_empty() || remembered > 0;
+    pub(crate) fn new(settings: &Settings, restored: &Restored) -> Connectivity {
+        let remembered = restored.alive.iter().filter(|(name, _)| *name != settings.node.name).count();
+        let joins = !settings.start_join.is_empty() || !settings.retry_join.is_empty() || remembered > 0;
         Connectivity {
-            seeks: joins || config.discover.is_some(),
-            recalls_tags: !restored.details.is_empty() || config.node.tags.is_empty(),
+            seeks: joins || settings.discover.is_some(),
+            recalls_tags: !restored.details.is_empty() || settings.node.tags.is_empty(),
             lacks_tags: false,
             tags_checked: restored.details.is_empty().then_some(0),
             first_after: (!joins).then_some(LONELY_DISCOVERY),
             remembered,
             awaits: remembered > 0,
             is_running: false,
-            has_to_try: !config.retry_join.is_empty(),
-            patience: config.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
+            has_to_try: !settings.retry_join.is_empty(),
+            patience: settings.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
             began: None,
             others: 0,
             is_partitioned: false,

@@ -84,7 +84,7 @@ impl Discovery {
         let texts: Vec<Text> =
             hosts.iter().filter(|host| !is_member(host)).map(|host| Text::from(host.to_string())).collect();
         if !texts.is_empty() {
-            let replay = cx.config.replay_on_join;
+            let replay = cx.settings.replay_on_join;
             cx.emit(Effect::Join { purpose: JoinPurpose::Discovery, texts, replay });
         }
     }

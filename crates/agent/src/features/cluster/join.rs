@@ -96,7 +96,7 @@ impl Joins {
             live_before: 0,
         };
         for (index, text) in texts.iter().enumerate() {
-            let found = match Target::parse(text, cx.config.bind_port) {
+            let found = match Target::parse(text, cx.settings.bind_port) {
                 Ok(Target::Address(addr)) => Ok(vec![addr]),
                 Ok(target) => {
                     join.to_look_up.push_back((index, target));
@@ -233,7 +233,7 @@ impl Join {
             .filter(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
             .map(|member| member.socket_addr())
             .collect();
-        known.insert(cx.config.advertised());
+        known.insert(cx.settings.advertised());
         for found in self.targets.iter_mut().filter_map(|target| target.found.as_mut().ok()) {
             found.retain(|addr| known.insert(*addr));
         }

@@ -101,15 +101,15 @@ impl Lifecycle {
 
     /// Prints the banner and logs remarks about the settings.
     pub(crate) fn start(cx: &mut Cx<'_>) {
-        cx.print(&banner::text(cx.config));
-        for (level, text) in &cx.config.start_lines {
+        cx.print(&banner::text(cx.settings));
+        for (level, text) in &cx.settings.start_lines {
             cx.log(*level, "agent", &escape::line(text.as_bytes()));
         }
         cx.log(Level::Info, "agent", "Serf agent starting");
-        if cx.config.node.keyring.is_none() && join::is_public(cx.config.advertised().ip()) {
+        if cx.settings.node.keyring.is_none() && join::is_public(cx.settings.advertised().ip()) {
             cx.log(Level::Warn, "memberlist", "Binding to public address without encryption!");
         }
-        for name in tags::hidden_tags(&cx.config.node.tags) {
+        for name in tags::hidden_tags(&cx.settings.node.tags) {
             let text = format!(
                 "handlers do not see tag '{}': another tag makes the same variable",
                 escape::line(name)
@@ -120,13 +120,13 @@ impl Lifecycle {
 
     /// Begins the start join. Without one, it goes on with what follows.
     pub(crate) fn begin_start_join(&mut self, cx: &mut Cx<'_>) {
-        if cx.config.start_join.is_empty() {
+        if cx.settings.start_join.is_empty() {
             self.run(cx);
             return;
         }
-        let replay = cx.config.replay_on_join;
+        let replay = cx.settings.replay_on_join;
         cx.announce(&format!("Joining cluster...(replay: {replay})"));
-        let texts = cx.config.start_join.iter().map(|text| Text::from(text.as_str())).collect();
+        let texts = cx.settings.start_join.iter().map(|text| Text::from(text.as_str())).collect();
         cx.emit(Effect::Join { purpose: JoinPurpose::Start, texts, replay });
     }
 
@@ -164,8 +164,8 @@ impl Lifecycle {
             return;
         }
         let (name, graceful) = match signal {
-            Signal::Interrupt => ("interrupt", !cx.config.skip_leave_on_interrupt),
-            Signal::Terminate => ("terminated", cx.config.leave_on_terminate),
+            Signal::Interrupt => ("interrupt", !cx.settings.dynamic.skip_leave_on_interrupt),
+            Signal::Terminate => ("terminated", cx.settings.dynamic.leave_on_terminate),
             Signal::User1 => return,
             Signal::Hangup => {
                 cx.announce("Caught signal: hangup");
@@ -179,7 +179,7 @@ impl Lifecycle {
             cx.announce("Gracefully shutting down agent...");
         }
         cx.emit(Effect::Transition(Transition::Signaled));
-        let Some(service) = &cx.config.surroundings.service else {
+        let Some(service) = &cx.settings.process_env.service else {
             return self.decide(signal, graceful, "", cx);
         };
         let (question, program) = (cx.ids.new_child(ChildOwner::Lifecycle), shutdown::question(service));
@@ -199,7 +199,7 @@ impl Lifecycle {
     }
 
     fn decide(&mut self, signal: Signal, leaves: bool, answer: &str, cx: &mut Cx<'_>) {
-        let departure = shutdown::decide(signal, leaves, &cx.config.surroundings, answer);
+        let departure = shutdown::decide(signal, leaves, &cx.settings.process_env, answer);
         self.depart(departure, leaves, None, cx);
     }
 
@@ -207,7 +207,9 @@ impl Lifecycle {
     fn depart(&mut self, departure: Departure, leaves: bool, client: Option<RequestId>, cx: &mut Cx<'_>) {
         let outage = match departure.ending {
             Ending::Restart => Some(Outage::Restart),
-            Ending::Shutdown if !cx.config.away_time.is_zero() => Some(Outage::Shutdown(cx.config.away_time)),
+            Ending::Shutdown if !cx.settings.dynamic.away_time.is_zero() => {
+                Some(Outage::Shutdown(cx.settings.dynamic.away_time))
+            }
             Ending::Shutdown | Ending::Stop => None,
         };
         self.phase = Phase::StoppingDuties { outage, leaves, clients: client.into_iter().collect() };
@@ -311,7 +313,7 @@ impl Lifecycle {
         cx.log.open_console(cx.out);
         cx.log(Level::Warn, "serf", WITHOUT_LEAVE);
         cx.log(Level::Warn, "agent", "Serf shutdown detected, quitting");
-        let name = escape::line(&cx.config.node.name);
+        let name = escape::line(&cx.settings.node.name);
         cx.announce(&format!(
             "Error: another node has the name '{name}', and {matching} of {responses} members voted for this one. \
              Names must be unique: give this one another name (-node, or node_name in the configuration) and start it \
@@ -362,8 +364,8 @@ impl Lifecycle {
 /// Time that a leave may take. After a signal it is as long as init systems expect, except where gossip is so slow that
 /// a normal leave needs longer (agent.md 20.4). For a client it is as long as the node can need.
 fn allowance(for_client: bool, cx: &Cx<'_>) -> Duration {
-    let node = &cx.config.node;
+    let node = &cx.settings.node;
     let needed = node.broadcast_timeout * 2 + node.leave_propagate_delay + Duration::from_secs(1);
-    let slow = cx.config.profile_name == "wan";
+    let slow = cx.settings.profile_name == "wan";
     if for_client || slow { needed.max(LEAVE_ALLOWANCE) } else { LEAVE_ALLOWANCE }
 }

@@ -12,7 +12,7 @@ mod runtime_tags;
 mod seeds;
 mod send_failures;
 
-pub(crate) use self::banner::settings as banner;
+pub(crate) use self::banner::details as banner;
 pub(crate) use self::join::{JoinFailure, JoinFailureKind};
 pub use self::lifecycle::EXIT_MISCONFIGURED;
 pub(crate) use self::lifecycle::LifecycleState;
@@ -25,7 +25,7 @@ use self::lifecycle::Lifecycle;
 use self::persist::Persistence;
 use self::seeds::Seeds;
 use self::send_failures::SendFailures;
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{JoinOutcome, JoinPurpose, ReplyTo};
 use crate::cx::request::{RequestId, Response};
@@ -138,20 +138,20 @@ pub(crate) struct Report<'a> {
 
 impl Cluster {
     pub(crate) fn new(
-        config: &Config,
+        settings: &Settings,
         restored: &Restored,
         runtime_tags: RuntimeTags,
         [discovery_seed, healing_seed]: [[u8; 32]; 2],
         now: Instant,
     ) -> Cluster {
-        let discovery = |discover| Discovery::new(discover, &config.node, discovery_seed, now);
+        let discovery = |discover| Discovery::new(discover, &settings.node, discovery_seed, now);
         Cluster {
             lifecycle: Lifecycle::new(),
             joins: Joins::default(),
             seeds: Seeds::new(&restored.seeds, healing_seed),
-            discovery: config.discover.as_ref().map(discovery),
-            connectivity: Connectivity::new(config, restored),
-            send_failures: SendFailures::new(config),
+            discovery: settings.discover.as_ref().map(discovery),
+            connectivity: Connectivity::new(settings, restored),
+            send_failures: SendFailures::new(settings),
             persistence: Persistence::default(),
             runtime_tags,
             lost_address: None,

@@ -46,7 +46,7 @@ enum Saving {
 impl Persistence {
     /// Changes the tags, after writing them to the tags file if there is one.
     pub(crate) fn change_tags(&mut self, reply_to: ReplyTo, change: TagChange, cx: &mut Cx<'_>) {
-        let Some(path) = cx.config.tags_file.clone() else {
+        let Some(path) = cx.settings.tags_file.clone() else {
             let tags = change.applied_to(cx.node.local_member().tags);
             cx.command_now(reply_to, Command::SetTags(tags));
             return;
@@ -61,7 +61,7 @@ impl Persistence {
 
     /// Writes changed keys to the keyring file.
     pub(crate) fn save_keyring(&mut self, token: u64, keys: &[Key], cx: &mut Cx<'_>) {
-        let Some(path) = cx.config.keyring_file.clone() else {
+        let Some(path) = cx.settings.keyring_file.clone() else {
             cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
             return;
         };

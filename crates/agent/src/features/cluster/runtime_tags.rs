@@ -4,7 +4,7 @@
 //! configured value has changed. A reload resets all configured tags, as with Serf. With a tags file nothing is stored here,
 //! because that file has all tags. Invariant: a stored tag differs from the configured one.
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::model::tags::{TagChange, is_reserved};
@@ -42,10 +42,10 @@ struct Change {
 
 impl RuntimeTags {
     /// Gives the node of an agent that starts the tags that an earlier life has `kept`, and has the log say so.
-    pub(crate) fn restore(config: &mut Config, kept: &Text) -> RuntimeTags {
-        let configured = config.node.tags.clone();
+    pub(crate) fn restore(settings: &mut Settings, kept: &Text) -> RuntimeTags {
+        let configured = settings.node.tags.clone();
         let mut own = RuntimeTags { configured, commanded: BTreeSet::new(), stored: kept.clone() };
-        let mut changes = if config.tags_file.is_some() { Vec::new() } else { read(kept) };
+        let mut changes = if settings.tags_file.is_some() { Vec::new() } else { read(kept) };
         changes.retain(|change| own.configured.get(&change.name) == change.configured.as_ref());
         if changes.is_empty() {
             return own;
@@ -58,18 +58,20 @@ impl RuntimeTags {
             };
         }
         let mut meta = Vec::new();
-        encode_meta(&tags, config.node.protocol, &mut meta);
+        encode_meta(&tags, settings.node.protocol, &mut meta);
         let names: Vec<_> = changes.iter().map(|change| escape::line(&change.name)).collect();
         let names = names.join(", ");
         if meta.len() > META {
             let text = format!(
                 "tags that were set by command are dropped, because the configured ones leave no room: {names}"
             );
-            config.start_lines.push((Level::Warn, text));
+            settings.start_lines.push((Level::Warn, text));
             return own;
         }
-        config.start_lines.push((Level::Info, format!("tags that were changed by command stay so: {names}")));
-        config.node.tags = tags;
+        settings
+            .start_lines
+            .push((Level::Info, format!("tags that were changed by command stay so: {names}")));
+        settings.node.tags = tags;
         own.commanded = changes.into_iter().map(|change| change.name).collect();
         own
     }
@@ -90,7 +92,7 @@ impl RuntimeTags {
     /// Has the snapshot keep the tags as they are now.
     pub(crate) fn persist(&mut self, cx: &mut Cx<'_>) {
         let tags = cx.node.local_member().tags;
-        let is_wanted = cx.config.tags_file.is_none();
+        let is_wanted = cx.settings.tags_file.is_none();
         self.commanded.retain(|name| is_wanted && tags.get(name) != self.configured.get(name));
         let change = |name: &Text| Change {
             name: name.clone(),

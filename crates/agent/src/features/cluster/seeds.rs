@@ -72,9 +72,9 @@ impl Seeds {
 
     /// Starts the retry join, if there is one, and the checks of the other seeds. Call it when the agent runs.
     pub(crate) fn begin(&mut self, cx: &mut Cx<'_>) {
-        if !cx.config.retry_join.is_empty() {
+        if !cx.settings.retry_join.is_empty() {
             let now = cx.clock.now;
-            let are_mixed = (1..cx.config.retry_join.len()).contains(&addresses(cx).count());
+            let are_mixed = (1..cx.settings.retry_join.len()).contains(&addresses(cx).count());
             let early = are_mixed.then_some(now + SLOW_LOOKUP);
             self.retry = Some(Retry { attempts: 0, at: Some(now), early, pause: FIRST_RETRY });
         }
@@ -93,9 +93,9 @@ impl Seeds {
         if let Some(retry) = &mut self.retry
             && retry.at.take_if(|at| *at <= cx.clock.now).is_some()
         {
-            let replay = cx.config.replay_on_join;
+            let replay = cx.settings.replay_on_join;
             cx.log(Level::Info, "agent", &format!("Joining cluster...(replay: {replay})"));
-            let texts = texts(&cx.config.retry_join).collect();
+            let texts = texts(&cx.settings.retry_join).collect();
             cx.emit(Effect::Join { purpose: JoinPurpose::Retry, texts, replay });
         }
         if let Some(retry) = &mut self.retry
@@ -104,11 +104,11 @@ impl Seeds {
             // While the first attempt waits for a name server, the addresses need none.
             let is_waiting = retry.attempts == 0;
             let texts =
-                if is_waiting { addresses(cx).collect() } else { texts(&cx.config.retry_join).collect() };
-            cx.emit(Effect::Join { purpose: JoinPurpose::Early, texts, replay: cx.config.replay_on_join });
+                if is_waiting { addresses(cx).collect() } else { texts(&cx.settings.retry_join).collect() };
+            cx.emit(Effect::Join { purpose: JoinPurpose::Early, texts, replay: cx.settings.replay_on_join });
         }
         let Healing::Waits(at) = &mut self.healing else { return };
-        let soon = cx.clock.now + cx.config.retry_interval;
+        let soon = cx.clock.now + cx.settings.retry_interval;
         if *at > soon && !cx.node.others_live() {
             *at = soon;
         }
@@ -143,14 +143,16 @@ impl Seeds {
                 }
                 false
             }
-            Err(_) if cx.config.retry_max > 0 && retry.attempts >= cx.config.retry_max && !ended.refused => {
+            Err(_)
+                if cx.settings.retry_max > 0 && retry.attempts >= cx.settings.retry_max && !ended.refused =>
+            {
                 cx.log(Level::Err, "agent", "maximum retry join attempts made, exiting");
                 self.retry = None;
                 true
             }
             Err(why) => {
                 retry.attempts = retry.attempts.saturating_add((!ended.refused).into());
-                let interval = cx.config.retry_interval;
+                let interval = cx.settings.retry_interval;
                 retry.at = Some(cx.clock.now + interval);
                 retry.hurry(cx.clock.now);
                 let interval = gotext::duration(interval);
@@ -191,9 +193,9 @@ impl Seeds {
 
     /// Contacts the seeds that are not live members. Seeds that the retry join still tries are left to it.
     fn heal(&mut self, cx: &mut Cx<'_>) {
-        let retried: &[String] = if self.retry.is_none() { &cx.config.retry_join } else { &[] };
+        let retried: &[String] = if self.retry.is_none() { &cx.settings.retry_join } else { &[] };
         let mut seeds: Vec<Text> = Vec::new();
-        for text in texts(retried).chain(texts(&cx.config.start_join)).chain(self.learned.iter().cloned()) {
+        for text in texts(retried).chain(texts(&cx.settings.start_join)).chain(self.learned.iter().cloned()) {
             if !seeds.contains(&text) && seeds.len() < SEEDS {
                 seeds.push(text);
             }
@@ -203,7 +205,7 @@ impl Seeds {
             return;
         }
         self.healing = Healing::Runs;
-        let replay = cx.config.replay_on_join;
+        let replay = cx.settings.replay_on_join;
         cx.emit(Effect::Join {
             purpose: JoinPurpose::Healing { draw: self.rng.u64() },
             texts: seeds,
@@ -214,7 +216,7 @@ impl Seeds {
     /// Sets the time of the next round. A long wait has a large random part, so that nodes that started together do not
     /// stay in step.
     fn wait(&mut self, cx: &Cx<'_>) {
-        let interval = cx.config.retry_interval;
+        let interval = cx.settings.retry_interval;
         let wait = if cx.node.others_live() {
             let longest = interval.saturating_mul(HEALING_PATIENCE);
             longest / 2 + self.rng.duration_below((longest / 2).max(Duration::from_nanos(1)))
@@ -227,9 +229,9 @@ impl Seeds {
 
 /// Texts of `retry_join` that need no lookup.
 fn addresses<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Text> + use<'a> {
-    let config = cx.config;
-    texts(&config.retry_join)
-        .filter(|text| matches!(Target::parse(text, config.bind_port), Ok(Target::Address(_))))
+    let settings = cx.settings;
+    texts(&settings.retry_join)
+        .filter(|text| matches!(Target::parse(text, settings.bind_port), Ok(Target::Address(_))))
 }
 
 fn texts(configured: &[String]) -> impl Iterator<Item = Text> {

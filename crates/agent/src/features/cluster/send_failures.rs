@@ -6,7 +6,7 @@
 //! destination can be sent, nothing is logged; the end of an outage is logged if its beginning was; this file needs no
 //! timer.
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{MUTE_PATIENCE, MUTE_REMINDER, SEND_SETTLED};
@@ -31,9 +31,9 @@ pub(crate) struct SendFailures {
 }
 
 impl SendFailures {
-    pub(crate) fn new(config: &Config) -> SendFailures {
-        let own = config.advertised();
-        let bound = config.bind_text.parse().map(|bound: SocketAddr| bound.ip());
+    pub(crate) fn new(settings: &Settings) -> SendFailures {
+        let own = settings.advertised();
+        let bound = settings.bind_text.parse().map(|bound: SocketAddr| bound.ip());
         SendFailures {
             // An agent that is bound to all addresses sends from the one that it advertises.
             from: bound.ok().filter(|ip| !ip.is_unspecified()).unwrap_or(own.ip()),
@@ -126,7 +126,7 @@ impl SendFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Machine;
+    use crate::config::{Config, Machine};
     use std::net::Ipv4Addr;
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
@@ -166,13 +166,13 @@ mod tests {
         ];
         for (bind_text, from) in cases {
             let config = Config { bind_text: bind_text.to_owned(), ..config() };
-            assert_eq!(SendFailures::new(&config).from.to_string(), from, "{bind_text}");
+            assert_eq!(SendFailures::new(&Settings::new(config)).from.to_string(), from, "{bind_text}");
         }
     }
 
     #[test]
     fn a_silence_is_said_after_a_while_and_then_rarely() {
-        let mut reach = SendFailures::new(&config());
+        let mut reach = SendFailures::new(&Settings::new(config()));
         let start = at(500);
         let mut said = Vec::new();
         for step in 0..72_000_u32 {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_packet_that_gets_out_ends_a_silence() {
-        let mut reach = SendFailures::new(&config());
+        let mut reach = SendFailures::new(&Settings::new(config()));
         assert_eq!(fail(&mut reach, at(0), &[peer(2)]), 0);
         assert_eq!(fail(&mut reach, at(3000), &[peer(2), peer(3)]), 1);
         reach.on_sent(at(4000), peer(2));
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_short_silence_is_not_worth_a_line() {
-        let mut reach = SendFailures::new(&config());
+        let mut reach = SendFailures::new(&Settings::new(config()));
         for round in 0..100 {
             let start = round * 5000;
             assert_eq!(fail(&mut reach, at(start), &[peer(2)]), 0);
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn while_one_destination_can_be_sent_to_nothing_is_said() {
-        let mut reach = SendFailures::new(&config());
+        let mut reach = SendFailures::new(&Settings::new(config()));
         for second in 0..10_000 {
             assert_eq!(reach.end_of_silence(at(second * 1000)), None);
             assert_eq!(fail(&mut reach, at(second * 1000), &[peer(2), peer(3)]), 0, "after {second} s");
@@ -228,7 +228,7 @@ mod tests {
     /// The host reaches itself even if its interface is down, because the interface still has its address.
     #[test]
     fn what_a_node_sends_to_itself_makes_no_difference() {
-        let mut reach = SendFailures::new(&config());
+        let mut reach = SendFailures::new(&Settings::new(config()));
         assert_eq!(fail(&mut reach, at(0), &[peer(1), peer(2)]), 0);
         reach.on_sent(at(1000), peer(1));
         assert_eq!(reach.end_of_silence(at(3000)), None);

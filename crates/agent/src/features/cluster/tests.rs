@@ -2,6 +2,7 @@
 
 use super::{Cluster, Input, JoinFailureKind, LifecycleState, RuntimeTags};
 use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::model::contact::{ConnectFailure, StaleReason};
@@ -11,10 +12,11 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
 
-fn start(mut config: Config) -> (Cluster, TestCx) {
-    let tags = RuntimeTags::restore(&mut config, &"".into());
-    let mut cluster = Cluster::new(&config, &Restored::default(), tags, [[1; 32]; 2], Instant::ORIGIN);
-    let mut test = TestCx::new(config);
+fn start(config: Config) -> (Cluster, TestCx) {
+    let mut settings = Settings::new(config);
+    let tags = RuntimeTags::restore(&mut settings, &"".into());
+    let mut cluster = Cluster::new(&settings, &Restored::default(), tags, [[1; 32]; 2], Instant::ORIGIN);
+    let mut test = TestCx::of(settings);
     for input in [Input::NodeStarted, Input::Start, Input::Tick] {
         cluster.handle(input, &mut test.cx());
     }

@@ -17,7 +17,7 @@ use self::answer::Zone;
 use self::index::Index;
 use self::message::Question;
 use self::stream::Stream;
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::io::{ConnEvent, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_INDEX_PAUSE};
@@ -68,9 +68,8 @@ pub(crate) struct Report {
 }
 
 impl Dns {
-    pub(crate) fn new(config: &Config) -> Dns {
-        let domain = config.dns_domain.as_deref().and_then(|domain| Domain::parse(domain).ok());
-        let zone = domain.map(|domain| Zone::new(domain, &config.node.name));
+    pub(crate) fn new(settings: &Settings) -> Dns {
+        let zone = settings.dns_zone.clone().map(|domain| Zone::new(domain, &settings.node.name));
         Dns { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
     }
 

@@ -63,7 +63,7 @@ pub(crate) enum Input<'a> {
 impl Duties {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start if !cx.config.lease_voters.is_empty() => self.supervisor.begin(cx),
+            Input::Start if !cx.settings.lease_voters.is_empty() => self.supervisor.begin(cx),
             Input::Start | Input::Stop => {}
             Input::Reload => self.reload(cx),
             Input::Tick => self.on_tick(cx),

@@ -44,7 +44,7 @@ impl Listing {
         let mut listing = Listing { offers: OfferTable::new(), voters: Vec::new() };
         add(&mut listing.offers, offers);
         let mut asked: Vec<(Member, PeerMessage<'_>)> = Vec::new();
-        for name in &cx.config.lease_voters {
+        for name in &cx.settings.lease_voters {
             let known = match cx.node.member(name) {
                 _ if **name == *cx.node.name() => own.take().ok_or("it has just started".to_owned()),
                 None => Err("this agent knows no such member".to_owned()),

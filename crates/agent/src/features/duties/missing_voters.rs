@@ -17,7 +17,7 @@ impl MissingVoters {
     /// Looks which voters are missing now, and warns if it is time.
     pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
         let (patience, pause) = VOTER_MISSING;
-        for voter in &cx.config.lease_voters {
+        for voter in &cx.settings.lease_voters {
             let why = match cx.node.member(voter) {
                 None => "no member has that name; is it misspelled in lease_voters?".to_owned(),
                 Some(member) if member.status != Status::Alive => {

@@ -137,7 +137,7 @@ impl Duties {
     /// Begins to vote and to take requests. Guards of an earlier agent may be in a hurry, so this does not wait for the
     /// cluster.
     fn begin(&mut self, cx: &mut Cx<'_>) {
-        if cx.config.lease_voters.is_empty() {
+        if cx.settings.lease_voters.is_empty() {
             return;
         }
         if let Some((what, remedy)) = stateless_voter_warning(cx) {
@@ -162,11 +162,12 @@ impl Duties {
     /// which a voter abstains would be over at once.
     fn start(&mut self, cx: &mut Cx<'_>) {
         let Some(Found { bound, longest }) = self.found.take_if(|_| self.ahead.is_some()) else { return };
-        let (own, voters) = (cx.node.name().into(), cx.config.lease_voters.clone());
-        let terms = Terms::new(own, voters, cx.config.lease_time).expect("the start has checked the voters");
+        let (own, voters) = (cx.node.name().into(), cx.settings.lease_voters.clone());
+        let terms =
+            Terms::new(own, voters, cx.settings.lease_time).expect("the start has checked the voters");
         let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
         let memory = self.storage.take_memory();
-        let boot = cx.config.surroundings.boot.as_bytes();
+        let boot = cx.settings.process_env.boot.as_bytes();
         let past = Past { bound, clock, longest, boot, memory: &memory };
         self.leases = Some(Leases::new(terms, self.seed, past, self.now(cx)));
         self.drive(lease::Input::Tick, cx);
@@ -188,7 +189,7 @@ impl Duties {
 
     /// Begins to ask for a lease for this client.
     fn lock(&mut self, ticket: RequestId, lock: Lock, cx: &mut Cx<'_>) {
-        if self.leases.is_none() && !cx.config.lease_voters.is_empty() {
+        if self.leases.is_none() && !cx.settings.lease_voters.is_empty() {
             return self.early.push((ticket, lock));
         }
         let id = self.next_want;
@@ -347,17 +348,17 @@ impl Duties {
     fn on_sealed(&mut self, id: WantId, reply: &Reply, cx: &mut Cx<'_>) {
         let (Reply::Sealed(packet), Some(client)) = (reply, self.clients.get(&id)) else { return };
         let Some(held) = &client.held else { return };
-        let others = cx.config.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
+        let others = cx.settings.lease_voters.iter().filter(|voter| ***voter != *cx.node.name());
         let parting = |to: SocketAddr| Parting { packet: packet.to_vec(), to: to.to_string().into() };
         let farewell = others.filter_map(|voter| self.routes.to(voter, cx)).map(parting).collect();
         let voter = |node: &Text| {
             let to = self.routes.to(node, cx).map(|to| to.to_string()).unwrap_or_default();
             Voter { node: node.clone(), to: to.into() }
         };
-        let voters = cx.config.lease_voters.iter().map(voter).collect();
+        let voters = cx.settings.lease_voters.iter().map(voter).collect();
         let clock = self.now(cx).as_nanos();
         let (boot, folder) =
-            (cx.config.surroundings.boot.as_str().into(), cx.config.surroundings.run_files.clone());
+            (cx.settings.process_env.boot.as_str().into(), cx.settings.process_env.run_files.clone());
         let held = Held { farewell, voters, clock, boot, folder, ..held.clone() };
         notify(&mut self.states, client, LeaseRecord::Held(held), cx);
     }
@@ -461,14 +462,14 @@ impl Duties {
 
 /// Says so, with the remedy, if this host votes and keeps nothing on its disk.
 pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
-    let votes = cx.config.lease_voters.iter().any(|voter| **voter == *cx.node.name());
+    let votes = cx.settings.lease_voters.iter().any(|voter| **voter == *cx.node.name());
     let what = "this voter keeps nothing over a restart: it then abstains, forgets the time of ends_in, and takes the numbers of leases from its clock";
-    (votes && cx.config.sources.merged.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
+    (votes && cx.settings.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
 }
 
 /// Whether a lease was granted by the voters of this agent's list.
 fn has_voters(lease: &Resume, cx: &Cx<'_>) -> bool {
-    let voters = &cx.config.lease_voters;
+    let voters = &cx.settings.lease_voters;
     lease.voters.len() == voters.len() && lease.voters.iter().all(|voter| voters.contains(&voter.node))
 }
 

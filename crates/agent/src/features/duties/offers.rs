@@ -34,7 +34,7 @@ struct Heard {
 impl Offers {
     /// Tells the offers of this host once more, if there are any and this node is a voter.
     pub(super) fn repeat(&self, node: &[u8], cx: &mut Cx<'_>) {
-        if !self.own.is_empty() && cx.config.lease_voters.iter().any(|voter| **voter == *node) {
+        if !self.own.is_empty() && cx.settings.lease_voters.iter().any(|voter| **voter == *node) {
             self.send(node, cx);
         }
     }
@@ -101,7 +101,7 @@ impl Offers {
 impl Duties {
     /// Tells the voters if the offers of this host have changed.
     pub(super) fn send_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
-        let mut names: Vec<&Text> = cx.config.duties.iter().filter_map(|spec| spec.name.as_ref()).collect();
+        let mut names: Vec<&Text> = cx.settings.dynamic.duty_names().collect();
         names.extend(self.guards.stuck());
         names.sort();
         names.dedup();
@@ -117,7 +117,7 @@ impl Duties {
         let own: Vec<Offer> = names.into_iter().map(offer).collect();
         if own != self.offers.own {
             self.offers.own = own;
-            for voter in &cx.config.lease_voters {
+            for voter in &cx.settings.lease_voters {
                 self.offers.send(voter, cx);
             }
         }

@@ -62,6 +62,6 @@ pub(super) fn silent_voters(voters: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> St
 
 /// Why a voter that has just started does not vote.
 pub(super) fn abstaining(cx: &Cx<'_>) -> String {
-    let seconds = (cx.config.lease_time * 11 / 10).as_secs() + 1;
+    let seconds = (cx.settings.lease_time * 11 / 10).as_secs() + 1;
     format!("voters have just started, and do not vote before {seconds} s are over")
 }

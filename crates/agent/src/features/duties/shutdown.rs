@@ -39,7 +39,7 @@ impl Duties {
     pub(super) fn depart(&mut self, Departure { ending, spares_others }: Departure, cx: &mut Cx<'_>) {
         // Without a run folder the next agent would not find the guards.
         let goes_on =
-            ending == Ending::Restart && spares_others && !cx.config.surroundings.run_files.is_empty();
+            ending == Ending::Restart && spares_others && !cx.settings.process_env.run_files.is_empty();
         let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
         self.shutdown = Some(Shutdown { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
         if goes_on {

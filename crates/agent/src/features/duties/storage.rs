@@ -4,7 +4,7 @@
 //! voter has granted. A third, in the run directory, has all its grants: a voter writes it at an orderly exit, and the next
 //! one removes it before it votes.
 
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::io::{Contents, FileContents, FileId, FileOp};
@@ -54,7 +54,7 @@ pub(super) enum News {
 impl Storage {
     /// Begins to read the files; returns whether there can be any.
     pub(super) fn read(&mut self, cx: &mut Cx<'_>) -> bool {
-        if path(cx.config, "").is_none() {
+        if path(cx.settings, "").is_none() {
             return false;
         }
         self.run(Task::ReadBound, cx);
@@ -70,7 +70,7 @@ impl Storage {
 
     /// Writes down what this voter has granted. It does not vote any more.
     pub(super) fn leave(&mut self, memory: &[u8], cx: &mut Cx<'_>) {
-        if let Some(path) = memory_path(cx.config) {
+        if let Some(path) = memory_path(cx.settings) {
             let id = self.begin(Task::TakeMemory, cx);
             cx.out.file(id, path, FileOp::Keep(Contents(memory)));
         }
@@ -94,9 +94,9 @@ impl Storage {
 
     fn run(&mut self, task: Task, cx: &mut Cx<'_>) -> bool {
         let path = match task {
-            Task::TakeMemory => memory_path(cx.config),
-            Task::ReadBound | Task::Bound(_) => path(cx.config, ""),
-            Task::ReadLongest | Task::Longest(_) => path(cx.config, ".longest"),
+            Task::TakeMemory => memory_path(cx.settings),
+            Task::ReadBound | Task::Bound(_) => path(cx.settings, ""),
+            Task::ReadLongest | Task::Longest(_) => path(cx.settings, ".longest"),
         };
         let Some(path) = path else { return false };
         let id = self.begin(task, cx);
@@ -163,15 +163,15 @@ impl Storage {
 }
 
 /// File in the run folder.
-fn memory_path(config: &Config) -> Option<PathBuf> {
-    let folder = &config.surroundings.run_files;
+fn memory_path(settings: &Settings) -> Option<PathBuf> {
+    let folder = &settings.process_env.run_files;
     let path = [folder, &b".votes"[..]].concat();
     (!folder.is_empty()).then(|| OsString::from_vec(path).into())
 }
 
 /// File beside the snapshot.
-fn path(config: &Config, name: &str) -> Option<PathBuf> {
-    let snapshot = config.sources.merged.snapshot_path.as_ref()?;
+fn path(settings: &Settings, name: &str) -> Option<PathBuf> {
+    let snapshot = settings.snapshot_path.as_ref()?;
     let mut path = OsString::from(snapshot);
     path.push(".leases");
     path.push(name);

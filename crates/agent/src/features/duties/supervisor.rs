@@ -7,8 +7,7 @@
 //! each start. The guard of a removed duty is asked to stop once, and is never killed, because it must first stop its job.
 //! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
-use crate::config::table::{Record, Slot};
-use crate::config::{Config, DutySpec};
+use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
@@ -17,7 +16,7 @@ use crate::features::duties::guard;
 use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, FileOp, Kill, Printed, Program};
 use crate::limits::{GUARD_LOOK, GUARD_PAUSES};
 use crate::text::escape;
-use crc32fast::Hasher;
+
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -27,9 +26,8 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::LeaseRecord;
 
-/// Time between two checks of a duty, and the default of its `grace`.
+/// Time between two checks of a duty.
 const CHECK_INTERVAL: guard::Nanos = 5_000_000_000;
-const GRACE: guard::Nanos = 10_000_000_000;
 
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
@@ -48,7 +46,7 @@ struct Duty {
     /// Fingerprint of the duty as configured.
     fingerprint: u64,
     /// `None` for a duty that only an earlier configuration has had.
-    spec: Option<DutySpec>,
+    rule: Option<DutyRule>,
     /// Whether the configuration still has it.
     is_offered: bool,
     guard: Option<Guard>,
@@ -70,14 +68,14 @@ enum Guard {
 }
 
 impl Duty {
-    fn new(name: Text, mark: u64, spec: Option<DutySpec>, cx: &Cx<'_>) -> Duty {
-        let (is_offered, next, pause) = (spec.is_some(), cx.clock.now, GUARD_PAUSES.0);
-        Duty { name, fingerprint: mark, spec, is_offered, guard: None, is_clear: false, next, pause }
+    fn new(name: Text, mark: u64, rule: Option<DutyRule>, cx: &Cx<'_>) -> Duty {
+        let (is_offered, next, pause) = (rule.is_some(), cx.clock.now, GUARD_PAUSES.0);
+        Duty { name, fingerprint: mark, rule, is_offered, guard: None, is_clear: false, next, pause }
     }
 
     /// Whether it needs a guard, to do it or to end what is left of it. `is_open` says whether this host takes work.
     fn needs_guard(&self, is_open: bool) -> bool {
-        is_open && self.is_offered || !self.is_clear && self.spec.is_some()
+        is_open && self.is_offered || !self.is_clear && self.rule.is_some()
     }
 
     /// Whether a guard is started when its pause is over. `taken` names duties whose earlier form must end first.
@@ -86,10 +84,10 @@ impl Duty {
     }
 
     fn start(&mut self, is_open: bool, cx: &mut Cx<'_>) {
-        if let Some(spec) = &self.spec {
+        if let Some(rule) = &self.rule {
             let (id, began) = (cx.ids.new_child(ChildOwner::Guards), cx.clock.now);
             let is_ending = !(is_open && self.is_offered);
-            cx.out.run(id, guard_of(spec, is_ending, cx));
+            cx.out.run(id, guard_of(rule, is_ending, cx));
             self.guard = Some(Guard::Started { id, began, is_ending });
         }
     }
@@ -135,13 +133,14 @@ impl Supervisor {
     /// Takes up the duties of the configuration. One that stays the same goes on.
     pub(super) fn reload(&mut self, cx: &mut Cx<'_>) {
         for duty in &mut self.duties {
-            duty.is_offered = duty.spec.as_ref().is_some_and(|spec| cx.config.duties.contains(spec));
+            duty.is_offered =
+                duty.rule.as_ref().is_some_and(|rule| cx.settings.dynamic.duties.contains(rule));
         }
-        for spec in &cx.config.duties {
-            let (name, mark) = (spec.name.clone().unwrap_or_default(), fingerprint(spec, cx.config));
+        for rule in &cx.settings.dynamic.duties {
+            let (name, mark) = (rule.name.clone(), rule.fingerprint);
             match self.duties.iter_mut().find(|duty| duty.name == name && duty.fingerprint == mark) {
-                Some(duty) => (duty.is_offered, duty.spec) = (true, Some(spec.clone())),
-                None => self.duties.push(Duty::new(name, mark, Some(spec.clone()), cx)),
+                Some(duty) => (duty.is_offered, duty.rule) = (true, Some(rule.clone())),
+                None => self.duties.push(Duty::new(name, mark, Some(rule.clone()), cx)),
             }
         }
     }
@@ -166,7 +165,7 @@ impl Supervisor {
                 duty.end(self.is_running, cx);
             }
             if duty.may_start(self.is_open, &taken) && duty.next <= cx.clock.now {
-                let folder = &cx.config.surroundings.run_files;
+                let folder = &cx.settings.process_env.run_files;
                 if folder.is_empty() {
                     duty.start(self.is_open, cx);
                     continue;
@@ -285,37 +284,6 @@ impl Supervisor {
     }
 }
 
-/// Fingerprint of a duty, and of all else in the configuration that its lease depends on. A later release makes the same
-/// one as long as no new key is set.
-fn fingerprint(spec: &DutySpec, config: &Config) -> u64 {
-    let mut hash = Hasher::new();
-    let mut add = |key: &str, value: &[u8]| {
-        for part in [key.as_bytes(), value] {
-            hash.update(&(part.len() as u64).to_le_bytes());
-            hash.update(part);
-        }
-    };
-    for (setting, slot) in spec.clone().places() {
-        match slot {
-            Slot::Text(Some(text)) => add(setting.key, text),
-            Slot::Flag(Some(flag)) => add(setting.key, flag.to_string().as_bytes()),
-            Slot::Number(Some(number)) | Slot::Positive(Some(number)) | Slot::Duration(Some(number)) => {
-                add(setting.key, number.to_string().as_bytes());
-            }
-            _ => {}
-        }
-    }
-    add("node_name", &config.node.name);
-    add("lease_time", config.lease_time.as_nanos().to_string().as_bytes());
-    let mut voters = config.lease_voters.clone();
-    voters.sort();
-    for voter in &voters {
-        add("lease_voters", voter);
-    }
-    // 0 stands for a lease that belongs to no duty.
-    u64::from(hash.finalize()) + 1
-}
-
 /// File on which the guard of a duty has a lock for as long as it lives. `folder` is the beginning of its path, as the
 /// guard is told it.
 pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
@@ -324,51 +292,47 @@ pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
 }
 
 /// The guard of a duty: `villein lock` without its front.
-fn guard_of(spec: &DutySpec, only_clears: bool, cx: &Cx<'_>) -> Program {
-    let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
-    let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
-    let name = spec.name.as_deref().unwrap_or_default();
+fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Program {
+    let name = &*rule.name;
     let mark_of = |snapshot: &PathBuf| {
         [snapshot.as_os_str().as_encoded_bytes(), b".duties/", guard::file_name(name).as_bytes()]
             .concat()
             .into()
     };
     let order = guard::GuardSpec {
-        duty: fingerprint(spec, cx.config),
+        duty: rule.fingerprint,
         only_clears,
         waits: true,
-        takes_back: spec.take_back == Some(true),
-        at_most: spec.at_most.and_then(|most| u8::try_from(most).ok()).unwrap_or(1),
-        priority: spec.priority.and_then(|priority| i32::try_from(priority).ok()).unwrap_or(0),
-        start: given(&spec.start),
-        stop: given(&spec.stop),
-        fence: given(&spec.fence),
-        check: given(&spec.check),
+        takes_back: rule.take_back,
+        at_most: rule.at_most,
+        priority: rule.priority,
+        start: rule.start.clone(),
+        stop: rule.stop.clone(),
+        fence: rule.fence.clone(),
+        check: rule.check.clone(),
         check_interval: CHECK_INTERVAL,
-        grace: spec.grace_ns.map_or(GRACE, nanos),
-        ends_in: spec.ends_in_ns.map_or(0, nanos),
-        mark: cx.config.sources.merged.snapshot_path.as_ref().map(mark_of),
-        folder: given(&Some(cx.config.surroundings.run_files.clone())),
+        grace: rule.grace_ns,
+        ends_in: rule.ends_in_ns,
+        mark: cx.settings.snapshot_path.as_ref().map(mark_of),
+        folder: Some(cx.settings.process_env.run_files.clone()).filter(|folder| !folder.is_empty()),
         ..guard::GuardSpec::default()
     };
     let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
-    words.extend(
-        given(&spec.run).into_iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]),
-    );
-    let socket = &cx.config.sources.merged.rpc_socket;
+    words.extend(rule.run.iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]));
+    let socket = &cx.settings.rpc_socket;
     let addr = match socket {
         Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
-        None => cx.config.rpc_text.clone().into_bytes(),
+        None => cx.settings.rpc_text.clone().into_bytes(),
     };
     // A duty may start services of other users, and the token is as good as root. The socket needs none.
-    let needs_token = !cx.config.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
+    let needs_token = !cx.settings.rpc_auth.is_empty() && !addr.starts_with(b"unix:");
     let mut env = vec![
         (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
         (b"SERF_RPC_ADDR".to_vec(), addr),
         (guard::ORDER.into(), order.encode().into()),
     ];
     if needs_token {
-        env.push((b"SERF_RPC_AUTH".to_vec(), cx.config.rpc_auth.reveal().to_vec()));
+        env.push((b"SERF_RPC_AUTH".to_vec(), cx.settings.rpc_auth.reveal().to_vec()));
     }
     Program { words, user: None, env, prints: true, stdin: [].into() }
 }

@@ -82,7 +82,7 @@ impl Runner {
         let child = cx.ids.new_child(ChildOwner::Exec);
         let program = Program {
             words: request.command.iter().map(|word| word.to_vec()).collect(),
-            user: cx.config.exec.user.as_ref().map(|user| user.to_vec()),
+            user: cx.settings.dynamic.exec.user.as_ref().map(|user| user.to_vec()),
             env: vec![(b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec())],
             prints: false,
             stdin: request.input.into(),
@@ -106,7 +106,7 @@ impl Runner {
         is_sealed: bool,
         cx: &Cx<'_>,
     ) -> Result<(), String> {
-        let allowed = &cx.config.exec;
+        let allowed = &cx.settings.dynamic.exec;
         let own = cx.node.name();
         let refused = if !allowed.is_on() {
             "this host runs no commands for others: its configuration has no list \"exec\": {\"allow\": [...]}"

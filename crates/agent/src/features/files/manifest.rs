@@ -35,7 +35,7 @@ impl Manifest {
         if self.is_read || self.awaited.is_some() {
             return;
         }
-        let snapshot = cx.config.sources.merged.snapshot_path.as_ref();
+        let snapshot = cx.settings.snapshot_path.as_ref();
         self.path = snapshot.map(|snapshot| {
             let mut path = OsString::from(snapshot);
             path.push(".files");

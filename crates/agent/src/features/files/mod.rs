@@ -22,7 +22,6 @@ use self::groups::Groups;
 use self::manifest::Manifest;
 use self::report::FileReport;
 use self::schedule::Urgency;
-use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
@@ -120,7 +119,7 @@ impl Files {
     fn begin(&mut self, cx: &mut Cx<'_>) {
         self.is_running = true;
         let names = self.lost.names.clone();
-        self.lost = Lost { names, until: cx.clock.now + cx.config.node.reconnect_timeout }.into();
+        self.lost = Lost { names, until: cx.clock.now + cx.settings.node.reconnect_timeout }.into();
         self.reload(cx);
     }
 
@@ -129,11 +128,11 @@ impl Files {
         let mut before: BTreeMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
-        for rule in cx.config.files.iter().filter_map(|spec| FileRule::new(spec).ok()) {
+        for rule in &cx.settings.dynamic.files {
             let mut old = before.remove(&rule.plan.path);
             let failure = old.as_mut().and_then(|old| old.report.failure.take());
-            let same = old.filter(|file| file.rule.spec == rule.spec);
-            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule, self.lost.clone()));
+            let same = old.filter(|file| file.rule.is_same(rule));
+            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule.clone(), self.lost.clone()));
             file.report = FileReport { failure, ..FileReport::default() };
             file.is_stale = true;
             files.push(file);

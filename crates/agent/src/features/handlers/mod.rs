@@ -50,7 +50,7 @@ impl Handlers {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start | Input::Stop => {}
-            Input::Reload => self.replace_handlers(&cx.config.handlers, cx),
+            Input::Reload => self.replace_handlers(&cx.settings.dynamic.handlers, cx),
             Input::Tick => self.on_tick(cx),
             Input::Event(event) => self.on_event(event, cx),
             Input::Contact(contact) => self.on_contact(contact, cx),

@@ -58,7 +58,7 @@ impl Bench {
     }
 
     fn replace(&mut self, texts: &[&str]) {
-        self.test.config.handlers = handlers(texts);
+        self.test.settings.dynamic.handlers = handlers(texts);
         self.give(Input::Reload);
     }
 

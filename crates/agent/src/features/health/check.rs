@@ -116,7 +116,7 @@ impl Check {
         let Some(running) = self.running.take_if(|running| running.id() == id) else { return false };
         let was_failing = self.is_failing;
         let has_changed =
-            self.end(running.result(&self.rule.method, status, output, cx.config.node.addr.ip()), cx);
+            self.end(running.result(&self.rule.method, status, output, cx.settings.node.addr.ip()), cx);
         if self.is_failing && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);
             log_unredacted(&escape::line(subject.as_bytes()), status, output, cx);

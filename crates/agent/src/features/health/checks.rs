@@ -3,8 +3,7 @@
 //! After a boot, and after the end of a drain, a host is out of service until each check has passed.
 
 use super::check::Check;
-use crate::config::entry::check::{CheckRule, rule};
-use crate::config::table::CheckSpec;
+use crate::config::entry::check::CheckRule;
 use crate::cx::Cx;
 use villein_core::time::Instant;
 
@@ -15,12 +14,12 @@ pub(super) struct Checks(pub(super) Vec<Check>);
 impl Checks {
     /// Creates the checks of an agent that starts. `failing` has the names of those that failed before the restart; without
     /// it no result is known.
-    pub(super) fn restored(specs: &[CheckSpec], failing: Option<&[String]>, now: Instant) -> Checks {
+    pub(super) fn restored(rules: &[CheckRule], failing: Option<&[String]>, now: Instant) -> Checks {
         let restored = |rule: CheckRule| {
             let was_failing = failing.map(|failing| failing.contains(&rule.name));
             Check::restored(rule, was_failing, now)
         };
-        Checks(specs.iter().filter_map(|spec| rule(spec).ok()).map(restored).collect())
+        Checks(rules.iter().cloned().map(restored).collect())
     }
 
     /// Whether each check has a result that counts.
@@ -31,7 +30,7 @@ impl Checks {
     /// Applies the checks of the configuration. A check that stays the same keeps its state.
     pub(super) fn reload(&mut self, cx: &Cx<'_>) {
         let mut before = std::mem::take(&mut self.0);
-        for rule in cx.config.checks.iter().filter_map(|spec| rule(spec).ok()) {
+        for rule in cx.settings.dynamic.checks.iter().cloned() {
             let old =
                 before.iter().position(|check| check.rule.name == rule.name).map(|at| before.remove(at));
             self.0.push(match old {

@@ -20,7 +20,7 @@ use self::check::Check;
 use self::checks::Checks;
 use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
-use crate::config::Config;
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, RequestKind, Response};
@@ -90,9 +90,9 @@ impl Health {
     /// Creates the state of an agent that starts. It restores a drain from the snapshot or the tags file, and has the node
     /// announce it from the beginning. A host with checks is out of service until they have passed, unless
     /// [`Input::BootKnown`] shows that their stored results are from the same boot.
-    pub(crate) fn new(config: &mut Config, restored: &Restored, now: Instant) -> Health {
+    pub(crate) fn new(settings: &mut Settings, restored: &Restored, now: Instant) -> Health {
         let [unavailable, services] = [UNAVAILABLE_TAG, SERVICES]
-            .map(|name| config.node.tags.remove(name.as_bytes()).filter(|_| config.tags_file.is_some()));
+            .map(|name| settings.node.tags.remove(name.as_bytes()).filter(|_| settings.tags_file.is_some()));
         let stored = if restored.drained.is_empty() {
             from_tags(unavailable, &services.unwrap_or_default())
         } else {
@@ -101,13 +101,13 @@ impl Health {
         let saved = SavedHealth::parse(&stored);
         let health = Health {
             drain: saved.drain.map(|saved| saved.drain),
-            checks: Checks::restored(&config.checks, None, now),
-            services: Services::restored(&config.services, &saved, None, now),
+            checks: Checks::restored(&settings.dynamic.checks, None, now),
+            services: Services::restored(&settings.dynamic.services, &saved, None, now),
             stored,
             ..Health::default()
         };
-        let fitted = health.fitted(&config.node.tags, config.node.protocol);
-        config.node.tags.extend(if fitted.excess == 0 { fitted.tags } else { Tags::new() });
+        let fitted = health.fitted(&settings.node.tags, settings.node.protocol);
+        settings.node.tags.extend(if fitted.excess == 0 { fitted.tags } else { Tags::new() });
         health
     }
 
@@ -139,7 +139,7 @@ impl Health {
                 }
             }
             Input::TagsChanged => {
-                if self.is_running && self.retry.is_none() && !cx.config.services.is_empty() {
+                if self.is_running && self.retry.is_none() && !cx.settings.dynamic.services.is_empty() {
                     self.publish(cx);
                 }
             }
@@ -163,14 +163,14 @@ impl Health {
 
     /// Restores the last results of the checks, if this host has not been booted since.
     fn restore_results(&mut self, cx: &mut Cx<'_>) {
-        let (saved, boot) = (SavedHealth::parse(&self.stored), &cx.config.surroundings.boot);
+        let (saved, boot) = (SavedHealth::parse(&self.stored), &cx.settings.process_env.boot);
         self.drained_at = saved.drain.and_then(|saved| saved.since).filter(|_| self.drain.is_some());
         if !saved.has_results_of(boot) {
             return;
         }
         let failing = (saved.boot.as_ref() == Some(boot)).then_some(&saved.failing_checks[..]);
-        self.checks = Checks::restored(&cx.config.checks, failing, cx.clock.now);
-        self.services = Services::restored(&cx.config.services, &saved, Some(boot), cx.clock.now);
+        self.checks = Checks::restored(&cx.settings.dynamic.checks, failing, cx.clock.now);
+        self.services = Services::restored(&cx.settings.dynamic.services, &saved, Some(boot), cx.clock.now);
         self.persist(cx);
         // A change that waits for the tags file would come after the first contact with others.
         let (mut tags, (change, _)) = (cx.node.local_member().tags, self.change(cx));
@@ -258,7 +258,7 @@ impl Health {
 
     /// Stores the drains and the last results of the checks for the next agent, if they have changed.
     fn persist(&mut self, cx: &mut Cx<'_>) {
-        let boot = &cx.config.surroundings.boot;
+        let boot = &cx.settings.process_env.boot;
         self.drained_at.take_if(|_| self.drain.is_none());
         let saved = SavedHealth {
             drain: self.drain.map(|drain| SavedDrain { drain, since: self.drained_at }),
@@ -292,7 +292,7 @@ impl Health {
 
     /// Finds the services for which the tags have no room, and logs them when they change.
     fn check_room(&mut self, cx: &mut Cx<'_>) {
-        let (tags, protocol) = (cx.node.local_member().tags, cx.config.node.protocol);
+        let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
         let all = self.services.announced();
         let left_out = &all[self.fitted(&tags, protocol).services..];
         let services: Vec<String> = left_out.iter().map(|service| service.name.clone()).collect();
@@ -312,7 +312,7 @@ impl Health {
 
     /// The change that makes the tags match the state, and the bytes by which the result is too long.
     fn change(&self, cx: &Cx<'_>) -> (TagChange, usize) {
-        let fitted = self.fitted(&cx.node.local_member().tags, cx.config.node.protocol);
+        let fitted = self.fitted(&cx.node.local_member().tags, cx.settings.node.protocol);
         (TagChange { delete: vec![UNAVAILABLE_TAG.into(), SERVICES.into()], set: fitted.tags }, fitted.excess)
     }
 

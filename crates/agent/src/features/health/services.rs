@@ -4,9 +4,7 @@
 
 use super::check::Check;
 use super::saved::{SavedDrain, SavedHealth, SavedResult, SavedService};
-use crate::config::entry::check::CheckRule;
-use crate::config::entry::service::read;
-use crate::config::table::ServiceSpec;
+use crate::config::entry::service::ServiceRule;
 use crate::cx::Cx;
 use crate::model::drain::Drain;
 use crate::model::service::{Service, State};
@@ -30,12 +28,12 @@ struct LocalService {
 impl Services {
     /// Creates the services of an agent that starts. Stored results of checks count only in the same `boot`.
     pub(super) fn restored(
-        specs: &[ServiceSpec],
+        rules: &[ServiceRule],
         saved: &SavedHealth,
         boot: Option<&str>,
         now: Instant,
     ) -> Services {
-        let restored = |(service, rule): (Service, CheckRule)| {
+        let restored = |ServiceRule { service, check: rule }| {
             let saved = saved.service(&service.name);
             let result = saved
                 .and_then(|saved| saved.result.as_ref())
@@ -48,7 +46,7 @@ impl Services {
                 drain: saved.and_then(|saved| saved.drain),
             }
         };
-        Services(specs.iter().filter_map(|spec| read(spec).ok()).map(restored).collect())
+        Services(rules.iter().cloned().map(restored).collect())
     }
 
     /// Drains and results of checks, for the next agent.
@@ -68,7 +66,7 @@ impl Services {
     /// Applies the services of the configuration. One at another port is new, but stays drained.
     pub(super) fn reload(&mut self, cx: &Cx<'_>) {
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
-        for (service, rule) in cx.config.services.iter().filter_map(|spec| read(spec).ok()) {
+        for ServiceRule { service, check: rule } in cx.settings.dynamic.services.iter().cloned() {
             let old =
                 before.iter().position(|old| old.service.name == service.name).map(|at| before.remove(at));
             let (drain, is_expected) = old.as_ref().map_or((None, true), |old| (old.drain, old.is_expected));

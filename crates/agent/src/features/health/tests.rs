@@ -2,6 +2,7 @@
 
 use super::report::Unavailable;
 use super::{Blocker, CheckOutcome, Health, Input};
+use crate::config::Settings;
 use crate::config::{CheckSpec, Config};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
@@ -19,11 +20,12 @@ fn with_check() -> Config {
     Config { checks: vec![check], ..config() }
 }
 
-fn start(mut config: Config, stored: &str) -> (Health, TestCx) {
+fn start(config: Config, stored: &str) -> (Health, TestCx) {
+    let mut settings = Settings::new(config);
     let restored = Restored { drained: stored.into(), ..Restored::default() };
-    config.surroundings.boot = "b1".to_owned();
-    let mut health = Health::new(&mut config, &restored, Instant::ORIGIN);
-    let mut test = TestCx::new(config);
+    settings.process_env.boot = "b1".to_owned();
+    let mut health = Health::new(&mut settings, &restored, Instant::ORIGIN);
+    let mut test = TestCx::of(settings);
     health.handle(Input::BootKnown, &mut test.cx());
     health.handle(Input::Start, &mut test.cx());
     (health, test)

@@ -182,7 +182,7 @@ impl Doctor {
             Asker::Client(client) => {
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
-                    problems::folded(&findings, tests, &cx.node.name().into(), cx.config.advertised());
+                    problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
                 cx.respond(client, Response::Body(Body::Findings(found).into()));

@@ -48,7 +48,7 @@ impl Packets {
         cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: small.into() });
         if place % EXAM_LARGE == 1 {
             let mut large = self.number.to_be_bytes().to_vec();
-            large.resize(cx.config.node.udp_buffer_size.saturating_sub(AROUND).max(16), 0);
+            large.resize(cx.settings.node.udp_buffer_size.saturating_sub(AROUND).max(16), 0);
             cx.command(ReplyTo::Nobody, Command::Tell { to: self.to, body: large.into() });
         }
     }

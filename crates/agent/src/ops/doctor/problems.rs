@@ -98,7 +98,7 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
         return if cx.stale.is_some() { Vec::new() } else { vec![unanswered(test, view, cx)] };
     };
     let own = String::from_utf8_lossy(cx.node.name());
-    let here = cx.config.advertised();
+    let here = cx.settings.advertised();
     let ends = Ends { own: &own, here, other: &test.name.to_string(), there: Some(test.addr) };
     let mut found: Vec<Diagnosis> = faults(test, answer, got, here)
         .into_iter()

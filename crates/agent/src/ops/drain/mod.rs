@@ -105,8 +105,11 @@ impl Announcement {
             features.handle(files::Input::Hurry(&member), cx);
             cx.node.changes()
         });
-        let blocker =
-            features.files.report().blocker(&member, known).filter(|_| !cx.config.files.is_empty())?;
+        let blocker = features
+            .files
+            .report()
+            .blocker(&member, known)
+            .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
             files::Blocker::NotRunning => "its agent starts or ends".to_owned(),
             files::Blocker::Held { path, reason } => format!("{path} stays as it is: {reason}"),

@@ -19,8 +19,7 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             .values()
             .map(|line| Problem::new(Severity::Critical, kind::PORT, line, remedy)),
     );
-    let is_private = cx.config.sources.merged.bind.as_ref().is_some_and(|bind| bind.starts_with(b"private"));
-    if is_private && cx.config.advertised().ip().is_loopback() {
+    if cx.settings.binds_private && cx.settings.advertised().ip().is_loopback() {
         let what =
             "this host has no private address, so the agent listens on 127.0.0.1 alone until one comes";
         found.push(Problem::new(Severity::Info, kind::SETTINGS, what, ""));

@@ -11,7 +11,6 @@ use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use crate::ops::View;
 use crate::text::escape;
 use std::collections::BTreeMap;
-use villein_core::crypto::Key;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -29,9 +28,7 @@ const OLD_KEY_REMEDY: &str = "write the key that 'villein keys -list' shows into
 pub(crate) struct LocalState {
     /// The driver's error for each HTTP or DNS address that it could not bind.
     pub(crate) bind_errors: BTreeMap<String, String>,
-    /// Encryption key of the configuration that was read last.
-    pub(crate) configured_key: Option<Key>,
-    /// Whether the log has said that the cluster uses another one.
+    /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
 }
 
@@ -45,7 +42,12 @@ impl LocalState {
     }
 
     fn has_old_key(&self, cx: &Cx<'_>) -> bool {
-        self.configured_key.as_ref().zip(cx.node.keyring()).is_some_and(|(key, keys)| key != keys.primary())
+        cx.settings
+            .dynamic
+            .configured_key
+            .as_ref()
+            .zip(cx.node.keyring())
+            .is_some_and(|(key, keys)| key != keys.primary())
     }
 }
 
@@ -155,7 +157,7 @@ fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     if view.local.has_old_key(cx) {
         all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
     }
-    if cx.config.exec.is_on() {
+    if cx.settings.dynamic.exec.is_on() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
         let is_met = |name: &[u8]| !cx.node.awaits(name) && cx.node.absence(name).is_none();
@@ -180,8 +182,8 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =
         stateless_voter_warning(cx).map(|(what, remedy)| warning(what, remedy)).into_iter().collect();
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
-    let old: Vec<Text> = cx.config.lease_voters.iter().filter(is_old).cloned().collect();
-    if !old.is_empty() && cx.config.duties.iter().any(|spec| spec.ends_in_ns.is_some_and(|time| time > 0)) {
+    let old: Vec<Text> = cx.settings.lease_voters.iter().filter(is_old).cloned().collect();
+    if !old.is_empty() && cx.settings.dynamic.duties.iter().any(|duty| duty.ends_in_ns > 0) {
         let what = format!("ends_in has no effect while a majority needs an older voter: {}", listed(&old));
         all.push(warning(&what, "run this version of Villein there"));
     }

@@ -1,0 +1,67 @@
+//! Errors and warnings about the configuration.
+
+use super::decode::Problem;
+
+/// Consequence of a [`Diagnostic`], the most serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// The agent refuses to start.
+    Fatal,
+    /// The agent starts, but something does not work. `validate` fails.
+    Error,
+    /// Probably a mistake. Only `validate -strict` fails.
+    Warning,
+    /// Unusual, but possibly intended.
+    Info,
+}
+
+/// One error or warning about the configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagnostic {
+    /// Its consequence.
+    pub severity: Severity,
+    /// Line number, from 1, if it is known.
+    pub line: Option<usize>,
+    /// Key, such as `checks[2].command`; empty if the diagnostic is not about one key.
+    pub key: String,
+    /// What is wrong.
+    pub reason: String,
+    /// How to fix it; empty if the reason already says so.
+    pub remedy: String,
+    /// Whether a required value is absent. That is also the effect of a value that could not be decoded.
+    pub is_missing: bool,
+}
+
+impl Diagnostic {
+    /// Creates a diagnostic without a line or a remedy.
+    pub fn new(severity: Severity, key: impl Into<String>, reason: impl Into<String>) -> Diagnostic {
+        let (key, reason) = (key.into(), reason.into());
+        Diagnostic { severity, line: None, key, reason, remedy: String::new(), is_missing: false }
+    }
+
+    /// Creates an error that prevents the start.
+    pub fn fatal(key: impl Into<String>, reason: impl Into<String>) -> Diagnostic {
+        Diagnostic::new(Severity::Fatal, key, reason)
+    }
+
+    /// Creates the error for a required key that is not set.
+    pub(crate) fn missing(key: &str, reason: impl Into<String>) -> Diagnostic {
+        Diagnostic { is_missing: true, ..Diagnostic::fatal(key, reason) }
+    }
+
+    /// Converts the released form, which has no severity.
+    pub fn of(severity: Severity, Problem { line, key, reason, remedy }: Problem) -> Diagnostic {
+        Diagnostic { severity, line, key, reason, remedy, is_missing: false }
+    }
+
+    /// Formats it as one line: `FILE:LINE: 'KEY': REASON: REMEDY`, without the unknown parts.
+    pub fn in_file(&self, path: &str) -> String {
+        Problem::from(self.clone()).in_file(path)
+    }
+}
+
+impl From<Diagnostic> for Problem {
+    fn from(Diagnostic { line, key, reason, remedy, .. }: Diagnostic) -> Problem {
+        Problem { line, key, reason, remedy }
+    }
+}
