@@ -4,6 +4,7 @@
 
 pub mod agent {
     pub use crate::agent::begin;
+    pub use crate::agent::new_extended;
 }
 
 pub mod config {
@@ -31,6 +32,10 @@ pub mod config {
         pub mod join {
             pub use crate::config::entry::join::*;
         }
+    }
+
+    pub mod extension {
+        pub use crate::config::extension::*;
     }
 
     pub mod lint {

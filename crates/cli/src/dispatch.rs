@@ -7,6 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use villein_agent::internal::config::extension::NewKeys;
 
 use clap::{Arg, Command};
 use villein_agent::config::decode::nearest;
@@ -180,7 +181,7 @@ impl Shell {
     fn execute(&self, command: &str, words: &[OsString]) -> io::Result<u8> {
         let mut out = io::stdout();
         match parse(command, words) {
-            Ok((invocation, remarks)) => {
+            Ok((invocation, new_flags, remarks)) => {
                 for text in &remarks {
                     warn(text);
                 }
@@ -190,6 +191,7 @@ impl Shell {
                 };
                 match Shell::perform(
                     invocation,
+                    &new_flags,
                     self.name == "serf" || words.iter().any(names_format),
                     &mut out,
                 ) {
@@ -220,9 +222,14 @@ impl Shell {
         }
     }
 
-    fn perform(invocation: Invocation, is_classic: bool, out: &mut impl Write) -> Result<u8, Failure> {
+    fn perform(
+        invocation: Invocation,
+        new_flags: &NewKeys,
+        is_classic: bool,
+        out: &mut impl Write,
+    ) -> Result<u8, Failure> {
         match invocation {
-            Invocation::Agent(flags) => return Ok(agent::run(&flags)),
+            Invocation::Agent(flags) => return Ok(agent::run(&flags, new_flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
             Invocation::Drain(args) => commands::drain::run(&args, out),
             Invocation::Duties(args) => commands::duties::run(&args, out),
@@ -269,7 +276,7 @@ impl Shell {
 }
 
 /// Parses the flags of the command, and collects remarks about the words. A command without flags ignores its words.
-fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>), Fault> {
+fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
@@ -280,10 +287,10 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
     let words = if has_arguments { words } else { &[] };
     let mut rewritten = goflags::rewrite(&definition, words);
     let remarks = std::mem::take(&mut rewritten.remarks);
-    let invocation = definition
+    let (invocation, matches) = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
-        .and_then(|matches| Invocation::read(command, &matches))
+        .and_then(|matches| Ok((Invocation::read(command, &matches)?, matches)))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
             None => Fault::Refused(error.to_string().trim_end().to_owned()),
@@ -294,7 +301,12 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, Vec<String>),
     let of_words =
         extra_args::lint(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
     let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
-    Ok((invocation, [of_words, remarks, of_choice, extra_args::commands(command, &rewritten)].concat()))
+    let new_flags = if command == "agent" { crate::flags::new_flags(&matches) } else { NewKeys::default() };
+    Ok((
+        invocation,
+        new_flags,
+        [of_words, remarks, of_choice, extra_args::commands(command, &rewritten)].concat(),
+    ))
 }
 
 /// Exit status after this message about the flags.

@@ -9,10 +9,12 @@ use crate::govalue::{boolean, integer, text};
 use crate::help;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use villein_agent::config::Sources;
-use villein_agent::config::table::{File, SETTINGS, Setting, Slot};
+use villein_agent::config::table::{File, Record, SETTINGS, Setting, Slot};
 use villein_agent::internal::config::entry::handler::HandlerSpec;
+use villein_agent::internal::config::extension::{NewKeys, all_settings};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::{Secret, Text};
 
@@ -54,8 +56,10 @@ impl Args for AgentArgs {
             .value_parser(path())
             .action(ArgAction::Append)
             .help("Configuration file, or directory whose *.json files are read; can be given several times, later ones win");
-        let mut kinds = File::default();
-        let flags = kinds.slots().filter_map(|(setting, slot)| flag(setting, &slot));
+        let (mut file, mut new_keys) = (File::default(), NewKeys::default());
+        let slots: BTreeMap<&str, Slot<'_>> =
+            file.slots().chain(new_keys.places()).map(|(setting, slot)| (setting.key, slot)).collect();
+        let flags = all_settings().into_iter().filter_map(|setting| flag(setting, &slots[setting.key]));
         // The agent ignores arguments after the flags.
         let ignored = Arg::new("ignored")
             .hide(true)
@@ -107,14 +111,27 @@ impl FromArgMatches for AgentArgs {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         self.config_files = all(matches, FILES);
-        let mut faults = Vec::new();
-        for (setting, slot) in self.flags.slots() {
-            let Some((name, _)) = setting.flag() else { continue };
-            faults.extend(take(setting, name, slot, matches).err());
-        }
-        self.fault = faults.into_iter().next();
+        let error = take_all(&mut self.flags, matches);
+        self.fault = error.or_else(|| take_all(&mut NewKeys::default(), matches));
         Ok(())
     }
+}
+
+/// Values of the flags that [`AgentArgs`], which is frozen, cannot hold. It does report their errors.
+pub(crate) fn new_flags(matches: &ArgMatches) -> NewKeys {
+    let mut keys = NewKeys::default();
+    take_all(&mut keys, matches);
+    keys
+}
+
+/// Stores the values of all flags of a table. Returns the first error.
+fn take_all(record: &mut impl Record, matches: &ArgMatches) -> Option<String> {
+    let mut first = None;
+    for (setting, slot) in record.places() {
+        let Some((name, _)) = setting.flag() else { continue };
+        first = first.or(take(setting, name, slot, matches).err());
+    }
+    first
 }
 
 /// Stores the value of a flag in its setting. `Err` is the message for the operator.
@@ -130,8 +147,8 @@ fn take(setting: &Setting, name: &str, slot: Slot<'_>, matches: &ArgMatches) -> 
         Slot::Duration(place) => {
             // An empty text counts as no value.
             let text = one(matches, name).filter(|text: &Text| !text.is_empty()).map(|text| text.to_string());
-            let told = |text: &str, why| format!("Error: {why}\n\n-{name}: {}", duration_remedy(text));
-            *place = text.map(|text| parse_duration(&text).map_err(|why| told(&text, why))).transpose()?;
+            let message = |text: &str, why| format!("Error: {why}\n\n-{name}: {}", duration_remedy(text));
+            *place = text.map(|text| parse_duration(&text).map_err(|why| message(&text, why))).transpose()?;
         }
         Slot::Tags(place) => {
             for word in all::<Text>(matches, name) {

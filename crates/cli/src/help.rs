@@ -5,7 +5,8 @@
 
 use clap::builder::Str;
 use clap::{Arg, Command};
-use villein_agent::config::{SETTINGS, Setting};
+use villein_agent::config::Setting;
+use villein_agent::internal::config::extension::all_settings;
 
 /// Longest line, in characters.
 const WIDTH: usize = 80;
@@ -56,21 +57,22 @@ pub(crate) fn agent_notes() -> String {
     let named_otherwise = |setting: &&Setting| {
         setting.flag().is_some_and(|(name, _)| setting.is_opposite || name.replace('-', "_") != setting.key)
     };
-    let otherwise = SETTINGS.iter().filter(named_otherwise).map(|setting| {
+    let otherwise = all_settings().into_iter().filter(named_otherwise).map(|setting| {
         let (flag, _) = setting.flag().unwrap_or_default();
         let opposite = if setting.is_opposite { ", its opposite" } else { "" };
         format!("  {:<24}-{flag}{opposite}\n", setting.key)
     });
-    let only_in_files = SETTINGS.iter().filter(|setting| setting.flag().is_none()).map(|setting| {
-        let default = if setting.default.is_empty() {
-            String::new()
-        } else {
-            format!(" [default: {}]", setting.default)
-        };
-        listed(setting.key, &format!("{}{default}", setting.help))
-    });
+    let only_in_files =
+        all_settings().into_iter().filter(|setting| setting.flag().is_none()).map(|setting| {
+            let default = if setting.default.is_empty() {
+                String::new()
+            } else {
+                format!(" [default: {}]", setting.default)
+            };
+            listed(setting.key, &format!("{}{default}", setting.help))
+        });
     let at_once: Vec<&str> =
-        SETTINGS.iter().filter(|setting| setting.reload).map(|setting| setting.key).collect();
+        all_settings().into_iter().filter(|setting| setting.reload).map(|setting| setting.key).collect();
     let reload = format!(
         "'validate' checks files. On SIGHUP an agent reads them again; these count at once: {}.",
         at_once.join(", ")
@@ -201,7 +203,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::args::program;
-    use villein_agent::config::File;
+
     use villein_agent::config::decode::decode;
 
     #[test]
@@ -256,7 +258,8 @@ mod tests {
         for key in flags.map(|flag| flag.replace('-', "_")) {
             let Err(error) = decode(format!("{{\"{key}\": []}}").as_bytes()) else { continue };
             let Some((_, hint)) = error.problems[0].reason.split_once("is unknown") else { continue };
-            let known = |part: &str| File::keys().iter().any(|known| known.rsplit('.').next() == Some(part));
+            let known =
+                |part: &str| all_settings().iter().any(|known| known.key.rsplit('.').next() == Some(part));
             assert!(hint.split('\'').nth(1).is_some_and(known), "{key} {hint}");
             assert!(agent_notes().contains(hint.split('\'').nth(1).unwrap_or_default()), "{key} {hint}");
             hints += 1;
@@ -268,7 +271,7 @@ mod tests {
     fn the_help_of_the_agent_names_every_key_of_files() {
         let program = program();
         let help = of(program.find_subcommand("agent").expect("it is a command"), "villein");
-        for key in File::keys() {
+        for key in all_settings().into_iter().map(|setting| setting.key) {
             let (inner, flag) =
                 (key.rsplit('.').next().unwrap_or(key), format!("\n  -{}", key.replace('_', "-")));
             assert!(help.contains(&flag) || help.contains(inner), "{key}");

@@ -7,6 +7,7 @@
 //! because any value may be a key.
 
 use std::any::TypeId;
+use villein_agent::internal::config::extension::find_setting;
 
 use clap::{Arg, Command};
 use villein_agent::config::Setting;
@@ -92,7 +93,7 @@ pub(crate) fn misspelled(definition: &Command, name: &[u8]) -> Option<String> {
     let flags: Vec<&str> =
         definition.get_arguments().filter_map(Arg::get_long_and_visible_aliases).flatten().collect();
     let others = OTHER_NAMES.iter().filter(|(_, others)| others.contains(&name)).map(|(ours, _)| *ours);
-    let of_key = Setting::of(&name.replace('-', "_")).and_then(Setting::flag).map(|(flag, _)| flag);
+    let of_key = find_setting(&name.replace('-', "_")).and_then(Setting::flag).map(|(flag, _)| flag);
     let mut candidates = others.chain(of_key.filter(|flag| !flag.starts_with("disable")));
     let meant = candidates.find(|ours| flags.contains(&ours.split('=').next().unwrap_or(ours)));
     let meant = meant.or_else(|| nearest(&name.replace('_', "-"), &flags))?;

@@ -6,7 +6,8 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use transcript::{Case, Replay, Shell, Step};
-use villein_agent::config::{File, SETTINGS, Setting};
+use villein_agent::config::{File, Setting};
+use villein_agent::internal::config::extension::all_settings;
 
 /// Nothing listens here: it is loopback, and the port is never handed out by the system.
 const AGENT: &str = "127.77.255.254:7373";
@@ -95,7 +96,8 @@ fn the_page_on_compatibility_names_the_flags_of_serfs_commands() {
     let commands = rows(table);
     assert_eq!(commands.len(), 15, "Serf has fifteen commands: {commands:?}");
     // The page on configuration has all settings.
-    let settings: Vec<&str> = SETTINGS.iter().filter_map(Setting::flag).map(|flag| flag.0).collect();
+    let settings: Vec<&str> =
+        all_settings().into_iter().filter_map(Setting::flag).map(|flag| flag.0).collect();
     for command in commands {
         let start = format!("| `{command}` |");
         let row = table.lines().find(|line| line.starts_with(&start)).expect("the command has a row");
@@ -125,9 +127,9 @@ fn row(setting: &Setting) -> String {
 #[test]
 fn the_page_on_configuration_has_the_table_of_settings() {
     let mut rows = vec!["| key | flag | default | |".to_owned(), "|---|---|---|---|".to_owned()];
-    for settings in SETTINGS.chunk_by(|one, next| one.group == next.group) {
+    for settings in all_settings().chunk_by(|one, next| one.group == next.group) {
         rows.push(format!("| **{}** | | | |", settings[0].group));
-        rows.extend(settings.iter().map(row));
+        rows.extend(settings.iter().copied().map(row));
     }
     let page = page("docs/configuration.md");
     let (before, rest) = page.split_once("\n## Every key and flag\n").expect("the table has its section");

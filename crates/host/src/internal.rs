@@ -4,6 +4,15 @@
 
 pub use villein_rpc::system::os_words;
 
+pub mod preflight {
+    pub use crate::preflight::validate::{Diagnostics, diagnose};
+    pub use crate::preflight::warnings::exposed_secret;
+}
+
+pub mod start {
+    pub use crate::run::start::extended::start_agent;
+}
+
 pub mod fs {
     pub mod config_dir {
         pub use crate::fs::config_dir::*;

@@ -8,6 +8,7 @@ use self::sd_notify::Notifier;
 use self::ticks::Shared;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
+use crate::config::extension::SourcesExtension;
 use crate::config::reload::Reloader;
 use crate::config::{Config, Settings};
 use crate::cx::counters::Counters;
@@ -139,9 +140,19 @@ impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
     pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        let (reloader, notifier) =
-            (Reloader::new(config.sources.clone()), config.service_manager.map(Notifier::new));
-        let mut settings = Settings::new(config);
+        Agent::create(config, None, seed, restored, now)
+    }
+
+    fn create(
+        config: Config,
+        extension: Option<SourcesExtension>,
+        seed: [u8; 32],
+        restored: Restored,
+        now: Instant,
+    ) -> Agent {
+        let notifier = config.service_manager.map(Notifier::new);
+        let reloader = Reloader::new(config.sources.clone(), extension.clone());
+        let mut settings = Settings::parse(config, &extension.unwrap_or_default().merged);
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed] =
@@ -311,6 +322,17 @@ impl Agent {
 /// Does what [`Agent::begin`] does, for any input.
 pub fn begin(agent: &mut Agent, clock: Clock, input: AnyInput<'_>, out: &mut Outbox) {
     agent.begin_any(clock, input, out);
+}
+
+/// Does what [`Agent::new`] does, for an agent that supports the configuration keys that [`Config`] does not have.
+pub fn new_extended(
+    config: Config,
+    extension: SourcesExtension,
+    seed: [u8; 32],
+    restored: Restored,
+    now: Instant,
+) -> Agent {
+    Agent::create(config, Some(extension), seed, restored, now)
 }
 
 #[cfg(test)]

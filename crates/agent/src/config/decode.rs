@@ -7,9 +7,10 @@
 
 pub use crate::text::suggest::nearest;
 
+use super::extension::{Extension, NewEntryKeys, NewKeys, all_settings};
 use super::lint::suspicious::odd;
 use super::lint::{type_hints, unknown_key};
-use super::table::{File, Record, SETTINGS, Slot};
+use super::table::{File, Record, Slot};
 use crate::config::entry::handler::HandlerSpec;
 use crate::text::escape;
 use crate::text::json::{self, Entry, Item, Json};
@@ -53,6 +54,7 @@ pub struct Decoded {
     pub repeated: Vec<Problem>,
     /// Line numbers of keys, and of elements of lists and tags.
     lines: BTreeMap<String, usize>,
+    pub(super) extension: Extension,
 }
 
 /// One mistake or oddity in a file.
@@ -174,10 +176,10 @@ struct Decoder {
 
 impl Decoder {
     fn take(&mut self, entries: Vec<Entry>) {
-        let mut file = File::default();
+        let (mut file, mut new_keys) = (File::default(), NewKeys::default());
         // Keys of the file, and those inside each object.
         let mut inner: BTreeMap<&'static str, Vec<&'static str>> = BTreeMap::new();
-        for setting in SETTINGS {
+        for setting in all_settings() {
             let (object, key) = setting.key.split_once('.').unwrap_or(("", setting.key));
             inner.entry(object).or_default().push(key);
         }
@@ -196,7 +198,7 @@ impl Decoder {
                 }
             }
         }
-        for (setting, slot) in file.slots() {
+        for (setting, slot) in file.slots().chain(new_keys.places()) {
             let name = setting.key;
             let value = match name.split_once('.') {
                 Some((object, inner)) => objects.get_mut(object).and_then(|known| known.remove(inner)),
@@ -206,7 +208,7 @@ impl Decoder {
                 self.put((line, name), slot, value);
             }
         }
-        self.decoded.file = file;
+        (self.decoded.file, self.decoded.extension.keys) = (file, new_keys);
     }
 
     /// Returns the last value of each key, with its line number.
@@ -333,18 +335,20 @@ impl Decoder {
     }
 
     /// Decodes a list of objects that have keys of their own.
-    fn records<R: Record>(&mut self, name: &str, items: Vec<Item>, place: &mut Vec<R>) {
-        let names: Vec<&'static str> = R::KEYS.iter().map(|setting| setting.key).collect();
+    fn records<R: Record>(&mut self, list: &str, items: Vec<Item>, place: &mut Vec<R>) {
+        let mut names: Vec<&'static str> = R::KEYS.iter().map(|setting| setting.key).collect();
+        names.extend(NewEntryKeys::default().places_in(list).map(|(key, _)| key));
         for (index, Item { line, value }) in items.into_iter().enumerate() {
-            let name = format!("{name}[{index}]");
+            let name = format!("{list}[{index}]");
             self.decoded.lines.insert(name.clone(), line);
-            let mut record = R::default();
+            let (mut record, mut new_keys) = (R::default(), NewEntryKeys::default());
             match value {
                 Json::Map(entries) => {
                     let mut known = self.sort_out(&name, entries, &names);
-                    for (setting, slot) in record.places() {
-                        if let Some((line, value)) = known.remove(setting.key) {
-                            self.put((line, &format!("{name}.{}", setting.key)), slot, value);
+                    let released = record.places().map(|(setting, slot)| (setting.key, slot));
+                    for (key, slot) in released.chain(new_keys.places_in(list)) {
+                        if let Some((line, value)) = known.remove(key) {
+                            self.put((line, &format!("{name}.{key}")), slot, value);
                         }
                     }
                 }
@@ -353,6 +357,7 @@ impl Decoder {
                 }
             }
             place.push(record);
+            self.decoded.extension.set_entry(list, index, new_keys);
         }
     }
 

@@ -1,6 +1,11 @@
 //! Errors and warnings about the configuration.
 
 use super::decode::Problem;
+use super::entry::handler::Handler;
+use super::entry::{check, duty, entries, file, service};
+use super::extension::Extension;
+use super::settings::allowed;
+use super::table::{File, Record};
 
 /// Consequence of a [`Diagnostic`], the most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,13 +35,23 @@ pub struct Diagnostic {
     pub remedy: String,
     /// Whether a required value is absent. That is also the effect of a value that could not be decoded.
     pub is_missing: bool,
+    /// Whether the remedy says what to write instead. Then it also fixes an error about the same value.
+    pub is_correction: bool,
 }
 
 impl Diagnostic {
     /// Creates a diagnostic without a line or a remedy.
     pub fn new(severity: Severity, key: impl Into<String>, reason: impl Into<String>) -> Diagnostic {
         let (key, reason) = (key.into(), reason.into());
-        Diagnostic { severity, line: None, key, reason, remedy: String::new(), is_missing: false }
+        Diagnostic {
+            severity,
+            line: None,
+            key,
+            reason,
+            remedy: String::new(),
+            is_missing: false,
+            is_correction: false,
+        }
     }
 
     /// Creates an error that prevents the start.
@@ -51,7 +66,7 @@ impl Diagnostic {
 
     /// Converts the released form, which has no severity.
     pub fn of(severity: Severity, Problem { line, key, reason, remedy }: Problem) -> Diagnostic {
-        Diagnostic { severity, line, key, reason, remedy, is_missing: false }
+        Diagnostic { severity, line, key, reason, remedy, is_missing: false, is_correction: false }
     }
 
     /// Formats it as one line: `FILE:LINE: 'KEY': REASON: REMEDY`, without the unknown parts.
@@ -64,4 +79,22 @@ impl From<Diagnostic> for Problem {
     fn from(Diagnostic { line, key, reason, remedy, .. }: Diagnostic) -> Problem {
         Problem { line, key, reason, remedy }
     }
+}
+
+/// Finds all errors of single keys, whatever the machine and the other sources are.
+pub fn key_errors(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+    let handlers = file.event_handlers.iter().enumerate().filter_map(|(index, spec)| {
+        let error = Handler::from_spec(spec).err()?;
+        Some(Diagnostic::fatal(format!("event_handlers[{index}]"), error.to_string()))
+    });
+    let mut errors: Vec<Diagnostic> = handlers.collect();
+    errors.extend(
+        file.refusals().chain(extension.keys.refusals()).map(|(key, reason)| Diagnostic::fatal(key, reason)),
+    );
+    errors.extend(entries(&file.files, extension, file::parse).errors);
+    errors.extend(entries(&file.checks, extension, check::parse).errors);
+    errors.extend(duty::validate(file, extension).errors);
+    errors.extend(entries(&file.services, extension, service::parse).errors);
+    errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
+    errors
 }

@@ -4,7 +4,7 @@
 //! is false, because the operator typed it. Invariant: an empty text, a zero or a false in a file does not undo an
 //! earlier value, unless zero has a meaning of its own.
 
-use super::table::{File, Slot};
+use super::table::{File, Record, Slot};
 use std::collections::BTreeSet;
 use villein_core::text::Text;
 
@@ -23,11 +23,7 @@ impl File {
 
     /// Keys whose values differ in `other` and take effect only after a restart.
     pub fn keys_for_a_restart(&self, other: &File) -> Vec<&'static str> {
-        let (mut before, mut after) = (self.clone(), other.clone());
-        let pairs = before.slots().zip(after.slots());
-        let changed =
-            pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting);
-        changed.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
+        changed_static_keys(self, other)
     }
 
     fn add(&mut self, mut later: File, typed: bool) {
@@ -36,39 +32,51 @@ impl File {
             later.lease_voters.clear();
         }
         replace(&mut self.away_time_ns, later.away_time_ns);
-        for ((_, place), (_, value)) in self.slots().zip(later.slots()) {
-            match (place, value) {
-                (Slot::Text(place), Slot::Text(value)) => {
-                    replace(place, value.take().filter(|text| !text.is_empty()));
-                }
-                (Slot::Secret(place), Slot::Secret(value)) => {
-                    replace(place, value.take().filter(|secret| !secret.is_empty()));
-                }
-                (Slot::Path(place), Slot::Path(value)) => {
-                    replace(place, value.take().filter(|path| !path.as_os_str().is_empty()));
-                }
-                (Slot::Flag(place), Slot::Flag(value)) => {
-                    replace(place, value.filter(|&value| value || typed));
-                }
-                (Slot::Switch(place), Slot::Switch(value)) => replace(place, *value),
-                (Slot::Number(place), Slot::Number(value))
-                | (Slot::Duration(place), Slot::Duration(value)) => {
-                    replace(place, value.filter(|&value| value != 0));
-                }
-                (Slot::Positive(place), Slot::Positive(value)) => {
-                    replace(place, value.filter(|&value| value > 0));
-                }
-                (Slot::Tags(place), Slot::Tags(value)) => place.append(value),
-                (Slot::Texts(place), Slot::Texts(value)) => place.append(value),
-                (Slot::Handlers(place), Slot::Handlers(value)) => place.append(value),
-                (Slot::Files(place), Slot::Files(value)) => place.append(value),
-                (Slot::Checks(place), Slot::Checks(value)) => place.append(value),
-                (Slot::Duties(place), Slot::Duties(value)) => place.append(value),
-                (Slot::Services(place), Slot::Services(value)) => place.append(value),
-                (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
+        merge_slots(self, &mut later, typed);
+    }
+}
+
+/// Merges each value of `later` by the rule of its kind. `typed` says that the values come from flags.
+pub(super) fn merge_slots<R: Record>(merged: &mut R, later: &mut R, typed: bool) {
+    for ((_, place), (_, value)) in merged.places().zip(later.places()) {
+        match (place, value) {
+            (Slot::Text(place), Slot::Text(value)) => {
+                replace(place, value.take().filter(|text| !text.is_empty()));
             }
+            (Slot::Secret(place), Slot::Secret(value)) => {
+                replace(place, value.take().filter(|secret| !secret.is_empty()));
+            }
+            (Slot::Path(place), Slot::Path(value)) => {
+                replace(place, value.take().filter(|path| !path.as_os_str().is_empty()));
+            }
+            (Slot::Flag(place), Slot::Flag(value)) => {
+                replace(place, value.filter(|&value| value || typed));
+            }
+            (Slot::Switch(place), Slot::Switch(value)) => replace(place, *value),
+            (Slot::Number(place), Slot::Number(value)) | (Slot::Duration(place), Slot::Duration(value)) => {
+                replace(place, value.filter(|&value| value != 0));
+            }
+            (Slot::Positive(place), Slot::Positive(value)) => {
+                replace(place, value.filter(|&value| value > 0));
+            }
+            (Slot::Tags(place), Slot::Tags(value)) => place.append(value),
+            (Slot::Texts(place), Slot::Texts(value)) => place.append(value),
+            (Slot::Handlers(place), Slot::Handlers(value)) => place.append(value),
+            (Slot::Files(place), Slot::Files(value)) => place.append(value),
+            (Slot::Checks(place), Slot::Checks(value)) => place.append(value),
+            (Slot::Duties(place), Slot::Duties(value)) => place.append(value),
+            (Slot::Services(place), Slot::Services(value)) => place.append(value),
+            (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
         }
     }
+}
+
+/// Keys whose values differ, and that a reload does not apply.
+pub(super) fn changed_static_keys<R: Record>(before: &R, after: &R) -> Vec<&'static str> {
+    let (mut before, mut after) = (before.clone(), after.clone());
+    let pairs = before.places().zip(after.places());
+    let changed = pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting);
+    changed.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
 }
 
 /// Whether two lists have the same names, in any order.

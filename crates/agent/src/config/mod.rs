@@ -7,6 +7,7 @@ mod compat;
 pub mod decode;
 pub(crate) mod diagnostic;
 pub(crate) mod entry;
+pub(crate) mod extension;
 pub mod kept;
 pub(crate) mod lint;
 mod merge;

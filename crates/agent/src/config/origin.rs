@@ -5,7 +5,7 @@
 use super::decode::{Decoded, Problem};
 use super::entry::Entry;
 use super::merge::same_names;
-use super::table::{File, Slot};
+use super::table::{File, Record, Slot};
 use crate::config::lint::Flaw;
 use std::collections::BTreeMap;
 
@@ -93,7 +93,7 @@ impl Origins {
         let (list, rest) = key.split_once('[')?;
         let (index, part) = rest.split_once(']')?;
         let mut index: usize = index.parse().ok()?;
-        let mut files = self.files.iter().map(|(_, decoded)| length(&decoded.file, list)).enumerate();
+        let mut files = self.files.iter().map(|(_, decoded)| length(decoded, list)).enumerate();
         let at = loop {
             match files.next() {
                 Some((at, count)) if index < count? => break Some(at),
@@ -114,18 +114,8 @@ impl Origins {
 }
 
 /// Number of elements in the list with this key; `None` if it is no list.
-fn length(file: &File, list: &str) -> Option<usize> {
-    Some(match list {
-        "event_handlers" => file.event_handlers.len(),
-        "start_join" => file.start_join.len(),
-        "retry_join" => file.retry_join.len(),
-        "http_addr" => file.http_addr.len(),
-        "lease_voters" => file.lease_voters.len(),
-        "exec.allow" => file.exec_allow.len(),
-        "files" => file.files.len(),
-        "checks" => file.checks.len(),
-        "duties" => file.duties.len(),
-        "services" => file.services.len(),
-        _ => return None,
-    })
+fn length(decoded: &Decoded, list: &str) -> Option<usize> {
+    let (mut file, mut new_keys) = (decoded.file.clone(), decoded.extension.keys.clone());
+    let (_, slot) = file.slots().chain(new_keys.places()).find(|(setting, _)| setting.key == list)?;
+    slot.list_len()
 }

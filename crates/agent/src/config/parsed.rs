@@ -4,12 +4,15 @@
 //! any other in [`Settings`]. Invariant: nothing in here needs further parsing or validation.
 
 use super::entry::check::{self, CheckRule};
-use super::entry::duty::{DutyRule, LeaseScope};
+use super::entry::duty::{self, DutyRule, LeaseScope};
 use super::entry::entries;
 use super::entry::exec::Allowed;
 use super::entry::file::{self, FileRule};
 use super::entry::handler::Handler;
 use super::entry::service::{self, ServiceRule};
+use super::extension::Extension;
+use super::extension::find_setting;
+use super::table::Record;
 use super::{Changes, Config, DNS_DOMAIN, Discover, Facility, File, LogFormat, Machine, settings};
 use crate::io::{ProcessEnv, Sink};
 use crate::model::domain::Domain;
@@ -88,7 +91,7 @@ pub(crate) struct Dynamic {
 
 impl Settings {
     /// Parses a configuration. An embedder may have built it by hand, so invalid entries are skipped, not refused.
-    pub(crate) fn new(config: Config) -> Settings {
+    pub(crate) fn parse(config: Config, extension: &Extension) -> Settings {
         let merged = config.sources.merged;
         let scope = LeaseScope {
             node_name: &config.node.name,
@@ -98,10 +101,10 @@ impl Settings {
         let dynamic = Dynamic {
             log_level: config.log_level,
             handlers: config.handlers,
-            files: entries(&config.files, file::parse).parsed,
-            checks: entries(&config.checks, check::parse).parsed,
-            services: entries(&config.services, service::parse).parsed,
-            duties: config.duties.iter().map(|spec| DutyRule::new(spec, scope)).collect(),
+            files: entries(&config.files, extension, file::parse).parsed,
+            checks: entries(&config.checks, extension, check::parse).parsed,
+            services: entries(&config.services, extension, service::parse).parsed,
+            duties: duty::rules(&config.duties, extension, scope),
             exec: config.exec,
             rpc_changes: config.rpc_changes,
             configured_key: configured_key(&merged),
@@ -157,7 +160,11 @@ impl Settings {
 impl Dynamic {
     /// Parses reloaded settings for an agent that runs with `current`. An invalid log level keeps the current one; any
     /// other error is returned as the message for the operator.
-    pub(super) fn parse(merged: &File, current: &Settings) -> Result<Dynamic, String> {
+    pub(super) fn parse(merged: &File, extension: &Extension, current: &Settings) -> Result<Dynamic, String> {
+        let is_dynamic = |key| find_setting(key).is_some_and(|setting| setting.reload);
+        if let Some((_, reason)) = extension.keys.refusals().find(|(key, _)| is_dynamic(*key)) {
+            return Err(reason);
+        }
         // Only a restart changes the name and the terms of leases.
         let scope = LeaseScope {
             node_name: &current.node.name,
@@ -168,12 +175,13 @@ impl Dynamic {
         Ok(Dynamic {
             log_level: settings::log_level(merged).unwrap_or(current.dynamic.log_level),
             handlers: settings::handlers(merged)?,
-            files: entries(&merged.files, file::parse).strict()?,
-            checks: entries(&merged.checks, check::parse).strict()?,
-            services: entries(&merged.services, service::parse).strict()?,
+            files: entries(&merged.files, extension, file::parse).strict()?,
+            checks: entries(&merged.checks, extension, check::parse).strict()?,
+            services: entries(&merged.services, extension, service::parse).strict()?,
             exec: settings::exec(merged)?,
             rpc_changes: settings::rpc_changes(merged)?,
-            duties: settings::duties(merged)?.iter().map(|spec| DutyRule::new(spec, scope)).collect(),
+            duties: duty::validate_merged(merged, extension)
+                .map(|()| duty::rules(&merged.duties, extension, scope))?,
             configured_key: configured_key(merged),
             away_time: settings::away_time(merged),
             leave_on_terminate: merged.leave_on_terminate == Some(true),

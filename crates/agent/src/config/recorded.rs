@@ -5,6 +5,8 @@
 //! be read after new keys are added. Invariant: only a [`RecordedConfig`] shows secrets to serde, and a recipe is used only in
 //! a recording.
 
+use super::entry::{check, duty, entries, file, service};
+use super::extension::{Extension, SourcesExtension};
 use super::table::{Record, Slot};
 use super::{Config, Discover, Family, Machine, RPC_ADDR, ServiceManager, Sources, settings};
 use crate::config::entry::handler::HandlerSpec;
@@ -81,6 +83,15 @@ impl HostFacts {
 impl Config {
     /// Makes a configuration of these parts. `Err` is the message for the operator.
     pub fn of(sources: Sources, found: HostFacts) -> Result<Config, String> {
+        Config::extended(sources, &Extension::default(), found)
+    }
+
+    pub(super) fn extended(
+        sources: Sources,
+        extension: &Extension,
+        found: HostFacts,
+    ) -> Result<Config, String> {
+        extension.check()?;
         let file = &sources.merged;
         let name = file.node_name.clone().unwrap_or_else(|| Text::from(found.host_name.as_str()));
         let node = NodeConfig::new(name, found.addr, found.port);
@@ -99,12 +110,14 @@ impl Config {
             journal: found.journal,
             syslog: settings::syslog(file)?,
             handlers: settings::handlers(file)?,
-            files: settings::files(file)?,
-            checks: settings::checks(file)?,
+            files: entries(&file.files, extension, file::parse).strict().map(|_| file.files.clone())?,
+            checks: entries(&file.checks, extension, check::parse).strict().map(|_| file.checks.clone())?,
             exec: settings::exec(file)?,
             rpc_changes: settings::rpc_changes(file)?,
-            duties: settings::duties(file)?,
-            services: settings::services(file)?,
+            duties: duty::validate_merged(file, extension).map(|()| file.duties.clone())?,
+            services: entries(&file.services, extension, service::parse)
+                .strict()
+                .map(|_| file.services.clone())?,
             discover: file.discover.as_ref().map(discover),
             host_name: found.host_name,
             bind_port: found.bind_port,
@@ -136,13 +149,25 @@ impl RecordedConfig {
 
     /// Makes the configuration. `Err` says which setting this build does not know or refuses.
     pub fn config(self) -> Result<Config, String> {
+        self.into_parts().map(|(config, _)| config)
+    }
+
+    /// Appends the new keys that are set.
+    pub(super) fn extended(mut self, flags: &Extension, merged: &Extension) -> RecordedConfig {
+        for (values, extension) in [(&mut self.flags, flags), (&mut self.merged, merged)] {
+            extension.visit(|key, slot| values.extend(Value::of(slot).map(|value| (key.to_owned(), value))));
+        }
+        self
+    }
+
+    /// Makes the configuration, with the values of new keys.
+    pub(crate) fn into_parts(self) -> Result<(Config, SourcesExtension), String> {
         let path = |text: Text| OsString::from_vec(text.into()).into();
-        let sources = Sources {
-            paths: self.paths.into_iter().map(path).collect(),
-            flags: Value::record(self.flags)?,
-            merged: Value::record(self.merged)?,
-        };
-        Config::of(sources, self.found)
+        let ((flags, new_flags), (merged, extension)) =
+            (Value::source(self.flags)?, Value::source(self.merged)?);
+        let sources = Sources { paths: self.paths.into_iter().map(path).collect(), flags, merged };
+        let config = Config::extended(sources, &extension, self.found)?;
+        Ok((config, SourcesExtension { flags: new_flags.keys, merged: extension }))
     }
 }
 
@@ -189,6 +214,13 @@ impl Value {
             Slot::Duties(duties) => Value::records(duties)?,
             Slot::Services(services) => Value::records(services)?,
         })
+    }
+
+    /// Splits the values of one source into released and new keys.
+    fn source(mut values: Vec<(String, Value)>) -> Result<(super::File, Extension), String> {
+        let mut extension = Extension::default();
+        values.retain(|(key, value)| !extension.store(key, |slot| value.clone().put(slot)));
+        Ok((Value::record(values)?, extension))
     }
 
     /// Makes the record that has these values.

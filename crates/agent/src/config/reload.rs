@@ -5,10 +5,11 @@
 //! dynamic setting changes nothing, except that an invalid log level is refused alone.
 
 use crate::config::diagnostic::{Diagnostic, Severity};
+use crate::config::extension::{self, Extension, SourcesExtension, find_setting};
 use crate::config::parsed::{Dynamic, Settings};
 use crate::config::settings::{self, Merged};
 use crate::config::table::Record;
-use crate::config::{File, Setting, Sources};
+use crate::config::{File, Sources};
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
 use std::collections::BTreeSet;
@@ -20,6 +21,8 @@ use villein_core::text::Text;
 #[derive(Debug)]
 pub(crate) struct Reloader {
     sources: Sources,
+    /// `None` for an agent that was created through the released interface: new keys keep their defaults.
+    extension: Option<SourcesExtension>,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
     mentioned: BTreeSet<Text>,
 }
@@ -39,9 +42,13 @@ pub(crate) struct Plan {
 }
 
 impl Reloader {
-    pub(crate) fn new(sources: Sources) -> Reloader {
+    pub(crate) fn new(sources: Sources, extension: Option<SourcesExtension>) -> Reloader {
         let tags = settings::tags(&sources.merged).unwrap_or_default();
-        Reloader { sources, mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect() }
+        Reloader {
+            sources,
+            extension,
+            mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect(),
+        }
     }
 
     /// Files and directories to read.
@@ -57,11 +64,15 @@ impl Reloader {
         current: &Settings,
         tags: &Tags,
     ) -> Result<Plan, String> {
-        let Merged { file, mut warnings } = settings::merge(files, &self.sources.flags)?;
-        let dynamic = Dynamic::parse(&file, current)?;
+        let (Merged { file, mut warnings }, extension) = match &self.extension {
+            Some(start) => extension::merge(files, &self.sources.flags, &start.flags)?,
+            None => (settings::merge(files, &self.sources.flags)?, Extension::default()),
+        };
+        let dynamic = Dynamic::parse(&file, &extension, current)?;
         settings::discovery(&file)?;
-        warnings.extend(refused_later(&file));
-        let waiting = self.sources.merged.keys_for_a_restart(&file);
+        warnings.extend(refused_later(&file, &extension));
+        let mut waiting = self.sources.merged.keys_for_a_restart(&file);
+        waiting.extend(self.extension.iter().flat_map(|start| start.merged.changed_static_keys(&extension)));
         if !waiting.is_empty() {
             warnings.push(format!("only a restart changes these settings: {}", waiting.join(", ")));
         }
@@ -91,17 +102,18 @@ impl Reloader {
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because
 /// their errors were already reported.
-fn refused_later(file: &File) -> impl Iterator<Item = String> + use<> {
+fn refused_later(file: &File, extension: &Extension) -> impl Iterator<Item = String> + use<> {
     let needs_no_facility = settings::syslog(file).is_ok();
     // Lists of entries are dynamic, so their errors have already ended the reload.
-    let refusals = file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason));
+    let refusals =
+        file.refusals().chain(extension.keys.refusals()).map(|(key, reason)| Diagnostic::fatal(key, reason));
     let conflicts =
         settings::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
     let problems = refusals.chain(conflicts).collect::<Vec<_>>().into_iter();
     let problems = problems.filter(move |problem| match problem.key.as_str() {
         "tags_file" => false,
         "syslog_facility" => !needs_no_facility,
-        key => !Setting::of(key).is_some_and(|setting| setting.reload),
+        key => !find_setting(key).is_some_and(|setting| setting.reload),
     });
     problems.map(|problem| format!("a restart would be refused: '{}': {}", problem.key, problem.reason))
 }

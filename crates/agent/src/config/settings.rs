@@ -8,10 +8,9 @@
 pub use super::compat::{kept_keys, kept_tags};
 
 use super::decode::{Problem, decode};
-use super::diagnostic::Diagnostic;
-use super::lint::suspicious::odd;
-use super::origin::Origins;
-use super::table::{CheckSpec, DutySpec, File, FileSpec, Record, ServiceSpec};
+use super::diagnostic::key_errors;
+use super::extension::{self, Extension, NewKeys};
+use super::table::{CheckSpec, DutySpec, File, FileSpec, ServiceSpec};
 use super::{Changes, Config, DNS_DOMAIN, Facility, Family, LogFormat, Machine, PROFILE, Runtime};
 use crate::config::entry::exec::Allowed;
 use crate::config::entry::handler::Handler;
@@ -71,20 +70,12 @@ pub struct Merged {
     pub warnings: Vec<String>,
 }
 
-/// Reads files in their order, and then applies the flags. `Err` is the message for the operator.
+/// Reads files in their order, and then applies the flags. Keys that [`File`] does not have are ignored with a warning.
+/// `Err` is the message for the operator.
 pub fn merge(files: &[ConfigFile], flags: &File) -> Result<Merged, String> {
-    let (mut decoded, mut warnings) = (Vec::new(), Vec::new());
-    for ConfigFile { path, bytes } in files {
-        let read = decode(bytes).map_err(|why| why.in_file(path))?;
-        warnings.extend(read.mistakes.iter().chain(&read.warnings).map(|odd| odd.in_file(path)));
-        decoded.push((path.clone(), read));
-    }
-    warnings.extend(odd(flags).iter().map(|odd| odd.in_file("command line")));
-    let origins = Origins::new(decoded, flags);
-    match origins.copies().into_iter().next() {
-        Some(copy) => Err(origins.told(copy)),
-        None => Ok(Merged { file: origins.merged(), warnings }),
-    }
+    let (mut merged, extension) = extension::merge(files, flags, &NewKeys::default())?;
+    merged.warnings.extend(extension.unsupported_warning());
+    Ok(merged)
 }
 
 /// Log format for messages about a start with these sources. It is found as far as possible, even if the sources are
@@ -105,17 +96,17 @@ pub fn handlers(file: &File) -> Result<Vec<Handler>, String> {
 
 /// Files that follow the cluster.
 pub fn files(file: &File) -> Result<Vec<FileSpec>, String> {
-    entries(&file.files, file::parse).strict().map(|_| file.files.clone())
+    entries(&file.files, &Extension::default(), file::parse).strict().map(|_| file.files.clone())
 }
 
 /// Checks of this host.
 pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
-    entries(&file.checks, check::parse).strict().map(|_| file.checks.clone())
+    entries(&file.checks, &Extension::default(), check::parse).strict().map(|_| file.checks.clone())
 }
 
 /// Services of this host.
 pub fn services(file: &File) -> Result<Vec<ServiceSpec>, String> {
-    entries(&file.services, service::parse).strict().map(|_| file.services.clone())
+    entries(&file.services, &Extension::default(), service::parse).strict().map(|_| file.services.clone())
 }
 
 /// Commands that this host runs for others.
@@ -124,15 +115,13 @@ pub fn exec(file: &File) -> Result<Allowed, String> {
         .map_err(|(at, why)| format!("Invalid list of commands for others: 'exec.allow[{at}]' {why}"))
 }
 
-fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
+pub(super) fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
     Allowed::new(&file.exec_allow, on(file.exec_plain), file.exec_user.clone())
 }
 
 /// Duties that this host offers.
 pub fn duties(file: &File) -> Result<Vec<DutySpec>, String> {
-    let mut duties = duty::validate(file);
-    duties.errors.extend(duty::need_voters(file).err());
-    duties.strict().map(|_| file.duties.clone())
+    duty::validate_merged(file, &Extension::default()).map(|()| file.duties.clone())
 }
 
 /// Domain below which members have names, if the agent answers DNS.
@@ -401,22 +390,7 @@ pub fn agent(file: &File, node: NodeConfig, machine: Machine) -> Config {
 /// Finds everything that is wrong with single keys, whatever the machine and the other sources are. Line numbers are
 /// not known here.
 pub fn problems(file: &File) -> Vec<Problem> {
-    key_errors(file).into_iter().map(Problem::from).collect()
-}
-
-pub(super) fn key_errors(file: &File) -> Vec<Diagnostic> {
-    let handlers = file.event_handlers.iter().enumerate().filter_map(|(index, spec)| {
-        let error = Handler::from_spec(spec).err()?;
-        Some(Diagnostic::fatal(format!("event_handlers[{index}]"), error.to_string()))
-    });
-    let mut errors: Vec<Diagnostic> = handlers.collect();
-    errors.extend(file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason)));
-    errors.extend(entries(&file.files, file::parse).errors);
-    errors.extend(entries(&file.checks, check::parse).errors);
-    errors.extend(duty::validate(file).errors);
-    errors.extend(entries(&file.services, service::parse).errors);
-    errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
-    errors
+    key_errors(file, &Extension::default()).into_iter().map(Problem::from).collect()
 }
 
 /// Finds all conflicts between keys of the combined sources, each reported for the key that causes it.

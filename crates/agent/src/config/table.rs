@@ -1,11 +1,13 @@
-//! Table of settings: each has one row, and everything about it except its use is in that row.
+//! The table of settings: one row for each key.
 //!
-//! A row gives a setting its key in files, its flag, its kind (the type, and how several sources are merged), its
-//! default as people read it, whether a reload changes it, the function of `settings` that checks its value, and its line of
-//! help. The fields of [`File`], the flags of
-//! `agent` with their help, the completions and the page on configuration are made from it. Lists of objects, such as
-//! `files`, have a table of their own keys. Invariant: each key and each flag is here once.
+//! A row has the key, its flag, its kind (type and merge rule), its default as text, whether a reload applies it, the
+//! function that checks it, and its help. Decoding, merging, recordings, the flags of `agent`, completions and the
+//! configuration page are all derived from the rows. Each list of objects, such as `files`, has its own table.
+//!
+//! The tables of [`File`] and of the entries are released and frozen. Add a row to `NewKeys` or `NewEntryKeys` instead,
+//! and its typed field to `parsed.rs` or to the entry's parser. Invariant: each key and each flag has exactly one row.
 
+use super::settings;
 use crate::config::entry::handler::HandlerSpec;
 use std::path::PathBuf;
 use villein_core::text::{Secret, Text};
@@ -100,32 +102,34 @@ macro_rules! field {
 macro_rules! settings {
     ($(#[doc = $about:literal])+ $record:ident: $($group:literal: { $(
         $(#[doc = $help:literal])+
-        $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(checked by $check:ident)?,
-    )+ })+) => {
+        $(#[cfg($cfg:meta)])?
+        $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(checked by $check:path)?,
+    )* })*) => {
         $(#[doc = $about])+
         ///
         /// `None` and empty lists were not given; durations are in nanoseconds.
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $record {
-            $($( $(#[doc = $help])+ pub $field: field!($kind), )+)+
+            $($( $(#[doc = $help])+ $(#[cfg($cfg)])? pub $field: field!($kind), )*)*
         }
 
         impl Record for $record {
             const KEYS: &'static [Setting] = &[$($(
+                $(#[cfg($cfg)])?
                 Setting {
                     help: concat!($($help),+),
                     group: $group,
                     $($column: $value,)*
                     ..Setting { key: stringify!($field), flag: "", is_opposite: false, default: "", reload: false, help: "", group: "" }
                 },
-            )+)+];
+            )*)*];
 
             fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)> {
-                Self::KEYS.iter().zip([$($( Slot::$kind(&mut self.$field), )+)+])
+                Self::KEYS.iter().zip([$($( $(#[cfg($cfg)])? Slot::$kind(&mut self.$field), )*)*])
             }
 
             fn refusals(&self) -> impl Iterator<Item = (&'static str, String)> {
-                let reasons = [$($( None$(.or(super::settings::$check(self).err()))?, )+)+];
+                let reasons: Vec<Option<String>> = Vec::from([$($( $(#[cfg($cfg)])? None$(.or($check(self).err()))?, )*)*]);
                 Self::KEYS.iter().zip(reasons).filter_map(|(setting, reason)| Some((setting.key, reason?)))
             }
         }
@@ -149,9 +153,9 @@ settings! {
         /// File that keeps the events which wait for handlers, so that they run after a restart; /dev/null keeps none
         events_file: Path { flag: "-events-file=PATH", default: "beside that of -snapshot" },
         /// Event loop of the agent: smol (epoll), glommio (io_uring, or smol where that is denied), or auto, which is smol
-        runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by runtime,
+        runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by settings::runtime,
         /// How members are spoken to: auto (shorter and sooner where both sides can), or serf (as agents of Serf do)
-        dialect: Text { flag: "-dialect=NAME", default: "auto" } checked by native,
+        dialect: Text { flag: "-dialect=NAME", default: "auto" } checked by settings::native,
     }
     "Addresses": {
         /// Address to listen on for gossip; "private" listens on a private address of this host only
@@ -167,7 +171,7 @@ settings! {
         /// Token that RPC clients must present, and HTTP clients too
         rpc_auth: Secret {},
         /// Whose RPC clients may change something and read the log: anybody, or group for root, the group villein and the user of exec. Keys and exec are never for anybody
-        rpc_changes: Text { default: "anybody", reload: true } checked by rpc_changes,
+        rpc_changes: Text { default: "anybody", reload: true } checked by settings::rpc_changes,
         /// Address to listen on for HTTP, HOST:PORT or unix:PATH; can be given several times
         http_addr: Texts { flag: "-http-addr=ADDRESS" },
         /// Token with which HTTP clients may read, and change nothing
@@ -201,7 +205,7 @@ settings! {
     }
     "Encryption and separation": {
         /// Key for encrypting the gossip, in base64; 'keygen' makes one
-        encrypt_key: Secret { flag: "-encrypt=KEY" } checked by own_keyring,
+        encrypt_key: Secret { flag: "-encrypt=KEY" } checked by settings::own_keyring,
         /// File with the keys for encrypting the gossip; changed keys are kept in it. If it is not there yet, it is made with the key of -encrypt
         keyring_file: Path { flag: "-keyring-file=PATH" },
         /// Accept only encrypted gossip if there is a key
@@ -209,19 +213,19 @@ settings! {
         /// Encrypt all gossip if there is a key
         gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" },
         /// Separates clusters on one network: only nodes with the same label understand each other
-        label: Text { flag: "-label=NAME" } checked by label,
+        label: Text { flag: "-label=NAME" } checked by settings::label,
         /// Accept gossip without the label, and none with it: whoever receives it for this node has checked and removed it
         skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" },
     }
     "Gossip": {
         /// Timing: lan, wan, local
-        profile: Text { flag: "-profile=NAME", default: "lan" } checked by profile,
+        profile: Text { flag: "-profile=NAME", default: "lan" } checked by settings::profile,
         /// How long a member may be silent until it counts as failed, at least 1s; a shorter freeze is forgiven
         failure_after_ns: Duration { key: "failure_after", flag: "-failure-after=DURATION", default: "2.5s; wan 15s, local 2s" },
         /// How long this host may stay off after a shutdown until it counts as failed; with 0 a shutdown is a leave
         away_time_ns: Duration { key: "away_time", default: "10m", reload: true },
         /// Protocol version to speak, 2 to 5
-        protocol: Positive { flag: "-protocol=NUMBER", default: "5" } checked by protocol,
+        protocol: Positive { flag: "-protocol=NUMBER", default: "5" } checked by settings::protocol,
         /// How long to wait for a message to reach the cluster, at least 1s
         broadcast_timeout_ns: Duration { key: "broadcast_timeout", flag: "-broadcast-timeout=DURATION", default: "5s" },
         /// Send gossip without compression
@@ -241,9 +245,9 @@ settings! {
         /// Let in only names of letters, digits, '-', '_' and '.'
         validate_node_names: Flag { default: "false" },
         /// Longest user event in bytes, at most 9216
-        user_event_size_limit: Number { default: "512" } checked by event_limit,
+        user_event_size_limit: Number { default: "512" } checked by settings::event_limit,
         /// Longest user event in bytes where all members run Villein
-        long_event_size_limit: Number { default: "65536" } checked by long_event_limit,
+        long_event_size_limit: Number { default: "65536" } checked by settings::long_event_limit,
         /// Longest query in bytes
         query_size_limit: Number { default: "1024" },
         /// Longest answer to a query in bytes
@@ -259,7 +263,7 @@ settings! {
         /// Address to answer DNS on, HOST:PORT
         dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
         /// Domain below which members have names in DNS
-        dns_domain: Text { default: "cluster.internal" } checked by dns_domain,
+        dns_domain: Text { default: "cluster.internal" } checked by settings::dns_domain,
     }
     "One host at a time": {
         /// Names of 1, 3, 5 or 7 hosts that vote on who holds a duty or a lock; the same on all hosts
@@ -287,13 +291,13 @@ settings! {
     }
     "Log and metrics": {
         /// Lowest level of log lines to print: trace, debug, info, warn, err
-        log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true } checked by log_level,
+        log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true } checked by settings::log_level,
         /// How log lines are printed: text, or json on standard output and all else on standard error
-        log_format: Text { flag: "-log-format=FORMAT", default: "text" } checked by log_format,
+        log_format: Text { flag: "-log-format=FORMAT", default: "text" } checked by settings::log_format,
         /// Also send the log to syslog
         enable_syslog: Flag { flag: "-syslog", default: "false" },
         /// Facility of the lines in syslog
-        syslog_facility: Text { default: "LOCAL0" } checked by facility,
+        syslog_facility: Text { default: "LOCAL0" } checked by settings::facility,
         /// Address that gets metrics in the format of statsd, HOST:PORT
         statsd_addr: Text {},
         /// Address that gets metrics in the format of statsite, HOST:PORT
@@ -410,7 +414,64 @@ settings! {
     }
 }
 
-/// All settings, in the order in which they are listed.
+/// Not public here: the types grow with each new key.
+pub(super) mod added {
+    use super::*;
+
+    settings! {
+        /// Top-level keys that were added after release 0.3.0. Each is listed at the end of its group.
+        NewKeys:
+        "Options": {
+            /// Example for the unit tests
+            #[cfg(test)]
+            example_limit: Positive { flag: "-example-limit=N", reload: true } checked by crate::config::extension::tests::check_limit,
+            /// Example for the unit tests
+            #[cfg(test)]
+            example_names: Texts { key: "example.names" },
+        }
+    }
+
+    settings! {
+        /// Keys of entries that were added after release 0.3.0. Each key begins with the name of its list, and the entry's
+        /// parser checks it.
+        NewEntryKeys:
+        "Duties": {
+            /// Example for the unit tests
+            #[cfg(test)]
+            duty_example: Number { key: "duties.example" },
+        }
+    }
+}
+
+impl Slot<'_> {
+    /// Number of elements, if the value is a list.
+    pub(super) fn list_len(&self) -> Option<usize> {
+        match self {
+            Slot::Texts(list) => Some(list.len()),
+            Slot::Handlers(list) => Some(list.len()),
+            Slot::Files(list) => Some(list.len()),
+            Slot::Checks(list) => Some(list.len()),
+            Slot::Duties(list) => Some(list.len()),
+            Slot::Services(list) => Some(list.len()),
+            _ => None,
+        }
+    }
+
+    /// Whether a value was given.
+    pub(super) fn is_set(&self) -> bool {
+        match self {
+            Slot::Text(value) => value.is_some(),
+            Slot::Secret(value) => value.is_some(),
+            Slot::Path(value) => value.is_some(),
+            Slot::Flag(value) | Slot::Switch(value) => value.is_some(),
+            Slot::Number(value) | Slot::Positive(value) | Slot::Duration(value) => value.is_some(),
+            Slot::Tags(tags) => !tags.is_empty(),
+            list => list.list_len() != Some(0),
+        }
+    }
+}
+
+/// The settings of [`File`], in the order in which they are listed.
 pub const SETTINGS: &[Setting] = File::KEYS;
 
 impl File {

@@ -9,6 +9,7 @@ use super::log::Log;
 use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
 use super::telemetry::Telemetry;
+use crate::config::extension::Extension;
 use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
 use std::collections::VecDeque;
@@ -113,5 +114,12 @@ impl TestCx {
             |effect| if let Effect::Respond(CLIENT, response) = effect { Some(response) } else { None },
         )
         .collect()
+    }
+}
+
+impl Settings {
+    /// Parses a configuration that sets no new key.
+    pub(crate) fn new(config: Config) -> Settings {
+        Settings::parse(config, &Extension::default())
     }
 }

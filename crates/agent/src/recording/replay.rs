@@ -41,11 +41,11 @@ pub struct Step<'a> {
 impl<'a> Replay<'a> {
     /// Starts a replay. `Err` says why this build cannot do it.
     pub fn new(header: Header<'a>, mut reader: Reader<'a>) -> Result<Replay<'a>, String> {
-        let mut config = header.recipe.config()?;
+        let (mut config, extension) = header.recipe.into_parts()?;
         // The other nodes in the recording have an agent of that release before them.
         config.node.takes_calls = !header.build.version.starts_with("0.1.");
         let restored = Restored::parse(header.snapshot, config.node.rejoin_after_leave);
-        let agent = Agent::new(config, header.seed, restored, header.clock.now);
+        let agent = crate::agent::new_extended(config, extension, header.seed, restored, header.clock.now);
         let next = next_entry(&mut reader);
         Ok(Replay {
             agent,

@@ -8,15 +8,16 @@ use crate::args::ValidateArgs;
 use crate::commands::validate;
 use crate::flags::AgentArgs;
 use villein_agent::EXIT_MISCONFIGURED;
-use villein_agent::config::settings as check;
+use villein_agent::internal::config::diagnostic::Severity;
+use villein_agent::internal::config::extension::{self, NewKeys};
 use villein_host::internal::fs::files;
 use villein_host::internal::os::notify;
-use villein_host::start::rehearse;
+use villein_host::internal::preflight::diagnose;
 
 /// Tells the service manager, if there is one, why an agent with these flags did not start. Returns the exit status.
-pub(super) fn status(args: &AgentArgs, message: &str) -> u8 {
+pub(super) fn status(args: &AgentArgs, new_flags: &NewKeys, message: &str) -> u8 {
     let Some(manager) = notify::service_manager() else { return 1 };
-    if !is_lasting(args) {
+    if !is_lasting(args, new_flags) {
         manager.show(message);
         return 1;
     }
@@ -33,11 +34,16 @@ pub(crate) fn status_of_misuse(message: &str) -> u8 {
 }
 
 /// Whether the flags or the files are wrong on any machine.
-fn is_lasting(args: &AgentArgs) -> bool {
+fn is_lasting(args: &AgentArgs, new_flags: &NewKeys) -> bool {
     let Ok(sources) = args.sources() else { return true };
     let read = files::read_config(&sources.paths);
-    let merged = read.and_then(|read| check::merge(&read.files, &sources.flags));
-    merged.map_or(true, |merged| !rehearse(&merged.file, false).refusals.is_empty())
+    let merged = read.and_then(|read| extension::merge(&read.files, &sources.flags, new_flags));
+    merged.map_or(true, |(merged, extension)| {
+        diagnose(&merged.file, &extension, false)
+            .settings
+            .iter()
+            .any(|found| found.severity == Severity::Fatal)
+    })
 }
 
 /// Findings of `validate` about the files, with file names and line numbers.

@@ -8,13 +8,15 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use villein_agent::config::decode::{DecodeError, Decoded, Problem, decode};
+use villein_agent::config::File;
+use villein_agent::config::decode::{DecodeError, Decoded, decode};
 use villein_agent::config::origin::Origins;
-use villein_agent::config::{File, settings};
+use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_agent::internal::config::extension::{self, Extension, NewKeys};
 use villein_agent::internal::text::escape;
 use villein_host::internal::fs::config_dir::Listing;
 use villein_host::internal::fs::files;
-use villein_host::start::{Rehearsal, exposed, rehearse};
+use villein_host::internal::preflight::{Diagnostics, diagnose, exposed_secret};
 
 use super::{Failure, Outcome};
 use crate::args::ValidateArgs;
@@ -27,11 +29,7 @@ struct Source {
     decoded: Decoded,
     /// Whether the whole file could be parsed.
     is_complete: bool,
-    problems: Vec<Problem>,
-    /// Mistakes with which an agent runs; they count with `-strict`.
-    remarks: Vec<Problem>,
-    /// Warnings about settings that may be intended.
-    notices: Vec<Problem>,
+    diagnostics: Vec<Diagnostic>,
 }
 
 pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
@@ -49,7 +47,7 @@ pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
                 }
                 sources.extend(files.iter().map(|path| source(path)));
             }
-            Err(why) => sources.push(unread(path, why)),
+            Err(why) => sources.push(unreadable(path, why)),
         }
     }
     // An agent without any settings is not what the user of a configuration directory wants.
@@ -58,18 +56,18 @@ pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
     }
     if !args.elsewhere {
         for source in &mut sources {
-            let exposed = exposed(Path::new(&source.path), &source.decoded.file);
-            let line = |key: &str| source.decoded.line(key);
-            source.notices.extend(exposed.map(|found| Problem { line: line(&found.key), ..found }));
+            let Source { path, decoded, diagnostics, .. } = source;
+            let exposed = exposed_secret(Path::new(path), &decoded.file, extension::of_file(decoded));
+            diagnostics.extend(exposed.map(|found| Diagnostic { line: decoded.line(&found.key), ..found }));
         }
     }
     check_together(&mut sources, !args.elsewhere);
     for source in &sources {
-        let mut lines: Vec<&Problem> =
-            source.problems.iter().chain(&source.remarks).chain(&source.notices).collect();
-        lines.sort_by_key(|problem| problem.line);
-        for problem in lines {
-            writeln!(out, "{}", problem.in_file(&source.path))?;
+        let mut sorted: Vec<&Diagnostic> = source.diagnostics.iter().collect();
+        // On one line, errors come first, in the order in which they were found.
+        sorted.sort_by_key(|found| (found.line, found.severity.max(Severity::Error)));
+        for found in sorted {
+            writeln!(out, "{}", found.in_file(&source.path))?;
         }
         if !source.fails(args.strict) {
             writeln!(out, "{}: ok", source.path)?;
@@ -85,110 +83,120 @@ pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
 fn source(path: &Path) -> Source {
     match files::read_existing(path) {
         Ok(bytes) => Source { path: path.display().to_string(), ..read(&bytes) },
-        Err(why) => unread(path, why),
+        Err(why) => unreadable(path, why),
     }
 }
 
-fn unread(path: &Path, why: String) -> Source {
-    let problem = Problem { reason: why, ..Problem::default() };
-    Source { path: path.display().to_string(), problems: vec![problem], ..Source::default() }
+fn unreadable(path: &Path, why: String) -> Source {
+    Source {
+        path: path.display().to_string(),
+        diagnostics: vec![Diagnostic::fatal("", why)],
+        ..Source::default()
+    }
 }
 
-/// Parses a file, and collects the mistakes in its text.
+/// Decodes a file, and collects the diagnostics about its text.
 fn read(bytes: &[u8]) -> Source {
     let read = decode(bytes);
     let is_complete = read.is_ok();
-    let (decoded, mut problems) = match read {
+    let (decoded, problems) = match read {
         Ok(decoded) => (decoded, Vec::new()),
         Err(DecodeError { problems, understood, .. }) => (*understood, problems),
     };
-    problems.extend(decoded.mistakes.iter().cloned());
-    let remarks = decoded.warnings.clone();
-    Source { decoded, is_complete, problems, remarks, ..Source::default() }
+    let mut diagnostics = Vec::new();
+    for (severity, problems) in [
+        (Severity::Fatal, &problems),
+        (Severity::Error, &decoded.mistakes),
+        (Severity::Warning, &decoded.warnings),
+    ] {
+        diagnostics.extend(problems.iter().map(|problem| Diagnostic::of(severity, problem.clone())));
+    }
+    Source { path: String::new(), decoded, is_complete, diagnostics }
 }
 
 /// Checks all files together, because an agent uses them together, and then each file alone.
 fn check_together(sources: &mut Vec<Source>, is_here: bool) {
     let files = sources.iter().map(|source| (source.path.clone(), source.decoded.clone()));
     let origins = Origins::new(files.collect(), &File::default());
-    let Rehearsal { mut refusals, mistakes, mut remarks, warnings, kept } =
-        rehearse(&origins.merged(), is_here);
+    let extension = Extension::merged(sources.iter().map(|source| &source.decoded), &NewKeys::default());
+    let Diagnostics { settings: mut all, state_files } = diagnose(&origins.merged(), &extension, is_here);
     for copy in origins.copies() {
-        refusals.retain(|problem| problem.key != copy.key);
-        refusals.push(copy);
+        all.retain(|found| found.severity != Severity::Fatal || found.key != copy.key);
+        all.push(Diagnostic::of(Severity::Fatal, copy));
     }
-    // A setting that seems to be missing may be in a part that could not be parsed.
+    // A setting that seems to be missing may be in a part that could not be decoded.
     if !sources.iter().all(|source| source.is_complete) {
-        refusals.retain(|problem| problem.key != "mdns.interface" && !problem.key.is_empty());
+        all.retain(|found| {
+            found.severity != Severity::Fatal || found.key != "mdns.interface" && !found.key.is_empty()
+        });
     }
-    refusals.extend(mistakes);
-    join(&mut refusals, &mut remarks);
-    remarks.extend(origins.other_voters());
-    let mut place = |found: Vec<Problem>, list: fn(&mut Source) -> &mut Vec<Problem>| {
-        for (at, problem) in found.into_iter().map(|problem| origins.place(problem)) {
-            let at = at.unwrap_or(sources.len() - 1);
-            let source = &mut sources[at];
-            // A value of the wrong type is reported already, and is not missing as well.
-            if source.is_complete || !source.explains(&problem) {
-                list(source).push(problem);
-            }
+    all.sort_by_key(|found| found.severity);
+    let mut warnings = all.split_off(all.partition_point(|found| found.severity <= Severity::Error));
+    combine(&mut all, &mut warnings);
+    warnings.extend(origins.other_voters().map(|problem| Diagnostic::of(Severity::Warning, problem)));
+    for found in all.into_iter().chain(warnings) {
+        let (at, placed) = origins.place(found.clone().into());
+        let found = Diagnostic { line: placed.line, key: placed.key, ..found };
+        let at = at.unwrap_or(sources.len() - 1);
+        let source = &mut sources[at];
+        // A value of the wrong type is reported already, and is not missing as well.
+        if source.is_complete || !source.explains(&found) {
+            source.diagnostics.push(found);
         }
-    };
-    place(refusals, |source| &mut source.problems);
-    place(remarks, |source| &mut source.remarks);
-    place(warnings, |source| &mut source.notices);
+    }
     for source in sources.iter_mut() {
         source.add_overridden();
     }
-    let kept = kept.into_iter().filter(|kept| !(kept.mistakes.is_empty() && kept.warnings.is_empty()));
-    sources.extend(kept.map(|kept| {
-        let (path, problems, notices) = (kept.path, kept.mistakes, kept.warnings);
-        Source { path, problems, notices, ..Source::default() }
-    }));
+    let state_files = state_files.into_iter().filter(|(_, diagnostics)| !diagnostics.is_empty());
+    sources.extend(state_files.map(|(path, diagnostics)| Source { path, diagnostics, ..Source::default() }));
 }
 
 impl Source {
-    /// Adds mistakes in this file that have no effect because another file overrides the setting.
+    /// Adds errors in this file that have no effect because another file overrides the setting.
     fn add_overridden(&mut self) {
         // Merging also removes empty texts and zeros, which mean the same as no value.
         let alone = File::merged([self.decoded.file.clone()], &File::default());
-        // Lists are put together, so no file overrides them.
-        let is_single = |problem: &Problem| !problem.key.contains('[') && problem.key != "lease_voters";
-        for problem in settings::problems(&alone).into_iter().filter(is_single) {
-            let is_told = |told: &Problem| told.key == problem.key && told.reason == problem.reason;
-            if !self.problems.iter().chain(&self.notices).any(is_told) {
-                let line = self.decoded.line(&problem.key);
+        let extension = Extension::merged([&self.decoded], &NewKeys::default());
+        // Lists are concatenated, so no file overrides them.
+        let is_single = |error: &Diagnostic| !error.key.contains('[') && error.key != "lease_voters";
+        for error in key_errors(&alone, &extension).into_iter().filter(is_single) {
+            if !self.diagnostics.iter().any(|known| known.key == error.key && known.reason == error.reason) {
+                let line = self.decoded.line(&error.key);
                 let remedy = "it does not count, because another file has the key too".to_owned();
-                self.notices.push(Problem { line, remedy, ..problem });
+                self.diagnostics.push(Diagnostic { severity: Severity::Info, line, remedy, ..error });
             }
         }
     }
 
-    /// Whether a problem of an entry only follows from a key of that entry that could not be read.
-    fn explains(&self, problem: &Problem) -> bool {
-        let entry = |problem: &Problem| problem.key.split_once(']').map(|(entry, _)| entry.to_owned());
-        let is_absence = problem.reason.starts_with("is missing") || problem.reason == "names no file";
-        is_absence && self.problems.iter().any(|told| entry(told) == entry(problem))
+    /// Whether a value of an entry is missing only because a key of that entry could not be decoded.
+    fn explains(&self, found: &Diagnostic) -> bool {
+        let entry = |found: &Diagnostic| found.key.split_once(']').map(|(entry, _)| entry.to_owned());
+        let mut errors = self.diagnostics.iter().filter(|known| known.severity <= Severity::Error);
+        found.is_missing && errors.any(|error| entry(error) == entry(found))
     }
 
     fn fails(&self, is_strict: bool) -> bool {
-        !self.problems.is_empty() || is_strict && !self.remarks.is_empty()
+        let threshold = if is_strict { Severity::Warning } else { Severity::Error };
+        self.diagnostics.iter().any(|found| found.severity <= threshold)
     }
 }
 
-/// Makes one line of a fault and a remark about the same value: the remark knows what was meant.
-fn join(faults: &mut [Problem], remarks: &mut Vec<Problem>) {
-    for fault in faults {
+/// Combines an error and a warning about the same value into one line: the warning knows what was meant.
+fn combine(errors: &mut [Diagnostic], warnings: &mut Vec<Diagnostic>) {
+    for error in errors {
         // The checks of the machine name the list `http_addr`, not its element.
-        let is_same = |remark: &Problem| {
-            remark.key == fault.key || fault.key == "http_addr" && remark.key.starts_with("http_addr")
+        let is_same = |warning: &Diagnostic| {
+            warning.severity == Severity::Warning
+                && (warning.key == error.key
+                    || error.key == "http_addr" && warning.key.starts_with("http_addr"))
         };
-        let Some(at) = remarks.iter().position(is_same) else { continue };
-        if fault.reason.contains(": write ") {
-            remarks.remove(at);
-        } else if remarks[at].remedy.starts_with("write ") {
-            let Problem { key, remedy, .. } = remarks.remove(at);
-            (fault.key, fault.remedy) = (key, remedy);
+        let Some(at) = warnings.iter().position(is_same) else { continue };
+        // The released address parsers return their reason and their advice as one string.
+        if error.reason.contains(": write ") {
+            warnings.remove(at);
+        } else if warnings[at].is_correction {
+            let Diagnostic { key, remedy, .. } = warnings.remove(at);
+            (error.key, error.remedy) = (key, remedy);
         }
     }
 }
@@ -196,6 +204,13 @@ fn join(faults: &mut [Problem], remarks: &mut Vec<Problem>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::ops::RangeBounds;
+
+    impl Source {
+        fn select(&self, severities: impl RangeBounds<Severity>) -> Vec<Diagnostic> {
+            self.diagnostics.iter().filter(|found| severities.contains(&found.severity)).cloned().collect()
+        }
+    }
 
     /// Findings about each of these files, mistakes first, without checks of the machine.
     fn told(files: &[(&str, &str)]) -> Vec<Vec<String>> {
@@ -203,11 +218,18 @@ mod tests {
         let mut sources: Vec<Source> = files.iter().map(file).collect();
         check_together(&mut sources, false);
         let shown = |source: Source| {
-            let mut problems: Vec<String> =
-                source.problems.iter().map(|problem| problem.in_file(&source.path)).collect();
+            let mut problems: Vec<String> = source
+                .select(..=Severity::Error)
+                .iter()
+                .map(|problem| problem.in_file(&source.path))
+                .collect();
             problems.sort();
-            problems
-                .extend(source.notices.iter().map(|notice| format!("({})", notice.in_file(&source.path))));
+            problems.extend(
+                source
+                    .select(Severity::Info..)
+                    .iter()
+                    .map(|notice| format!("({})", notice.in_file(&source.path))),
+            );
             problems
         };
         sources.into_iter().map(shown).collect()

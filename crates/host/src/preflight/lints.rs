@@ -12,21 +12,25 @@ use std::net::IpAddr;
 use villein_agent::config::File;
 use villein_agent::config::decode::{Problem, decode};
 use villein_agent::config::origin::Origins;
+use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::entry::exec;
+use villein_agent::internal::config::extension::{Extension, NewKeys};
 use villein_agent::internal::config::lint::command::Line;
 use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
 use villein_agent::io::ConfigFile;
 use villein_agent::limits::REMARKS;
 use villein_core::text::Text;
 
-/// Remarks about merged settings. `is_here` says that their agent runs on this machine.
-pub(super) fn of(file: &File, is_here: bool) -> Vec<Problem> {
+/// Lints merged settings. `is_here` says that their agent runs on this machine.
+pub(super) fn of(file: &File, extension: &Extension, is_here: bool) -> Vec<Diagnostic> {
     if !is_here {
-        return lint::remarks(file);
+        return lint::lint(file, extension);
     }
     let node_name = file.node_name.clone().or_else(|| Some(machine::host_name().into()));
-    let mut found = lint::remarks(&File { node_name, ..file.clone() });
-    found.extend(of_machine(file));
+    let mut found = lint::lint(&File { node_name, ..file.clone() }, extension);
+    found.extend(
+        of_machine(file, extension).into_iter().map(|problem| Diagnostic::of(Severity::Warning, problem)),
+    );
     found
 }
 
@@ -34,12 +38,15 @@ pub(super) fn of(file: &File, is_here: bool) -> Vec<Problem> {
 pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
     // A file that cannot be read has a message of its own.
-    let Some(decoded) = decoded.collect() else { return Vec::new() };
+    let Some(decoded) = decoded.collect::<Option<Vec<_>>>() else { return Vec::new() };
+    let extension = Extension::merged(decoded.iter().map(|(_, decoded)| decoded), &NewKeys::default());
     let origins = Origins::new(decoded, flags);
-    let mut remarks = of(&origins.merged(), true).into_iter().chain(origins.other_voters());
-    let mut lines: Vec<String> = remarks.by_ref().take(REMARKS).map(|remark| origins.told(remark)).collect();
+    let mut warnings =
+        of(&origins.merged(), &extension, true).into_iter().map(Problem::from).chain(origins.other_voters());
+    let mut lines: Vec<String> =
+        warnings.by_ref().take(REMARKS).map(|warning| origins.told(warning)).collect();
     lines.extend(
-        remarks.next().map(|_| "'villein validate' shows more remarks about the settings".to_owned()),
+        warnings.next().map(|_| "'villein validate' shows more remarks about the settings".to_owned()),
     );
     lines
 }
@@ -50,8 +57,8 @@ pub fn command_flaw(text: &str) -> Option<Flaw> {
     line.flaw.clone().or_else(|| Some(Flaw::new(format!("cannot run: {}", runnable::of_line(&line)?), "")))
 }
 
-fn of_machine(file: &File) -> Vec<Problem> {
-    let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
+fn of_machine(file: &File, extension: &Extension) -> Vec<Problem> {
+    let mut found: Vec<Problem> = lint::all_values(file, extension).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
     found

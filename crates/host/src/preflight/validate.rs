@@ -16,7 +16,9 @@ use crate::os::machine;
 use std::path::Path;
 use villein_agent::config::decode::Problem;
 use villein_agent::config::{Family, File, RPC_ADDR, kept, settings as check};
+use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
 use villein_agent::internal::config::entry::join;
+use villein_agent::internal::config::extension::Extension;
 use villein_agent::internal::render::template::{self, Template};
 use villein_core::text::Text;
 
@@ -48,21 +50,57 @@ pub struct FileFindings {
 
 /// Checks the settings of an agent. `is_here` says that the agent is to run on this machine, which is then checked too.
 pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
-    let mut found =
-        Rehearsal { mistakes: mistakes(file), remarks: lints::of(file, is_here), ..Rehearsal::default() };
-    found.take_settings(file);
-    found.warnings.extend(check::notices(file).into_iter().map(|(key, reason)| about(key, reason)));
+    let select = |all: &[Diagnostic], severities: &[Severity]| -> Vec<Problem> {
+        all.iter().filter(|found| severities.contains(&found.severity)).cloned().map(Problem::from).collect()
+    };
+    let Diagnostics { settings, state_files } = diagnose(file, &Extension::default(), is_here);
+    let of_file = |(path, found): (String, Vec<Diagnostic>)| FileFindings {
+        path,
+        mistakes: select(&found, &[Severity::Fatal, Severity::Error]),
+        warnings: select(&found, &[Severity::Info]),
+    };
+    Rehearsal {
+        refusals: select(&settings, &[Severity::Fatal]),
+        mistakes: select(&settings, &[Severity::Error]),
+        remarks: select(&settings, &[Severity::Warning]),
+        warnings: select(&settings, &[Severity::Info]),
+        kept: state_files.into_iter().map(of_file).collect(),
+    }
+}
+
+/// Everything that is wrong with the settings of an agent.
+#[derive(Debug, Default)]
+pub struct Diagnostics {
+    /// About the settings themselves.
+    pub settings: Vec<Diagnostic>,
+    /// About the tags file and the keyring file, each with its path.
+    pub state_files: Vec<(String, Vec<Diagnostic>)>,
+}
+
+/// Checks merged settings. With `is_here` the agent is to run on this machine, which is then checked too.
+pub fn diagnose(file: &File, extension: &Extension, is_here: bool) -> Diagnostics {
+    let mut found = Diagnostics::default();
+    found.settings.extend(
+        unusable_peers(file).into_iter().map(|error| Diagnostic { severity: Severity::Error, ..error }),
+    );
+    found.settings.extend(lints::of(file, extension, is_here));
+    found.check_keys(file, extension);
+    found.settings.extend(
+        check::notices(file).into_iter().map(|(key, reason)| Diagnostic::new(Severity::Info, key, reason)),
+    );
     let host_name = is_here.then(machine::host_name).unwrap_or_default();
     let name = file.node_name.clone().unwrap_or_else(|| Text::from(host_name));
-    found.warnings.extend(warnings::of_node(file, &name, open_rpc(file).as_deref()));
+    found.settings.extend(warnings::of_node(file, &name, open_rpc(file).as_deref()));
     if !is_here {
-        found.refusals.extend(addresses(file));
-        found.refusals.extend(clashes(file));
+        found.settings.extend(addresses(file));
+        found.settings.extend(clashes(file));
         return found;
     }
-    found.warnings.extend(warnings::of_machine(file));
-    found.refusals.extend(clashes(file));
-    found.refusals.extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| about(key, reason)));
+    found.settings.extend(warnings::of_machine(file));
+    found.settings.extend(clashes(file));
+    found
+        .settings
+        .extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| Diagnostic::fatal(key, reason)));
     if let Ok(Some(_)) = check::syslog(file) {
         found.refuse("enable_syslog", sinks::syslog_available());
     }
@@ -75,10 +113,12 @@ pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
         found.refuse("events_file", known.and_then(|known| check_events(path, &known)));
     }
     found.refuse("record", file.record.as_deref().map_or(Ok(()), Recording::check));
-    found.take_kept(file);
-    found.take_written(file);
-    found.take_templates(file);
-    if found.refusals.is_empty() && found.kept.iter().all(|kept| kept.mistakes.is_empty()) {
+    found.check_state_files(file);
+    found.check_generated_files(file);
+    found.check_templates(file);
+    let is_refused = found.settings.iter().any(|found| found.severity == Severity::Fatal)
+        || found.state_files.iter().flat_map(|(_, all)| all).any(|found| found.severity <= Severity::Error);
+    if !is_refused {
         // Finds any other reason why the agent would not start.
         match check_settings(file, |_| ()) {
             Err(why) => found.refuse("", Err(why)),
@@ -93,63 +133,85 @@ pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
     found
 }
 
-impl Rehearsal {
+impl Diagnostics {
     fn refuse(&mut self, key: &str, result: Result<(), String>) {
-        self.refusals.extend(result.err().map(|why| about(key, why)));
+        self.settings.extend(result.err().map(|why| Diagnostic::fatal(key, why)));
     }
 
     /// Checks the settings alone, without the machine.
-    fn take_settings(&mut self, file: &File) {
+    fn check_keys(&mut self, file: &File, extension: &Extension) {
         let logs = file.enable_syslog == Some(true);
-        for problem in check::problems(file).into_iter().chain(check::conflicts(file)) {
+        let conflicts =
+            check::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
+        for error in key_errors(file, extension).into_iter().chain(conflicts) {
             // The facility has no effect unless the agent logs to syslog.
-            let has_effect = logs || problem.key != "syslog_facility";
-            let list = if has_effect { &mut self.refusals } else { &mut self.warnings };
-            list.push(problem);
+            let has_effect = logs || error.key != "syslog_facility";
+            self.settings.push(if has_effect {
+                error
+            } else {
+                Diagnostic { severity: Severity::Info, ..error }
+            });
         }
     }
 
     /// Finds files that follow the cluster and cannot be written.
-    fn take_written(&mut self, file: &File) {
+    fn check_generated_files(&mut self, file: &File) {
         for (index, path) in
             file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
         {
             let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
             let missing = folder.map(|folder| format!("there is no folder {}", folder.display()));
             let why = missing.map_or_else(|| files::check_savable(path), Err);
-            self.mistakes.extend(why.err().map(|why| about(&format!("files[{index}].path"), why)));
+            self.settings.extend(
+                why.err().map(|why| Diagnostic::new(Severity::Error, format!("files[{index}].path"), why)),
+            );
         }
     }
 
     /// Fills each template in with members that are made up.
-    fn take_templates(&mut self, file: &File) {
+    fn check_templates(&mut self, file: &File) {
         for (index, spec) in file.files.iter().enumerate() {
             let Some(path) = &spec.template else { continue };
-            let about = |why| about(&format!("files[{index}].template"), why);
+            let about =
+                |severity, why: String| Diagnostic::new(severity, format!("files[{index}].template"), why);
             // This stops only its own entry, so it must not keep `systemctl reload` from the others.
             if let Some(Err(why)) = spec.path.as_ref().map(|target| files::check_distinct(path, target)) {
-                self.remarks.push(about(why));
+                self.settings.push(about(Severity::Warning, why));
                 continue;
             }
             match files::read_existing(path)
                 .and_then(|bytes| template::review(&Template::read(path, &bytes)?))
             {
-                Ok(remarks) => self.remarks.extend(remarks.into_iter().map(about)),
-                Err(why) => self.mistakes.push(about(why)),
+                Ok(lints) => self.settings.extend(lints.into_iter().map(|why| about(Severity::Warning, why))),
+                Err(why) => self.settings.push(about(Severity::Error, why)),
             }
         }
     }
 
     /// Checks the files of tags and keys, if they exist.
-    fn take_kept(&mut self, file: &File) {
+    fn check_state_files(&mut self, file: &File) {
         if let Some(path) = &file.tags_file {
             match files::read(path) {
                 Err(why) => self.refuse("tags_file", Err(why)),
                 Ok(None) => {}
                 Ok(Some(bytes)) => {
-                    let kept = kept::kept_tags(&bytes).map(|kept| (kept.mistakes, kept.warnings));
-                    let (mistakes, warnings) = kept.unwrap_or_else(|why| (vec![why.problem], Vec::new()));
-                    self.kept.push(FileFindings { path: path.display().to_string(), mistakes, warnings });
+                    let found = match kept::kept_tags(&bytes) {
+                        Ok(tags) => {
+                            let errors = tags
+                                .mistakes
+                                .into_iter()
+                                .map(|problem| Diagnostic::of(Severity::Error, problem));
+                            errors
+                                .chain(
+                                    tags.warnings
+                                        .into_iter()
+                                        .map(|problem| Diagnostic::of(Severity::Info, problem)),
+                                )
+                                .collect()
+                        }
+                        Err(why) => vec![Diagnostic::of(Severity::Fatal, why.problem)],
+                    };
+                    self.state_files.push((path.display().to_string(), found));
                 }
             }
         }
@@ -164,23 +226,20 @@ impl Rehearsal {
         };
         match kept::kept_keys(&bytes) {
             Err(why) => {
-                let (path, mistakes) = (path.display().to_string(), vec![why.problem]);
-                self.kept.push(FileFindings { path, mistakes, ..FileFindings::default() });
+                self.state_files
+                    .push((path.display().to_string(), vec![Diagnostic::of(Severity::Fatal, why.problem)]));
             }
             Ok(keyring) => {
                 let ignored = check::ignored_key(key.as_ref(), &keyring, path);
-                self.warnings.extend(ignored.map(|text| about("encrypt_key", text)));
+                self.settings
+                    .extend(ignored.map(|text| Diagnostic::new(Severity::Info, "encrypt_key", text)));
             }
         }
     }
 }
 
-fn about(key: &str, reason: String) -> Problem {
-    Problem { key: key.to_owned(), reason, ..Problem::default() }
-}
-
 /// Finds addresses that cannot work, as far as that can be known without a name lookup.
-fn mistakes(file: &File) -> Vec<Problem> {
+fn unusable_peers(file: &File) -> Vec<Diagnostic> {
     let joins = [("start_join", &file.start_join), ("retry_join", &file.retry_join)];
     let joins = joins.into_iter().flat_map(|(key, texts)| {
         let wrong = move |(index, text): (usize, &Text)| {
@@ -188,16 +247,16 @@ fn mistakes(file: &File) -> Vec<Problem> {
             let place = HostPort::parse(place.rsplit('/').next().unwrap_or_default());
             // `address::check` reports all other faults of the text.
             let host = || place.map_or(Ok(()), |place| can_be_host(&place.host));
-            Some(about(&format!("{key}[{index}]"), join::check(text).and_then(|()| host()).err()?))
+            Some(Diagnostic::fatal(format!("{key}[{index}]"), join::check(text).and_then(|()| host()).err()?))
         };
         texts.iter().enumerate().filter_map(wrong)
     });
     let metrics = [("statsite_addr", &file.statsite_addr, true), ("statsd_addr", &file.statsd_addr, true)];
-    joins.chain(unread(metrics)).collect()
+    joins.chain(malformed(metrics)).collect()
 }
 
 /// Finds addresses of the agent itself that no machine can have.
-fn addresses(file: &File) -> Vec<Problem> {
+fn addresses(file: &File) -> Vec<Diagnostic> {
     let given = [
         ("bind", &file.bind, false),
         ("advertise", &file.advertise, false),
@@ -211,15 +270,17 @@ fn addresses(file: &File) -> Vec<Problem> {
             Some(path) => check_place(Path::new(path)),
             None => check_address(&text, true),
         };
-        Some(about(&key, checked.err()?))
+        Some(Diagnostic::fatal(key, checked.err()?))
     });
-    let socket =
-        file.rpc_socket.iter().filter_map(|path| Some(about("rpc_socket", check_place(path).err()?)));
-    unread(given).chain(for_clients).chain(socket).collect()
+    let socket = file
+        .rpc_socket
+        .iter()
+        .filter_map(|path| Some(Diagnostic::fatal("rpc_socket", check_place(path).err()?)));
+    malformed(given).chain(for_clients).chain(socket).collect()
 }
 
 /// Finds addresses that two parts of the agent would listen on.
-fn clashes(file: &File) -> Vec<Problem> {
+fn clashes(file: &File) -> Vec<Diagnostic> {
     let text =
         |text: &Option<Text>, usual: &str| text.as_ref().map_or_else(|| usual.to_owned(), Text::to_string);
     let mut given = vec![
@@ -250,15 +311,20 @@ fn clashes(file: &File) -> Vec<Problem> {
     };
     let found = (1..given.len()).filter_map(|last| {
         let (key, _) = given[..last].iter().find(|earlier| clashes(earlier, &given[last]))?;
-        Some(about(&given[last].0, format!("{} is the address of '{key}' as well", given[last].1)))
+        Some(Diagnostic::fatal(
+            &given[last].0,
+            format!("{} is the address of '{key}' as well", given[last].1),
+        ))
     });
     found.collect()
 }
 
 /// Finds addresses that cannot be parsed. The flag says whether the address needs a port.
-fn unread<const N: usize>(given: [(&'static str, &Option<Text>, bool); N]) -> impl Iterator<Item = Problem> {
+fn malformed<const N: usize>(
+    given: [(&'static str, &Option<Text>, bool); N],
+) -> impl Iterator<Item = Diagnostic> {
     given.into_iter().filter_map(|(key, text, needs_port)| {
-        Some(about(key, check_address(&text.as_ref()?.to_string(), needs_port).err()?))
+        Some(Diagnostic::fatal(key, check_address(&text.as_ref()?.to_string(), needs_port).err()?))
     })
 }
 

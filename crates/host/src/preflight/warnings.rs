@@ -11,6 +11,8 @@ use std::path::Path;
 use villein_agent::config::File;
 use villein_agent::config::decode::Problem;
 use villein_agent::config::table::Slot;
+use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::internal::config::extension::Extension;
 use villein_core::text::Text;
 use villein_core::{character, limits};
 
@@ -18,7 +20,7 @@ use villein_core::{character, limits};
 const EXPOSED: &str = "every user of this host may read the file, and with it control the cluster: chmod o-r";
 
 /// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
-pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Problem> {
+pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     let mut warn = |key: &str, reason| warnings.push(about(key, reason));
     if let Some(why) = name_trouble(name) {
@@ -48,7 +50,7 @@ pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<P
 }
 
 /// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
-pub(crate) fn of_machine(file: &File) -> Vec<Problem> {
+pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
     let kept = [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
     let kept = kept.into_iter().filter_map(|(key, what, path)| {
         let why = path.as_deref().and_then(|path| files::check_savable(path).err())?;
@@ -63,9 +65,20 @@ pub(crate) fn of_machine(file: &File) -> Vec<Problem> {
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
 /// may read.
 pub fn exposed(path: &Path, file: &File) -> Option<Problem> {
-    let mut file = file.clone();
-    let is_secret = |slot: Slot<'_>| matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty());
-    let key = file.slots().find_map(|(setting, slot)| is_secret(slot).then_some(setting.key))?;
+    exposed_secret(path, file, &Extension::default()).map(Problem::from)
+}
+
+/// The same, including new keys.
+pub fn exposed_secret(path: &Path, file: &File, extension: &Extension) -> Option<Diagnostic> {
+    let mut secrets = Vec::new();
+    let mut visit = |key: &str, slot: Slot<'_>| {
+        if matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty()) {
+            secrets.push(key.to_owned());
+        }
+    };
+    file.clone().slots().for_each(|(setting, slot)| visit(setting.key, slot));
+    extension.visit(visit);
+    let key = secrets.first()?;
     files::is_for_everybody(path).then(|| about(key, EXPOSED.to_owned()))
 }
 
@@ -75,8 +88,8 @@ pub(super) fn is_open(text: &str) -> bool {
     !text.starts_with(UNIX) && HostPort::parse(text).is_ok_and(|parsed| is_other(parsed.host))
 }
 
-fn about(key: &str, reason: String) -> Problem {
-    Problem { key: key.to_owned(), reason, ..Problem::default() }
+fn about(key: &str, reason: String) -> Diagnostic {
+    Diagnostic::new(Severity::Info, key, reason)
 }
 
 fn name_trouble(name: &[u8]) -> Option<&'static str> {
@@ -104,7 +117,7 @@ fn name_trouble(name: &[u8]) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn reasons(warnings: Vec<Problem>) -> Vec<String> {
+    fn reasons(warnings: Vec<Diagnostic>) -> Vec<String> {
         warnings.into_iter().map(|warning| warning.reason).collect()
     }
 

@@ -18,8 +18,9 @@ use crate::run::rebind::Rebinder;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
-use villein_agent::Agent;
 use villein_agent::config::{Config, RecordedConfig};
+use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::extension::SourcesExtension;
 use villein_agent::io::Socket;
 use villein_agent::recording::Header;
 use villein_core::snapshot::Restored;
@@ -93,12 +94,13 @@ impl Boot {
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
         let restored = Restored::parse(&kept.known, config.node.rejoin_after_leave);
-        Boot::restored(config, sockets, (kept, restored), out)
+        Boot::restored(config, SourcesExtension::default(), sockets, (kept, restored), out)
     }
 
     /// The same with a snapshot that is parsed already.
     pub(crate) fn restored(
         config: Config,
+        extension: SourcesExtension,
         sockets: Sockets,
         (kept, restored): (Kept, Restored),
         out: impl Write + Send + 'static,
@@ -117,7 +119,7 @@ impl Boot {
             let header = Header { build, recipe, seed, snapshot, clock: start };
             outlets.start_recording(recording, &header)?;
         }
-        let agent = Agent::new(config, seed, restored, start.now);
+        let agent = new_extended(config, extension, seed, restored, start.now);
         let mut driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
         driver.withhold(sockets.descriptors());
         Ok(Boot { driver, inbox: sender, sockets })

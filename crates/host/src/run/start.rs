@@ -35,10 +35,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use villein_agent::config::decode::decode;
 use villein_agent::config::settings::{self as check, Merged};
-use villein_agent::config::{
-    Config, Family, File, HostFacts, LogFormat, RPC_ADDR, RecordedConfig, Runtime, Sources,
-};
+use villein_agent::config::{Family, File, HostFacts, LogFormat, RPC_ADDR, Runtime, Sources};
 use villein_agent::internal::config::entry::handler::Handler;
+use villein_agent::internal::config::extension::{self, NewKeys, SourcesExtension};
 use villein_agent::internal::text::escape;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::Keyring;
@@ -141,22 +140,39 @@ pub fn start<L>(
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
-    let (sources, odd, remarks) = read(sources, console)?;
-    match start_with(sources, [odd, remarks.clone()].concat(), console, choose) {
-        Ok((event_loop, mut boot)) => {
-            boot.driver.remark(remarks);
-            Ok((event_loop, boot))
+    extended::start_agent(sources, NewKeys::default(), console, choose)
+}
+
+/// This module is released, so what only the CLI needs is exported from `internal`.
+pub(crate) mod extended {
+    use super::{Boot, Chosen, Console, NewKeys, Runtime, Sources, SourcesExtension, read, start_with};
+
+    /// Does what [`start`](super::start) does, with the flags that [`Sources`] cannot hold.
+    pub fn start_agent<L>(
+        mut sources: Sources,
+        new_flags: NewKeys,
+        console: &mut Console,
+        choose: impl FnOnce(Runtime) -> Chosen<L>,
+    ) -> Result<(L, Boot), String> {
+        let mut extension = SourcesExtension { flags: new_flags, ..SourcesExtension::default() };
+        let (warnings, lints) = read(&mut sources, &mut extension, console)?;
+        match start_with(sources, extension, [warnings, lints.clone()].concat(), console, choose) {
+            Ok((event_loop, mut boot)) => {
+                boot.driver.remark(lints);
+                Ok((event_loop, boot))
+            }
+            Err(why) if lints.is_empty() => Err(why),
+            // One of them may have the place and the remedy.
+            Err(why) => Err(format!("{why}\n\n{}", lints.join("\n"))),
         }
-        Err(why) if remarks.is_empty() => Err(why),
-        // One of them may have the place and the remedy.
-        Err(why) => Err(format!("{why}\n\n{}", remarks.join("\n"))),
     }
 }
 
-/// Goes on with a start whose files are read. `odd` are the warnings about them.
+/// Goes on with a start whose files are read. `file_warnings` are the warnings about them.
 fn start_with<L>(
     sources: Sources,
-    odd: Vec<String>,
+    extension: SourcesExtension,
+    file_warnings: Vec<String>,
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
@@ -186,7 +202,7 @@ fn start_with<L>(
         .into_iter()
         .chain(warnings::of_machine(file))
         .map(|warning| warning.reason);
-    let warnings = odd
+    let warnings = file_warnings
         .into_iter()
         .chain([fallback, told.warning, not_kept, not_lasting].into_iter().flatten())
         .chain(warnings)
@@ -211,13 +227,14 @@ fn start_with<L>(
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
-    let recording = recording.map(|(file, _)| (file, RecordedConfig::new(&sources, found.clone())));
+    let recording = recording.map(|(file, _)| (file, extension.record(&sources, found.clone())));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
-    let config = Config::of(sources, found).map_err(creating)?;
+    let config = extension.merged.config(sources, found).map_err(creating)?;
     let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
     let sockets = opened.sockets();
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
-    let mut boot = Boot::restored(config, sockets, (kept, restored), io::stdout()).map_err(failed)?;
+    let mut boot =
+        Boot::restored(config, extension, sockets, (kept, restored), io::stdout()).map_err(failed)?;
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
     taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
@@ -232,18 +249,25 @@ fn follow_address(boot: &Boot, place: &BindPlan, (ip, port): (IpAddr, u16)) {
     if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
 }
 
-/// Reads the configuration files of these sources. Also returns warnings and remarks about them, for the log.
-fn read(sources: Sources, console: &mut Console) -> Result<(Sources, Vec<String>, Vec<String>), String> {
+/// Reads the configuration files, and stores the merged settings. Returns warnings and lints for the log.
+fn read(
+    sources: &mut Sources,
+    extension: &mut SourcesExtension,
+    console: &mut Console,
+) -> Result<(Vec<String>, Vec<String>), String> {
     let ConfigRead { files, passed_over } = files::read_config(&sources.paths)?;
     console.format = check::log_format_of_start(&files, &sources.flags);
-    let Merged { file, mut warnings } = check::merge(&files, &sources.flags)?;
+    let (Merged { file, mut warnings }, merged) = extension::merge(&files, &sources.flags, &extension.flags)?;
+    merged.check()?;
     for ConfigFile { path, bytes } in &files {
-        let exposed = decode(bytes).ok().and_then(|decoded| exposed(Path::new(path), &decoded.file));
+        let exposed = decode(bytes).ok().and_then(|decoded| {
+            warnings::exposed_secret(Path::new(path), &decoded.file, extension::of_file(&decoded))
+        });
         warnings.extend(exposed.map(|exposed| exposed.in_file(path)));
     }
     warnings.extend(passed_over);
-    let remarks = lints::lines(&files, &sources.flags);
-    Ok((Sources { merged: file, ..sources }, warnings, remarks))
+    (sources.merged, extension.merged) = (file, merged);
+    Ok((warnings, lints::lines(&files, &sources.flags)))
 }
 
 /// Receivers of metrics and of the agent's state.

@@ -4,6 +4,8 @@
 
 use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;
+use crate::config::extension::Extension;
+use crate::config::extension::NewEntryKeys;
 use crate::config::table::CheckSpec;
 use crate::limits::CHECK_PAUSE;
 use crate::text::escape;
@@ -127,10 +129,10 @@ impl Entry for CheckSpec {
 
 /// Finds all errors in the entries of `checks`: the key and the reason of each.
 pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
-    entries(specs, parse).error_pairs()
+    entries(specs, &Extension::default(), parse).error_pairs()
 }
 
-pub(crate) fn parse(spec: &CheckSpec) -> Result<CheckRule, Diagnostic> {
+pub(crate) fn parse(spec: &CheckSpec, _new_keys: &NewEntryKeys) -> Result<CheckRule, Diagnostic> {
     let given = |key, text: &Option<Text>| {
         text.clone().filter(|text| !text.is_empty()).ok_or_else(|| Diagnostic::missing(key, "is missing"))
     };

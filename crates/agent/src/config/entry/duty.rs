@@ -2,6 +2,8 @@
 
 use super::{Entries, Entry, entries};
 use crate::config::diagnostic::Diagnostic;
+use crate::config::extension::Extension;
+use crate::config::extension::NewEntryKeys;
 use crate::config::table::{DutySpec, File, Record, Slot};
 use crc32fast::Hasher;
 use villein_core::lease::{Terms, TermsError};
@@ -47,14 +49,19 @@ impl Entry for DutySpec {
     }
 }
 
+/// Parses duties without validating them.
+pub(crate) fn rules(list: &[DutySpec], extension: &Extension, scope: LeaseScope<'_>) -> Vec<DutyRule> {
+    entries(list, extension, |spec, new_keys| Ok(DutyRule::new(spec, new_keys, scope))).parsed
+}
+
 impl DutyRule {
     /// Applies the defaults, also in place of numbers that are out of range: an embedder's duties are not validated.
-    pub(crate) fn new(spec: &DutySpec, scope: LeaseScope<'_>) -> DutyRule {
+    fn new(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) -> DutyRule {
         let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
         let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
         DutyRule {
             name: spec.name.clone().unwrap_or_default(),
-            fingerprint: fingerprint(spec, scope),
+            fingerprint: fingerprint(spec, new_keys, scope),
             run: given(&spec.run),
             start: given(&spec.start),
             stop: given(&spec.stop),
@@ -70,7 +77,7 @@ impl DutyRule {
 }
 
 /// Hashes the keys that are set, so that a later release computes the same value as long as no new key is set.
-fn fingerprint(spec: &DutySpec, scope: LeaseScope<'_>) -> u64 {
+fn fingerprint(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) -> u64 {
     let mut hash = Hasher::new();
     let mut add = |key: &str, value: &[u8]| {
         for part in [key.as_bytes(), value] {
@@ -78,7 +85,8 @@ fn fingerprint(spec: &DutySpec, scope: LeaseScope<'_>) -> u64 {
             hash.update(part);
         }
     };
-    for (setting, slot) in spec.clone().places() {
+    let (mut spec, mut new_keys) = (spec.clone(), new_keys.clone());
+    for (setting, slot) in spec.places().chain(new_keys.places()) {
         match slot {
             Slot::Text(Some(text)) => add(setting.key, text),
             Slot::Flag(Some(flag)) => add(setting.key, flag.to_string().as_bytes()),
@@ -109,8 +117,8 @@ pub(crate) fn need_voters(file: &File) -> Result<(), Diagnostic> {
 }
 
 /// Validates the settings of leases and each duty.
-pub(crate) fn validate(file: &File) -> Entries<()> {
-    let mut duties = entries(&file.duties, validate_entry);
+pub(crate) fn validate(file: &File, extension: &Extension) -> Entries<()> {
+    let mut duties = entries(&file.duties, extension, validate_entry);
     let time = file
         .lease_time_ns
         .map_or(Duration::from_secs(5), |nanos| Duration::from_nanos(u64::try_from(nanos).unwrap_or(0)));
@@ -121,7 +129,14 @@ pub(crate) fn validate(file: &File) -> Entries<()> {
     duties
 }
 
-fn validate_entry(spec: &DutySpec) -> Result<(), Diagnostic> {
+/// Validates the duties of merged settings. `Err` is the message for the operator.
+pub(crate) fn validate_merged(file: &File, extension: &Extension) -> Result<(), String> {
+    let mut duties = validate(file, extension);
+    duties.errors.extend(need_voters(file).err());
+    duties.strict().map(drop)
+}
+
+fn validate_entry(spec: &DutySpec, _new_keys: &NewEntryKeys) -> Result<(), Diagnostic> {
     let is_given = |text: &Option<Text>| text.as_ref().is_some_and(|text| !text.is_empty());
     Err(match () {
         () if !is_given(&spec.name) => Diagnostic::missing("name", "is missing"),

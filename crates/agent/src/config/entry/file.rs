@@ -2,6 +2,8 @@
 
 use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;
+use crate::config::extension::Extension;
+use crate::config::extension::NewEntryKeys;
 use crate::config::table::FileSpec;
 use crate::config::table::Record;
 use crate::model::filter::Filter;
@@ -30,6 +32,7 @@ pub const ANY: &str = "any";
 #[derive(Clone, Debug)]
 pub struct FileRule {
     spec: FileSpec,
+    new_keys: NewEntryKeys,
     pub(crate) plan: Plan,
     /// Command that has a service read the file.
     pub(crate) reload: Option<Text>,
@@ -54,12 +57,12 @@ pub type Fault = (&'static str, String);
 impl FileRule {
     /// Checks an entry.
     pub fn new(spec: &FileSpec) -> Result<FileRule, Fault> {
-        parse(spec).map_err(to_fault)
+        parse(spec, &NewEntryKeys::default()).map_err(to_fault)
     }
 
     /// Whether both were parsed from equal entries.
     pub(crate) fn is_same(&self, other: &FileRule) -> bool {
-        self.spec == other.spec
+        self.spec == other.spec && self.new_keys == other.new_keys
     }
 
     /// Domain that a hosts file adds to the names.
@@ -78,7 +81,7 @@ impl FileRule {
     }
 }
 
-pub(crate) fn parse(spec: &FileSpec) -> Result<FileRule, Diagnostic> {
+pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule, Diagnostic> {
     let path = spec.path.clone().filter(|path| path.file_name().is_some());
     let path = path.ok_or_else(|| Diagnostic::missing("path", "names no file"))?;
     let mode = spec
@@ -105,6 +108,7 @@ pub(crate) fn parse(spec: &FileSpec) -> Result<FileRule, Diagnostic> {
         ),
         source,
         spec: spec.clone(),
+        new_keys: new_keys.clone(),
     })
 }
 
@@ -235,7 +239,7 @@ impl Entry for FileSpec {
 
 /// Finds all errors in the entries of `files` that do not depend on the machine: the key and the reason of each.
 pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
-    entries(specs, parse).error_pairs()
+    entries(specs, &Extension::default(), parse).error_pairs()
 }
 
 /// Converts an error to its released form.

@@ -9,6 +9,8 @@ pub(crate) mod join;
 pub(crate) mod service;
 
 use super::diagnostic::Diagnostic;
+use crate::config::extension::Extension;
+use crate::config::extension::NewEntryKeys;
 use std::collections::BTreeSet;
 use villein_core::text::Text;
 
@@ -37,11 +39,15 @@ pub(crate) struct Entries<T> {
 }
 
 /// Parses every entry of a list, and finds duplicates. `parse` names keys relative to its entry.
-pub(crate) fn entries<E: Entry, T>(list: &[E], parse: impl Fn(&E) -> Result<T, Diagnostic>) -> Entries<T> {
+pub(crate) fn entries<E: Entry, T>(
+    list: &[E],
+    extension: &Extension,
+    parse: impl Fn(&E, &NewEntryKeys) -> Result<T, Diagnostic>,
+) -> Entries<T> {
     let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, entry) in list.iter().enumerate() {
         let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
-        match parse(entry) {
+        match parse(entry, &extension.entry(E::LIST, index)) {
             Ok(value) => parsed.push(value),
             Err(error) => errors.push(Diagnostic { key: full(&error.key), ..error }),
         }

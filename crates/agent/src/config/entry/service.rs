@@ -3,6 +3,7 @@
 use super::Entry;
 use crate::config::diagnostic::Diagnostic;
 use crate::config::entry::check::{CheckKind, CheckRule, CheckTarget};
+use crate::config::extension::NewEntryKeys;
 use crate::config::table::ServiceSpec;
 use crate::model::service::{Service, State, is_name};
 use crate::model::tags::is_reserved;
@@ -26,7 +27,7 @@ impl Entry for ServiceSpec {
     }
 }
 
-pub(crate) fn parse(spec: &ServiceSpec) -> Result<ServiceRule, Diagnostic> {
+pub(crate) fn parse(spec: &ServiceSpec, _new_keys: &NewEntryKeys) -> Result<ServiceRule, Diagnostic> {
     let name = spec.name.as_ref().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
     if !is_name(name) {

@@ -18,9 +18,11 @@ use self::address::Purpose;
 use self::suspicious::blank_end;
 use crate::config::File;
 use crate::config::decode::Problem;
+use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::entry::check::CheckKind;
 use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
+use crate::config::extension::Extension;
 use crate::config::table::{Record, Slot};
 use crate::model::tags;
 use villein_core::gotext::duration;
@@ -113,8 +115,13 @@ impl Flaw {
 
 /// All texts of these settings that have a kind and are UTF-8.
 pub fn values(file: &File) -> Vec<Value> {
+    all_values(file, &Extension::default())
+}
+
+/// The same, including new keys.
+pub fn all_values(file: &File, extension: &Extension) -> Vec<Value> {
     let mut found = Vec::new();
-    walk(&mut file.clone(), "", &mut |key, slot| {
+    walk_all(file, extension, |key, slot| {
         let Some(kind) = Kind::of(key) else { return };
         let mut add = |key: String, text: &[u8]| {
             found.extend(str::from_utf8(text).map(|text| Value { key, kind, text: text.to_owned() }));
@@ -142,40 +149,53 @@ pub fn values(file: &File) -> Vec<Value> {
 
 /// Remarks about merged settings that hold on every machine. Line numbers are not known here.
 pub fn remarks(file: &File) -> Vec<Problem> {
-    let judged = |value: Value| Some(flaw(&value, file)?.at(&value.key));
-    let mut found: Vec<Problem> = values(file).into_iter().filter_map(judged).collect();
-    walk(&mut file.clone(), "", &mut |key, slot| {
+    lint(file, &Extension::default()).into_iter().map(Problem::from).collect()
+}
+
+/// Warnings about merged settings that hold on every machine, without line numbers.
+pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+    let warning = |problem| Diagnostic::of(Severity::Warning, problem);
+    let correction = |problem| Diagnostic { is_correction: true, ..warning(problem) };
+    let of_value = |value: Value| {
+        let is_correction = !matches!(value.kind, Kind::Command | Kind::OwnName);
+        Some(Diagnostic { is_correction, ..warning(lint_value(&value, file)?.at(&value.key)) })
+    };
+    let mut found: Vec<Diagnostic> = all_values(file, extension).into_iter().filter_map(of_value).collect();
+    walk_all(file, extension, |key, slot| {
         found.extend(match (general(key).as_str(), slot) {
             (_, Slot::Duration(Some(nanos @ ..0))) => {
                 let meant = duration(Duration::from_nanos(nanos.unsigned_abs()));
-                Some(Flaw::new("is negative", format!("write {meant}")).at(key))
+                Some(correction(Flaw::new("is negative", format!("write {meant}")).at(key)))
             }
             ("duties.at_most", Slot::Positive(Some(..1))) => {
-                Some(Flaw::new("is below 1, so no host gets the duty", "write 1 to 64").at(key))
+                Some(correction(Flaw::new("is below 1, so no host gets the duty", "write 1 to 64").at(key)))
             }
             ("duties.run", Slot::Text(Some(line))) => {
-                command::in_background(&line.to_string()).map(|flaw| flaw.at(key))
+                command::in_background(&line.to_string()).map(|flaw| warning(flaw.at(key)))
             }
-            // The other tokens and paths get this warning when their file is read.
-            ("http_read_token", Slot::Secret(Some(token))) => blank_end(key, "it", token.reveal()),
+            // The other tokens and paths get this warning when their file is decoded.
+            ("http_read_token", Slot::Secret(Some(token))) => {
+                blank_end(key, "it", token.reveal()).map(warning)
+            }
             (
                 "files.path" | "files.template" | "events_file" | "rpc_socket" | "run_dir",
                 Slot::Path(Some(path)),
-            ) => blank_end(key, "it", path.as_os_str().as_encoded_bytes()),
+            ) => blank_end(key, "it", path.as_os_str().as_encoded_bytes()).map(warning),
             _ => None,
         });
     });
     found.extend(file.files.iter().enumerate().filter_map(|(at, spec)| {
         let flaw = command::without_draft(&spec.check.as_ref()?.to_string(), spec.path.as_ref()?.to_str()?)?;
-        Some(flaw.at(&format!("files[{at}].check")))
+        Some(correction(flaw.at(&format!("files[{at}].check"))))
     }));
-    found.extend(of_services(file).map(|flaw| flaw.at("services")));
+    found.extend(of_services(file, extension).map(|flaw| warning(flaw.at("services"))));
     found
 }
 
 /// Judges whether the services can travel in the tags.
-fn of_services(file: &File) -> Option<Flaw> {
-    let rules = Some(entries(&file.services, service::parse).parsed).filter(|all| !all.is_empty())?;
+fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
+    let rules =
+        Some(entries(&file.services, extension, service::parse).parsed).filter(|all| !all.is_empty())?;
     let services: Vec<_> = rules.into_iter().map(|rule| rule.service).collect();
     if file.protocol == Some(2) {
         return Some(Flaw::new("cannot be told with protocol 2, which has no tags", "leave protocol out"));
@@ -189,7 +209,7 @@ fn of_services(file: &File) -> Option<Flaw> {
     })
 }
 
-fn flaw(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
+fn lint_value(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
     let unfilled = |remedy: &str| {
         has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not filled in"), remedy))
     };
@@ -226,9 +246,15 @@ pub(crate) fn general(key: &str) -> String {
     key.split(['[', ']']).step_by(2).collect()
 }
 
+/// Visits each setting with its full key, including new keys.
+fn walk_all(file: &File, extension: &Extension, mut visit: impl FnMut(&str, Slot<'_>)) {
+    walk(&mut file.clone(), "", &mut visit);
+    extension.visit(visit);
+}
+
 /// Visits each setting with its whole key, also those within lists of objects.
 fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
-    fn walk_all(records: &mut [impl Record], key: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
+    fn walk_list(records: &mut [impl Record], key: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
         for (at, record) in records.iter_mut().enumerate() {
             walk(record, &format!("{key}[{at}]."), visit);
         }
@@ -236,10 +262,10 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
     for (setting, slot) in record.places() {
         let key = format!("{prefix}{}", setting.key);
         match slot {
-            Slot::Files(files) => walk_all(files, &key, visit),
-            Slot::Checks(checks) => walk_all(checks, &key, visit),
-            Slot::Duties(duties) => walk_all(duties, &key, visit),
-            Slot::Services(services) => walk_all(services, &key, visit),
+            Slot::Files(files) => walk_list(files, &key, visit),
+            Slot::Checks(checks) => walk_list(checks, &key, visit),
+            Slot::Duties(duties) => walk_list(duties, &key, visit),
+            Slot::Services(services) => walk_list(services, &key, visit),
             slot => visit(&key, slot),
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a proposed key is known in the object where the unknown one stands.
 
+use crate::config::extension::{all_settings, find_setting};
 use crate::config::lint::general;
-use crate::config::table::{SETTINGS, Setting};
 use crate::text::suggest::{fold, nearest};
 
 /// Other words for keys: the object, our key, the words, and the tool that has them, if one is known for it.
@@ -49,7 +49,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
 pub(crate) fn told(parent: &str, key: &str, names: &[&'static str]) -> String {
     let (folded, object) = (fold(key), general(parent));
     if let Some((object, inner)) =
-        folded.split_once('.').filter(|_| parent.is_empty() && Setting::of(&folded).is_some())
+        folded.split_once('.').filter(|_| parent.is_empty() && find_setting(&folded).is_some())
     {
         return format!("is a key within an object: write {{\"{object}\": {{\"{inner}\": ...}}}}");
     }
@@ -67,7 +67,8 @@ pub(crate) fn told(parent: &str, key: &str, names: &[&'static str]) -> String {
 /// Key of the setting whose flag has this name, for flags that are named differently from their keys.
 fn of_flag(folded: &str) -> Option<String> {
     let typed = folded.replace('_', "-");
-    let setting = SETTINGS.iter().find(|setting| setting.flag().is_some_and(|(name, _)| name == typed))?;
+    let setting =
+        all_settings().into_iter().find(|setting| setting.flag().is_some_and(|(name, _)| name == typed))?;
     let key = match setting.key.split_once('.') {
         Some((object, inner)) => format!("'{inner}' in '{object}'"),
         None => format!("'{}'", setting.key),

@@ -11,8 +11,6 @@ mod index;
 pub(crate) mod message;
 mod stream;
 
-pub(crate) use crate::model::domain::Domain;
-
 use self::answer::Zone;
 use self::index::Index;
 use self::message::Question;
