@@ -1,8 +1,7 @@
-//! Flags of `agent` (agent.md 2), made from the table of settings.
+//! The flags of `agent` (agent.md 2), derived from the table of settings.
 //!
-//! Gives clap a flag for each row of the table that has one, and turns the typed flags into settings. Their meaning is
-//! decided in [`villein_agent::config::settings`], as for the settings in files. Invariant: a flag that was not typed
-//! does not change its setting.
+//! Each row with a flag becomes a clap argument, and the parsed flags become one more source of settings.
+//! [`villein_agent::config::settings`] validates them like those of files. Invariant: an absent flag changes nothing.
 
 use crate::args::{path, split_tag};
 use crate::govalue::{boolean, integer, text};

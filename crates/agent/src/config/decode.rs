@@ -1,14 +1,13 @@
 //! Decodes a configuration file (agent.md 4.2).
 //!
-//! Decides which keys and types are accepted, and how errors are worded; [`settings`](super::settings) decides what
-//! values mean. Keys match without regard to case, and the last of equal keys counts. `null` means not given. No value
-//! is converted, except that fractions are cut off. A file with mistakes is read to its end, so that all of them are
-//! reported at once. Invariant: whatever Serf accepts is accepted.
+//! This checks keys and types; [`settings`](super::settings) checks values. Keys are case-insensitive, the last duplicate
+//! wins, and `null` means unset. Values are never coerced, except that fractions are truncated. Decoding continues after an
+//! error, so that all errors are reported at once. Invariant: every file that Serf accepts is accepted.
 
 pub use crate::text::suggest::nearest;
 
 use super::extension::{Extension, NewEntryKeys, NewKeys, all_settings};
-use super::lint::suspicious::odd;
+use super::lint::suspicious::lint_source;
 use super::lint::{type_hints, unknown_key};
 use super::table::{File, Record, Slot};
 use crate::config::entry::handler::HandlerSpec;
@@ -74,8 +73,8 @@ impl Problem {
     /// Formats the problem as `FILE:LINE: 'KEY': REASON: REMEDY`, without the parts that are unknown. The result is one
     /// line, whatever the file contains.
     pub fn in_file(&self, path: &str) -> String {
-        let told = if self.remedy.is_empty() { "" } else { ": " };
-        self.placed(path, &format!("{}{told}{}", self.reason, self.remedy))
+        let separator = if self.remedy.is_empty() { "" } else { ": " };
+        self.placed(path, &format!("{}{separator}{}", self.reason, self.remedy))
     }
 
     /// Formats the problem without its reason if there is a remedy, for use below a message that gives the reason.
@@ -96,7 +95,7 @@ pub(crate) fn place_of(line: &str) -> Option<&str> {
 }
 
 /// Serf's message about a file, followed by lines that name the place and the remedy.
-pub(super) fn told(text: &str, problems: &[Problem], path: &str) -> String {
+pub(super) fn with_advice(text: &str, problems: &[Problem], path: &str) -> String {
     let advice: Vec<String> = problems.iter().map(|problem| problem.advice(path)).collect();
     format!("{text}\n\n{}", advice.join("\n"))
 }
@@ -115,7 +114,7 @@ pub struct DecodeError {
 impl DecodeError {
     /// Message for the operator about the file at this path.
     pub fn in_file(&self, path: &str) -> String {
-        told(&format!("Error decoding '{path}': {}", self.text), &self.problems, path)
+        with_advice(&format!("Error decoding '{path}': {}", self.text), &self.problems, path)
     }
 }
 
@@ -185,13 +184,13 @@ impl Decoder {
         }
         let mut names = inner.remove("").unwrap_or_default();
         names.extend(inner.keys());
-        let mut known = self.sort_out("", entries, &names);
+        let mut known = self.match_keys("", entries, &names);
         let mut objects: BTreeMap<&'static str, Known> = BTreeMap::new();
         for (object, names) in inner {
             match known.remove(object) {
                 None | Some((_, Json::Null)) => {}
                 Some((_, Json::Map(entries))) => {
-                    objects.insert(object, self.sort_out(object, entries, &names));
+                    objects.insert(object, self.match_keys(object, entries, &names));
                 }
                 Some((line, other)) => {
                     self.refuse(line, object, expected_map(&other), &type_hints::of_object(object, &other));
@@ -235,7 +234,7 @@ impl Decoder {
     }
 
     /// Assigns values to the known keys `names` of the object `parent`, and reports unknown keys.
-    fn sort_out(&mut self, parent: &str, entries: Vec<Entry>, names: &[&'static str]) -> Known {
+    fn match_keys(&mut self, parent: &str, entries: Vec<Entry>, names: &[&'static str]) -> Known {
         let full = |key: &str| if parent.is_empty() { key.to_owned() } else { format!("{parent}.{key}") };
         let mut known = Known::new();
         let mut others = Vec::new();
@@ -258,7 +257,7 @@ impl Decoder {
                 }
                 None if parent.is_empty() && folded.eq_ignore_ascii_case(IGNORED) => continue,
                 None if self.problems.len() >= SUGGESTIONS => "is unknown".to_owned(),
-                None => unknown_key::told(parent, &key, names),
+                None => unknown_key::message(parent, &key, names),
             };
             self.problems.push(Problem {
                 line: Some(value.0),
@@ -330,7 +329,7 @@ impl Decoder {
             (Slot::Checks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
-            (slot, other) => self.refuse_kind((line, name), &slot, &other),
+            (slot, other) => self.reject_type((line, name), &slot, &other),
         }
     }
 
@@ -344,7 +343,7 @@ impl Decoder {
             let (mut record, mut new_keys) = (R::default(), NewEntryKeys::default());
             match value {
                 Json::Map(entries) => {
-                    let mut known = self.sort_out(&name, entries, &names);
+                    let mut known = self.match_keys(&name, entries, &names);
                     let released = record.places().map(|(setting, slot)| (setting.key, slot));
                     for (key, slot) in released.chain(new_keys.places_in(list)) {
                         if let Some((line, value)) = known.remove(key) {
@@ -362,7 +361,7 @@ impl Decoder {
     }
 
     /// Reports a value whose type does not fit the setting.
-    fn refuse_kind(&mut self, (line, name): (usize, &str), slot: &Slot<'_>, value: &Json) {
+    fn reject_type(&mut self, (line, name): (usize, &str), slot: &Slot<'_>, value: &Json) {
         let own = type_hints::of(name, slot, value);
         let typed = |wanted| expected(wanted, value, &shown(value));
         let (reason, general) = match slot {
@@ -421,7 +420,7 @@ impl Decoder {
         let Json::Map(entries) = value else { return self.text((line, name), value).map(HandlerSpec::Line) };
         self.decoded.lines.insert(name.to_owned(), line);
         let faults = self.problems.len();
-        let mut known = self.sort_out(name, entries, &HANDLER_OPTIONS);
+        let mut known = self.match_keys(name, entries, &HANDLER_OPTIONS);
         known.retain(|_, (_, value)| *value != Json::Null);
         // An unknown key that was already reported is probably a misspelled `command`.
         if !known.contains_key("command") && self.problems.len() == faults {
@@ -464,7 +463,7 @@ impl Decoder {
 
     fn finish(mut self) -> Result<Decoded, DecodeError> {
         self.problems.sort_by_key(|problem| problem.line);
-        let warnings = odd(&self.decoded.file).into_iter();
+        let warnings = lint_source(&self.decoded.file).into_iter();
         let placed = |warning: Problem| Problem { line: self.decoded.line(&warning.key), ..warning };
         self.decoded.warnings = warnings.map(placed).collect();
         let text = if !self.bullets.is_empty() {

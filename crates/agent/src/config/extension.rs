@@ -8,7 +8,7 @@ pub use super::table::added::{NewEntryKeys, NewKeys};
 
 use super::decode::Decoded;
 use super::decode::decode;
-use super::lint::suspicious::odd;
+use super::lint::suspicious::lint_source;
 use super::merge::{changed_static_keys, merge_slots};
 use super::origin::Origins;
 use super::settings::Merged;
@@ -61,7 +61,7 @@ pub fn merge(files: &[ConfigFile], flags: &File, new_flags: &NewKeys) -> Result<
         warnings.extend(read.mistakes.iter().chain(&read.warnings).map(|warning| warning.in_file(path)));
         decoded.push((path.clone(), read));
     }
-    warnings.extend(odd(flags).iter().map(|warning| warning.in_file("command line")));
+    warnings.extend(lint_source(flags).iter().map(|warning| warning.in_file("command line")));
     let extension = Extension::merged(decoded.iter().map(|(_, decoded)| decoded), new_flags);
     let origins = Origins::new(decoded, flags);
     match origins.copies().into_iter().next() {

@@ -1,10 +1,9 @@
-//! Decodes the files of tags and keys (agent.md 13 and 14).
+//! Decodes the tags file and the keyring file (agent.md 13 and 14).
 //!
-//! Decides what these files mean, and how errors are worded: first Serf's message, then the place and the remedy.
-//! `keeping` writes the files. Invariant: no message contains a part of a key.
+//! An error has Serf's message first, then the location and the remedy. Invariant: no message contains any part of a key.
 
-use super::decode::{Problem, not_utf8, told};
-use super::lint::suspicious::odd_tag;
+use super::decode::{Problem, not_utf8, with_advice};
+use super::lint::suspicious::lint_tag;
 use crate::text::gojson;
 use crate::text::json::{self, Fault, Json};
 use villein_core::crypto::{Key, KeyError, Keyring, decode_base64};
@@ -38,7 +37,7 @@ impl KeptError {
     /// Message for the operator about the file at this path.
     pub fn in_file(&self, path: &str) -> String {
         let KeptError { what, problem } = self;
-        told(&format!("{what}{}", problem.reason), std::slice::from_ref(problem), path)
+        with_advice(&format!("{what}{}", problem.reason), std::slice::from_ref(problem), path)
     }
 }
 
@@ -73,7 +72,7 @@ pub fn kept_tags(bytes: &[u8]) -> Result<Kept<Tags>, KeptError> {
         }
         let tag = (Text::from(&*name), Text::from(value));
         let line = Some(entry.line);
-        kept.warnings.extend(odd_tag(&name, &tag).map(|warning| Problem { line, ..warning }));
+        kept.warnings.extend(lint_tag(&name, &tag).map(|warning| Problem { line, ..warning }));
         kept.value.extend([tag]);
     }
     Ok(kept)

@@ -1,7 +1,8 @@
-//! Complete and checked settings of an agent, known before it starts.
+//! The configuration of an agent.
 //!
-//! The flags of the command line and what the host found out (addresses, host name) are combined here; the code
-//! that uses [`Config`] asks for nothing else. The defaults of the protocol are those of the core.
+//! A [`File`] holds what one source sets; [`table`] defines its keys and [`decode`] reads it. Merged sources and facts about
+//! the host make a [`Config`], from which an agent is created. The agent parses that once into typed settings. Protocol
+//! defaults come from the core.
 
 mod compat;
 pub mod decode;

@@ -1,6 +1,6 @@
-//! Finds the file and the line behind a key of the merged settings, and entries that several files have.
+//! Maps a key of the merged settings back to its file and line, and finds entries that several files define.
 //!
-//! Invariant: an element of a list is named by its index in its own file.
+//! Invariant: a list element is reported with its index in its own file.
 
 use super::decode::{Decoded, Problem};
 use super::entry::Entry;

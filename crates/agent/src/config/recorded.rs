@@ -1,9 +1,8 @@
-//! Parts from which a [`Config`] is made, and their form in a recording.
+//! Builds a [`Config`] from its parts, and stores those parts in a recording.
 //!
-//! A configuration depends only on what the operator wants ([`Sources`]) and on what the host [`HostFacts`], so both
-//! together make the same configuration on another machine. Settings are written by name, so that a recording can still
-//! be read after new keys are added. Invariant: only a [`RecordedConfig`] shows secrets to serde, and a recipe is used only in
-//! a recording.
+//! A configuration depends only on its [`Sources`] and on [`HostFacts`], so a replay can rebuild it on another machine.
+//! Settings are stored by name, so recordings stay readable when keys are added. Invariant: only [`RecordedConfig`] exposes
+//! secrets to serde, and only recordings use it.
 
 use super::entry::{check, duty, entries, file, service};
 use super::extension::{Extension, SourcesExtension};

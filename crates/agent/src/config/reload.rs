@@ -70,7 +70,7 @@ impl Reloader {
         };
         let dynamic = Dynamic::parse(&file, &extension, current)?;
         settings::discovery(&file)?;
-        warnings.extend(refused_later(&file, &extension));
+        warnings.extend(restart_errors(&file, &extension));
         let mut waiting = self.sources.merged.keys_for_a_restart(&file);
         waiting.extend(self.extension.iter().flat_map(|start| start.merged.changed_static_keys(&extension)));
         if !waiting.is_empty() {
@@ -102,7 +102,7 @@ impl Reloader {
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because
 /// their errors were already reported.
-fn refused_later(file: &File, extension: &Extension) -> impl Iterator<Item = String> + use<> {
+fn restart_errors(file: &File, extension: &Extension) -> impl Iterator<Item = String> + use<> {
     let needs_no_facility = settings::syslog(file).is_ok();
     // Lists of entries are dynamic, so their errors have already ended the reload.
     let refusals =

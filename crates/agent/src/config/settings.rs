@@ -1,8 +1,7 @@
-//! Meaning of the merged settings: defaults, checks and their messages (agent.md 2 to 4).
+//! Defaults and validation of merged settings (agent.md 2 to 4).
 //!
-//! These functions are pure and used three times: at the start, at a reload, and by `validate`. Each error is one line
-//! for the operator; the caller knows in which step of the start it matters and what to put before it. Invariant: an
-//! empty text, an empty list and a duration of zero mean the same as no value.
+//! The start, a reload and `validate` share these pure functions. Each error is one line for the operator, to which the
+//! caller adds its context. Invariant: an empty string, an empty list and a zero duration mean the same as no value.
 
 #[doc(hidden)] // Their paths in release 0.1.0.
 pub use super::compat::{kept_keys, kept_tags};
@@ -172,10 +171,11 @@ pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     let is_name = |host: &String| {
         host.parse::<IpAddr>().is_ok() || !host.is_empty() && !host.contains([':', '/', '*', ' '])
     };
-    if let Some(odd) = file.http_hosts.iter().map(Text::to_string).find(|host| !is_name(host)) {
-        let odd = escape::line(odd.as_bytes()).into_owned();
-        let text =
-            format!("Warning: '{odd}' in 'http_hosts' matches no request: write a name alone, like web1.lan");
+    if let Some(invalid) = file.http_hosts.iter().map(Text::to_string).find(|host| !is_name(host)) {
+        let invalid = escape::line(invalid.as_bytes()).into_owned();
+        let text = format!(
+            "Warning: '{invalid}' in 'http_hosts' matches no request: write a name alone, like web1.lan"
+        );
         notices.push(("http_hosts", text));
     }
     let times = [

@@ -1,9 +1,8 @@
-//! `validate`: reads configuration files as an agent would, and reports their mistakes.
+//! `validate`: reads configuration files as an agent would, and reports errors and warnings.
 //!
-//! Decides to which file and line a mistake belongs. The code that starts an agent ([`villein_host::start`]) decides
-//! what is a mistake, for all files together. With `-elsewhere` nothing that depends on the machine is checked.
-//! Invariant: the exit status is 0 only if an agent with these files starts; with `-strict`, only if there is no
-//! [remark](villein_agent::internal::config::lint) either.
+//! The host finds the diagnostics for the merged files; this module assigns each to a file and a line. `-elsewhere` skips
+//! the checks that depend on the machine. Invariant: the exit status is 0 only if an agent starts with these files, and with
+//! `-strict` only if there is no warning either.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
-//! [Remarks](villein_agent::internal::config::lint) about settings, with those that only this machine can give.
+//! Adds the [lints](villein_agent::internal::config::lint) that depend on this machine.
 //!
-//! The start, a reload and `validate` all ask here. Invariant: nothing is run or changed, and no host name is looked up.
+//! The start, a reload and `validate` share them. Invariant: nothing is run or changed, and no host name is resolved.
 
 use super::runnable;
 use crate::net::address::{GOSSIP_PORT, HostPort};
@@ -69,7 +69,7 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
     let why = match kind {
         Kind::Command => runnable::of_line(&Some(Line::read(text)).filter(|line| line.flaw.is_none())?)?,
         Kind::Words if lint::command::without_shell(text).is_none() => {
-            runnable::trouble(&exec::words(text).iter().map(String::as_str).collect::<Vec<_>>())?
+            runnable::why_not(&exec::words(text).iter().map(String::as_str).collect::<Vec<_>>())?
         }
         _ => return None,
     };

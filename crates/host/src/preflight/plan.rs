@@ -1,7 +1,7 @@
-//! First part of a start, which no other program notices: settings are checked, and files are read.
+//! The first part of a start, which has no side effects: it checks the settings and reads files.
 //!
-//! Decides the order in which settings are checked, and the error messages (agent.md 4.3). Both the start and
-//! `validate` use it. Invariant: no port and no lock is taken, and no file is made or changed.
+//! The order of the checks and their messages follow agent.md 4.3. The start and `validate` share it. Invariant: no port is
+//! bound, no lock is taken, and no file is created or changed.
 
 use crate::fs::files;
 use crate::net::bind_plan::BindPlan;
@@ -104,8 +104,8 @@ fn tags(file: &File, lines: &mut Vec<(Level, String)>) -> Result<Tags, String> {
     };
     let shown = path.display().to_string();
     let kept = kept::kept_tags(&bytes).map_err(|why| why.in_file(&shown))?;
-    let odd = kept.mistakes.iter().chain(&kept.warnings);
-    lines.extend(odd.map(|odd| (Level::Warn, odd.in_file(&shown))));
+    let warnings = kept.mistakes.iter().chain(&kept.warnings);
+    lines.extend(warnings.map(|warning| (Level::Warn, warning.in_file(&shown))));
     lines.push((Level::Info, format!("Restored {} tag(s) from {shown}", kept.value.len())));
     Ok(kept.value)
 }

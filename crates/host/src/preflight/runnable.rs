@@ -18,11 +18,11 @@ const INTERPRETERS: [(&str, bool); 5] =
 
 /// Reason why a command line cannot run.
 pub(super) fn of_line(line: &Line) -> Option<String> {
-    line.programs().iter().find_map(|words| trouble(words))
+    line.programs().iter().find_map(|words| why_not(words))
 }
 
 /// Reason why a program cannot run with these arguments.
-pub(super) fn trouble(words: &[&str]) -> Option<String> {
+pub(super) fn why_not(words: &[&str]) -> Option<String> {
     let (program, arguments) = words.split_first()?;
     let Some(path) = find(Path::new(program)) else {
         return Some(match () {
@@ -111,7 +111,7 @@ mod tests {
             (&["/etc/"], Some("/etc/ is a directory")),
             (&["/none/東京.sh"], Some("/none/東京.sh does not exist")),
         ] {
-            assert_eq!(trouble(words).as_deref(), expected, "{words:?}");
+            assert_eq!(why_not(words).as_deref(), expected, "{words:?}");
         }
     }
 
@@ -133,10 +133,10 @@ mod tests {
             let path = folder.join("x.sh");
             fs::write(&path, text).expect("the directory is ours");
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the file is ours");
-            let trouble = of_file(&path);
+            let why_not = of_file(&path);
             let expected = expected.map(|why| format!("{}: {why}", path.display()));
-            assert_eq!(trouble.is_some(), expected.is_some(), "{trouble:?}");
-            assert!(trouble.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
+            assert_eq!(why_not.is_some(), expected.is_some(), "{trouble:?}");
+            assert!(why_not.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
         }
         fs::remove_dir_all(&folder).expect("the directory is ours");
     }

@@ -1,8 +1,7 @@
-//! Finds everything that is wrong with settings, without starting an agent. `validate` shows it.
+//! Finds all errors and warnings in the settings without starting an agent, for `validate`.
 //!
-//! Decides which findings keep an agent from starting, and which make it do something else than the settings say. It
-//! also calls the functions of the start, so it misses nothing that they refuse. Invariant: no port and no lock is
-//! taken, and no file is made or changed.
+//! It assigns each its severity. It also runs the checks of the start, so it finds everything that a start refuses.
+//! Invariant: no port is bound, no lock is taken, and no file is created or changed.
 
 use super::plan::{check_events, check_settings, check_snapshot, keyring, prepare};
 use super::{lints, warnings};

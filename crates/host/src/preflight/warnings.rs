@@ -1,7 +1,6 @@
-//! Warnings about settings that are allowed but may surprise (agent.md 20.2, 20.5).
+//! Warns of settings that are valid but may surprise (agent.md 20.2, 20.5).
 //!
-//! Every warning is one line in the log. `validate` shows it with the key of its setting. No warning changes what the
-//! agent does.
+//! Each warning is one log line; `validate` shows it with its key. None changes what the agent does.
 
 use crate::fs::files;
 use crate::net::address::HostPort;
@@ -23,7 +22,7 @@ const EXPOSED: &str = "every user of this host may read the file, and with it co
 pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     let mut warn = |key: &str, reason| warnings.push(about(key, reason));
-    if let Some(why) = name_trouble(name) {
+    if let Some(why) = lint_name(name) {
         warn("node_name", format!("the node name {why}; other programs may trip over it"));
     }
     if let Some(shown) = open_rpc.filter(|_| file.rpc_auth.is_none()) {
@@ -51,15 +50,16 @@ pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<D
 
 /// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
 pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
-    let kept = [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
-    let kept = kept.into_iter().filter_map(|(key, what, path)| {
+    let state_files =
+        [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
+    let state_files = state_files.into_iter().filter_map(|(key, what, path)| {
         let why = path.as_deref().and_then(|path| files::check_savable(path).err())?;
         Some(about(key, format!("the {what} file cannot be written: {why}")))
     });
     let exposed = file.keyring_file.as_deref().filter(|path| files::is_for_everybody(path));
     let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
     let unreachable = crate::net::bind_plan::doubts(file).map(|(key, why)| about(key, why));
-    kept.chain(exposed).chain(unreachable).collect()
+    state_files.chain(exposed).chain(unreachable).collect()
 }
 
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
@@ -92,7 +92,7 @@ fn about(key: &str, reason: String) -> Diagnostic {
     Diagnostic::new(Severity::Info, key, reason)
 }
 
-fn name_trouble(name: &[u8]) -> Option<&'static str> {
+fn lint_name(name: &[u8]) -> Option<&'static str> {
     let Ok(text) = str::from_utf8(name) else { return Some("is not UTF-8") };
     // White space at the ends of the name gets its own warning where the name is read.
     let has = |odd: fn(char) -> bool| character::trimmed(text).chars().any(odd);
@@ -157,7 +157,7 @@ mod tests {
             (long.as_bytes(), true),
         ];
         for (name, expected) in cases {
-            assert_eq!(name_trouble(name).is_some(), expected, "{}", String::from_utf8_lossy(name));
+            assert_eq!(lint_name(name).is_some(), expected, "{}", String::from_utf8_lossy(name));
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The ways in which a check finds out: a command, a request over HTTP, a connection, or a look at the kernel's sockets.
+//! Parses health checks: a command, an HTTP request, a TCP connection, or a listening port.
 //!
-//! The driver only carries a [`Probe`](crate::io::Probe) out; what is sent, and what the answer means, is decided here.
+//! The driver only performs the probe. The request and the interpretation of the response are defined here.
 
 use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;

@@ -1,7 +1,7 @@
-//! Commands that this host runs for others (`exec` in the configuration).
+//! The allowlist of commands that other hosts may run on this one (`exec`).
 //!
-//! An entry of the list and a command are compared word by word, so nothing in a command can end one word and begin
-//! another. Invariant: without an entry nothing is allowed.
+//! Entries and commands are compared argument by argument, so an argument cannot inject another. Invariant: an empty list
+//! allows nothing.
 
 use villein_core::character;
 use villein_core::text::Text;
@@ -21,7 +21,7 @@ pub struct Allowed {
 struct Pattern {
     words: Vec<Text>,
     /// Whether any further words may follow.
-    goes_on: bool,
+    allows_more: bool,
 }
 
 impl Allowed {
@@ -45,7 +45,7 @@ impl Allowed {
 impl Pattern {
     fn new(entry: &[u8]) -> Result<Pattern, String> {
         let mut words = split(entry)?;
-        let goes_on = words.pop_if(|word| word.is_star()).is_some();
+        let allows_more = words.pop_if(|word| word.is_star()).is_some();
         if let Some(remedy) = String::from_utf8_lossy(entry).chars().find_map(character::remedy) {
             return Err(remedy);
         }
@@ -64,16 +64,16 @@ impl Pattern {
                 "a * stands for all further words, as the last one; write '{word}' in quotation marks for the character"
             ));
         }
-        if words.is_empty() && !goes_on {
+        if words.is_empty() && !allows_more {
             return Err("is empty".to_owned());
         }
-        Ok(Pattern { words: words.into_iter().map(|word| Text::from(word.text)).collect(), goes_on })
+        Ok(Pattern { words: words.into_iter().map(|word| Text::from(word.text)).collect(), allows_more })
     }
 
     fn matches(&self, command: &[&[u8]]) -> bool {
         let begins = command.len() >= self.words.len()
             && self.words.iter().zip(command).all(|(word, given)| **word == **given);
-        begins && !command.is_empty() && (self.goes_on || command.len() == self.words.len())
+        begins && !command.is_empty() && (self.allows_more || command.len() == self.words.len())
     }
 }
 

@@ -1,4 +1,4 @@
-//! An entry of `files`, checked: which file holds which members, and how it is replaced.
+//! Parses the entries of `files`: which members a generated file lists, in what format, and how it is replaced.
 
 use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;
@@ -116,7 +116,7 @@ fn source(spec: &FileSpec) -> Result<Source, Diagnostic> {
     let format = spec.format.as_ref().map(Text::to_string);
     let form = match (format.as_deref(), &spec.template) {
         (None, Some(template)) => {
-            refuse_others(spec, &[("port", spec.port.is_some()), ("domain", spec.domain.is_some())])?;
+            reject_unused(spec, &[("port", spec.port.is_some()), ("domain", spec.domain.is_some())])?;
             return Ok(Source::Template(template.clone()));
         }
         (Some(_), Some(_)) => {
@@ -133,7 +133,7 @@ fn source(spec: &FileSpec) -> Result<Source, Diagnostic> {
         }
         (Some(name), None) => parse_form(name, spec.port, spec.domain.as_ref())?,
     };
-    refuse_others(
+    reject_unused(
         spec,
         &[
             ("port", spec.port.is_some() && !matches!(form, Form::Prometheus { .. })),
@@ -184,7 +184,7 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
     }
 }
 
-fn refuse_others(spec: &FileSpec, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
+fn reject_unused(spec: &FileSpec, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
     let unused = keys.iter().find(|(_, is_there)| *is_there);
     let what = spec.format.as_ref().map_or_else(|| "a template".to_owned(), Text::to_string);
     unused.map_or(Ok(()), |(key, _)| Err(Diagnostic::fatal(*key, format!("means nothing for {what}"))))

@@ -1,7 +1,7 @@
-//! Addresses to join as operators write them: `[NAME/]HOST[:PORT]` (agent.md 5.3), or `dns+srv://SERVICE[:PORT]`.
+//! Parses join addresses: `[NAME/]HOST[:PORT]` (agent.md 5.3) or `dns+srv://SERVICE[:PORT]`.
 //!
-//! Finds the host and the port; the driver looks up names of hosts and services. The error texts are those that follow
-//! `Failed to resolve TEXT: `. This file also decides which texts cannot be a host, and which addresses are public.
+//! The driver resolves the names. Error messages are written to follow `Failed to resolve TEXT: `. This module also checks
+//! host names for impossible characters, and classifies addresses as public.
 
 use crate::config::lint;
 use crate::config::lint::address::Purpose;
@@ -70,32 +70,35 @@ pub fn check(text: &[u8]) -> Result<(), String> {
 pub fn check_host(host: &str) -> Result<(), String> {
     // The part after `%` is the name of an interface.
     let address = host.split('%').next().unwrap_or_default();
-    let Some((at, odd)) = address.char_indices().find(|(_, odd)| remedy(*odd).is_some()) else {
+    let Some((at, invalid)) = address.char_indices().find(|(_, invalid)| remedy(*invalid).is_some()) else {
         return Ok(());
     };
-    let remedy = match odd {
+    let remedy = match invalid {
         '/' if address[..at].parse::<IpAddr>().is_ok() => "leave out the netmask".to_owned(),
         '/' if at == 0 => "this is a path".to_owned(),
         '@' => match lint::address::meant(host, Purpose::Advertise) {
             Some(meant) => format!("write {meant}"),
             None => "write HOST or HOST:PORT".to_owned(),
         },
-        _ => remedy(odd).unwrap_or_default(),
+        _ => remedy(invalid).unwrap_or_default(),
     };
-    let shown =
-        if odd.is_ascii() { format!("'{odd}'") } else { format!("'{odd}' (U+{:04X})", u32::from(odd)) };
+    let shown = if invalid.is_ascii() {
+        format!("'{invalid}'")
+    } else {
+        format!("'{invalid}' (U+{:04X})", u32::from(invalid))
+    };
     Err(format!("address {host}: {shown} cannot stand there: {remedy}"))
 }
 
 /// Advice about a character that no host name can contain; `None` for all others.
-fn remedy(odd: char) -> Option<String> {
+fn remedy(invalid: char) -> Option<String> {
     let leave_out = || Some("leave it out".to_owned());
-    match character::plain(odd).unwrap_or(odd) {
+    match character::plain(invalid).unwrap_or(invalid) {
         ',' | ';' => Some("give each address on its own".to_owned()),
         '/' | '=' | '@' | '"' | '\'' => leave_out(),
-        _ if odd.is_ascii() => None,
-        _ if character::is_blank(odd) => leave_out(),
-        meant if meant != odd => Some(format!("write '{meant}'")),
+        _ if invalid.is_ascii() => None,
+        _ if character::is_blank(invalid) => leave_out(),
+        meant if meant != invalid => Some(format!("write '{meant}'")),
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
-//! Addresses in the notation of other programs: URLs, a port alone, `@` or `#` before the port, paths of sockets.
+//! Lints addresses in another program's notation: URLs, a bare port, `@` or `#` before the port, socket paths.
 //!
-//! Invariant: a proposed address differs from the typed one, and gets no proposal itself.
+//! Invariant: a suggested address differs from the input, and passes this lint.
 
 use super::Flaw;
 use std::net::{Ipv4Addr, Ipv6Addr};

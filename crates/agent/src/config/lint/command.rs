@@ -1,8 +1,7 @@
-//! Command lines: which programs they begin with, and characters that a shell reads otherwise than a person does.
+//! Lints shell commands: finds the programs that they start, and characters that a shell reads unexpectedly.
 //!
-//! This is no whole parser of the shell's language. It stops at a substitution or a here-document, and names only the
-//! programs of the first pipeline, because that may install, mount or test for the later ones. Invariant: nothing is
-//! said about a part whose meaning depends on running the line.
+//! This is not a full shell parser. It stops at a substitution or a here-document, and lists only the programs of the first
+//! pipeline, which may install or mount the later ones. Invariant: it reports nothing that depends on running the command.
 
 use super::{Flaw, name, tilde};
 use crate::config::entry::exec;

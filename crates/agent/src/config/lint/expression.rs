@@ -1,7 +1,7 @@
-//! Texts in the place of a regular expression that are written in another notation: patterns of a shell, and lists.
+//! Lints regular expressions that are really shell globs or lists.
 //!
-//! Most of them are valid expressions that match something else. Invariant: a text that uses the syntax of regular
-//! expressions beyond `|` and `[...]` is taken as meant.
+//! Most of them are valid but match something else. Invariant: a text that uses regular expression syntax beyond `|` and
+//! `[...]` is taken as intended.
 
 use super::{Flaw, name};
 
@@ -42,6 +42,6 @@ pub fn meant(text: &str) -> Option<String> {
 }
 
 /// The flaw of a text for which this expression was meant.
-pub(super) fn flaw(text: &str, meant: &str) -> Flaw {
+pub(super) fn warning(text: &str, meant: &str) -> Flaw {
     Flaw::new(format!("'{text}' is read as a regular expression"), format!("write {meant}"))
 }

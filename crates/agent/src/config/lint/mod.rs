@@ -1,9 +1,8 @@
-//! Judges values by their kind, wherever they stand: commands, names of members, addresses, expressions, paths.
+//! Lints configuration values by their kind: commands, member names, addresses, expressions and paths.
 //!
-//! A *remark* is a mistake with which an agent runs. `validate`, `doctor` and the log show it, and only
-//! `validate -strict` fails for it. This module sees the text alone; the host adds what only the machine knows.
-//! A remark may quote a command, so only those who may read the log get its text. Invariant: no remark changes the meaning
-//! of a setting, and none shows a key or a token of the agent.
+//! A lint produces a warning: the agent still runs, `validate`, `doctor` and the log show it, and only `validate -strict`
+//! fails. This module sees only the text; the host adds the lints that need the machine. A warning may quote a command, so
+//! only clients that may read the log get its text. Invariant: a lint never changes a setting or shows a key or a token.
 
 pub(crate) mod address;
 pub(crate) mod command;
@@ -15,7 +14,7 @@ pub(crate) mod type_hints;
 pub(crate) mod unknown_key;
 
 use self::address::Purpose;
-use self::suspicious::blank_end;
+use self::suspicious::lint_invisible_ends;
 use crate::config::File;
 use crate::config::decode::Problem;
 use crate::config::diagnostic::{Diagnostic, Severity};
@@ -175,12 +174,12 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
             }
             // The other tokens and paths get this warning when their file is decoded.
             ("http_read_token", Slot::Secret(Some(token))) => {
-                blank_end(key, "it", token.reveal()).map(warning)
+                lint_invisible_ends(key, "it", token.reveal()).map(warning)
             }
             (
                 "files.path" | "files.template" | "events_file" | "rpc_socket" | "run_dir",
                 Slot::Path(Some(path)),
-            ) => blank_end(key, "it", path.as_os_str().as_encoded_bytes()).map(warning),
+            ) => lint_invisible_ends(key, "it", path.as_os_str().as_encoded_bytes()).map(warning),
             _ => None,
         });
     });
@@ -221,8 +220,8 @@ fn lint_value(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
         Kind::Address(purpose) => {
             unfilled("write the address itself").or_else(|| address::flaw(text, *purpose))
         }
-        Kind::Choice => expression::meant(text).map(|meant| expression::flaw(text, &meant)),
-        Kind::TagChoice => expression::glob(text).map(|meant| expression::flaw(text, &meant)),
+        Kind::Choice => expression::meant(text).map(|meant| expression::warning(text, &meant)),
+        Kind::TagChoice => expression::glob(text).map(|meant| expression::warning(text, &meant)),
         Kind::Tag => unfilled("write the value itself"),
         Kind::Path => unfilled("write the whole path").or_else(|| tilde(text)),
     }

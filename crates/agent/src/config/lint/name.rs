@@ -1,6 +1,6 @@
-//! Names of members: lists, ranges, patterns and addresses in the place of one name, and names that nearly match.
+//! Lints member names: a list, range, pattern or address in place of one name, and near misses.
 //!
-//! Invariant: a name is only proposed, never used in place of the typed one.
+//! Invariant: a name is only suggested, never substituted.
 
 use super::Flaw;
 use crate::config::File;

@@ -1,8 +1,7 @@
-//! Checks the beginning of a script: which program runs it, and what prevents it from running.
+//! Lints the first line of a script, and finds its interpreter.
 //!
-//! The kernel takes the first line literally, so a script that was saved by an editor of another system can fail with
-//! `not found` although the file exists. This file judges only the bytes; the caller finds out whether the interpreter
-//! exists. Invariant: a program in machine code is never reported as a faulty script.
+//! The kernel reads that line literally, so a script saved on another system can fail with `not found` although it exists.
+//! The caller checks that the interpreter exists. Invariant: a binary is never reported as a broken script.
 
 /// Bytes of a file that the kernel reads to find the interpreter.
 pub const BEGINNING: usize = 256;

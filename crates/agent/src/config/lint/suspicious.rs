@@ -1,9 +1,8 @@
-//! Finds settings that are allowed but probably not intended: names and paths that begin or end with an invisible
-//! character, keys that are empty or in another notation, and handlers for events that are never sent.
+//! Finds values that are valid but probably unintended: invisible characters around names and paths, empty or hex
+//! encryption keys, and handlers for events that are never sent.
 //!
-//! Such settings keep their value. But two hosts whose names or tags differ in a space look the same to people, while
-//! every comparison sees a difference. Two groups of settings are not checked here: those that are read without such
-//! characters, and those that are refused with them.
+//! The values are left unchanged. Two names that differ by a space look the same to people, but never compare equal.
+//! Settings whose parser trims or rejects such characters are not checked here.
 
 use crate::config::decode::Problem;
 use crate::config::entry::handler::{Handler, HandlerSpec};
@@ -25,23 +24,23 @@ const KEYS: [&str; 9] = [
 ];
 
 /// Finds oddities in these settings, without line numbers.
-pub(crate) fn odd(file: &File) -> Vec<Problem> {
+pub(crate) fn lint_source(file: &File) -> Vec<Problem> {
     let mut file = file.clone();
     let mut found = Vec::new();
     for (setting, slot) in file.slots() {
         let key = setting.key;
         let text = match slot {
             Slot::Tags(tags) => {
-                found.extend(tags.iter().filter_map(|tag| odd_tag(&format!("{key}[{}]", tag.0), tag)));
+                found.extend(tags.iter().filter_map(|tag| lint_tag(&format!("{key}[{}]", tag.0), tag)));
                 continue;
             }
             Slot::Text(Some(text)) => text.to_vec(),
             Slot::Handlers(specs) => {
-                found.extend(specs.iter().enumerate().flat_map(odd_handler));
+                found.extend(specs.iter().enumerate().flat_map(lint_handler));
                 continue;
             }
             Slot::Secret(Some(secret)) if key == "encrypt_key" => {
-                found.extend(odd_key(secret.reveal()));
+                found.extend(lint_key(secret.reveal()));
                 continue;
             }
             Slot::Secret(Some(secret)) => secret.reveal().to_vec(),
@@ -49,24 +48,24 @@ pub(crate) fn odd(file: &File) -> Vec<Problem> {
             _ => continue,
         };
         if KEYS.contains(&key) {
-            found.extend(blank_end(key, "it", &text));
+            found.extend(lint_invisible_ends(key, "it", &text));
         }
     }
     found
 }
 
 /// Finds an oddity in one tag, which messages call `key`.
-pub(crate) fn odd_tag(key: &str, (name, value): &(Text, Text)) -> Option<Problem> {
-    blank_end(key, "its name", name).or_else(|| blank_end(key, "its value", value))
+pub(crate) fn lint_tag(key: &str, (name, value): &(Text, Text)) -> Option<Problem> {
+    lint_invisible_ends(key, "its name", name).or_else(|| lint_invisible_ends(key, "its value", value))
 }
 
-fn odd_handler((index, spec): (usize, &HandlerSpec)) -> Vec<Problem> {
+fn lint_handler((index, spec): (usize, &HandlerSpec)) -> Vec<Problem> {
     let doubts = Handler::from_spec(spec).map(|handler| handler.filter.doubts()).unwrap_or_default();
     let about = |reason| Problem { key: format!("event_handlers[{index}]"), reason, ..Problem::default() };
     doubts.into_iter().map(about).collect()
 }
 
-fn odd_key(key: &[u8]) -> Option<Problem> {
+fn lint_key(key: &[u8]) -> Option<Problem> {
     let (reason, remedy) = if key.is_empty() {
         // An unset variable in a script leads to an empty key.
         ("is empty, which is the same as no key", "gossip is not encrypted unless a key is given elsewhere")
@@ -88,7 +87,7 @@ fn odd_key(key: &[u8]) -> Option<Problem> {
 }
 
 /// Finds an invisible character at the beginning or end of `text`, which messages call `what`.
-pub(crate) fn blank_end(key: &str, what: &str, text: &[u8]) -> Option<Problem> {
+pub(crate) fn lint_invisible_ends(key: &str, what: &str, text: &[u8]) -> Option<Problem> {
     let text = str::from_utf8(text).ok()?;
     let blank = |character: &char| character::is_blank(*character);
     let first = text.chars().next().filter(blank).map(|character| ("begins", character));
@@ -118,7 +117,7 @@ mod tests {
             bind: Some("127.0.0.1 ".into()),
             ..File::default()
         };
-        let told: Vec<String> = odd(&file).iter().map(|odd| odd.in_file("f")).collect();
+        let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let text = "with a character that cannot be seen";
         let remedy = "delete it unless it is meant";
         assert_eq!(
@@ -131,7 +130,7 @@ mod tests {
                 format!("f: 'rpc_auth': it ends {text}: line break: {remedy}"),
             ]
         );
-        assert_eq!(odd(&File { node_name: Some("".into()), ..File::default() }), []);
+        assert_eq!(lint_source(&File { node_name: Some("".into()), ..File::default() }), []);
     }
 
     #[test]
@@ -143,7 +142,7 @@ mod tests {
                 .to_vec(),
             ..File::default()
         };
-        let told: Vec<String> = odd(&file).iter().map(|odd| odd.in_file("f")).collect();
+        let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let expected = [
             "f: 'event_handlers[1]': 'user:dep*' matches only events of exactly this name: '*' is no wildcard in a name",
             "f: 'encrypt_key': is empty, which is the same as no key: gossip is not encrypted unless a key is given elsewhere",

@@ -1,7 +1,7 @@
-//! Remedies for a value of the wrong type, made of the operator's own words.
+//! Suggests a replacement for a value of the wrong type, built from the value itself.
 //!
-//! Each function returns `None` if the words do not tell what was meant; the decoder then describes the type.
-//! Invariant: a proposed value has the type that its key wants.
+//! A function returns `None` if the intent is unclear; the decoder then describes the type. Invariant: a suggestion has the
+//! type that its key requires.
 
 use crate::config::lint::name::{listed, names};
 use crate::config::lint::{Kind, address, command, general};

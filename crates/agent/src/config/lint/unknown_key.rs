@@ -1,6 +1,6 @@
-//! Finds the key that was meant by an unknown one: a typing error, the name of a flag, or the key of another tool.
+//! Suggests the intended key for an unknown one: a typo, the name of a flag, or another tool's key.
 //!
-//! Invariant: a proposed key is known in the object where the unknown one stands.
+//! Invariant: the suggested key is valid in the same object.
 
 use crate::config::extension::{all_settings, find_setting};
 use crate::config::lint::general;
@@ -46,7 +46,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
 ];
 
 /// Message about an unknown key in the object `parent`, whose known keys are `names`.
-pub(crate) fn told(parent: &str, key: &str, names: &[&'static str]) -> String {
+pub(crate) fn message(parent: &str, key: &str, names: &[&'static str]) -> String {
     let (folded, object) = (fold(key), general(parent));
     if let Some((object, inner)) =
         folded.split_once('.').filter(|_| parent.is_empty() && find_setting(&folded).is_some())

@@ -1,8 +1,7 @@
-//! Guesses the intended filter for a text that is not a valid filter, or that no event can match.
+//! Suggests a correction for an event filter that is invalid or can never match.
 //!
-//! People copy filters from web pages and type them with keyboards for many scripts: in quotes, with full-width commas
-//! and colons, in capitals. Decides what to propose, not what a filter matches. Invariant: a proposed text is always a
-//! valid filter.
+//! Filters copied from web pages or typed with other keyboard layouts contain quotes, full-width punctuation or capitals.
+//! Invariant: a suggestion is always a valid filter.
 
 use super::{MEMBER_KINDS, Options};
 use villein_core::character::{is_blank, plain};
