@@ -23,7 +23,7 @@ pub struct Extension {
     /// Top-level keys.
     pub keys: NewKeys,
     /// Keys of entries, by list and index. Entries without a new key are absent.
-    entries: BTreeMap<(String, usize), NewEntryKeys>,
+    entries: Vec<((String, usize), NewEntryKeys)>,
 }
 
 /// The counterpart of [`Sources`].
@@ -80,7 +80,7 @@ impl Extension {
             // Lists are concatenated, so the entries of earlier files shift the indices.
             for ((list, index), keys) in entries {
                 let index = index + lengths.get(&*list).unwrap_or(&0);
-                merged.entries.insert((list, index), keys);
+                merged.entries.push(((list, index), keys));
             }
             for (setting, slot) in decoded.file.clone().slots() {
                 *lengths.entry(setting.key).or_default() += slot.list_len().unwrap_or(0);
@@ -102,12 +102,14 @@ impl Extension {
 
     /// The new keys of one entry.
     pub(super) fn entry(&self, list: &str, index: usize) -> NewEntryKeys {
-        self.entries.get(&(list.to_owned(), index)).cloned().unwrap_or_default()
+        let found = self.entries.iter().find(|(at, _)| at.0 == list && at.1 == index);
+        found.map(|(_, keys)| keys.clone()).unwrap_or_default()
     }
 
     pub(super) fn set_entry(&mut self, list: &str, index: usize, keys: NewEntryKeys) {
+        self.entries.retain(|(at, _)| at.0 != list || at.1 != index);
         if keys != NewEntryKeys::default() {
-            self.entries.insert((list.to_owned(), index), keys);
+            self.entries.push(((list.to_owned(), index), keys));
         }
     }
 
@@ -211,7 +213,8 @@ pub(crate) mod tests {
 
     #[test]
     fn new_keys_merge_like_released_ones() {
-        let flags = NewKeys { example_limit: Some(4), example_names: vec!["y".into()], ..NewKeys::default() };
+        let mut flags = NewKeys { example_limit: Some(4), ..NewKeys::default() };
+        flags.example_names.push("y".into());
         let merged = read(&[PLAIN, NEW], flags).1.merged;
         assert_eq!(merged.keys.example_limit, Some(4));
         assert_eq!(merged.keys.example_names, ["x".into(), "y".into()] as [villein_core::text::Text; 2]);

@@ -416,6 +416,10 @@ settings! {
 
 /// Not public here: the types grow with each new key.
 pub(super) mod added {
+    #[cfg_attr(
+        not(test),
+        expect(clippy::wildcard_imports, reason = "the rows decide which types are needed")
+    )]
     use super::*;
 
     settings! {

@@ -133,10 +133,10 @@ mod tests {
             let path = folder.join("x.sh");
             fs::write(&path, text).expect("the directory is ours");
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the file is ours");
-            let why_not = of_file(&path);
+            let trouble = of_file(&path);
             let expected = expected.map(|why| format!("{}: {why}", path.display()));
-            assert_eq!(why_not.is_some(), expected.is_some(), "{trouble:?}");
-            assert!(why_not.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
+            assert_eq!(trouble.is_some(), expected.is_some(), "{trouble:?}");
+            assert!(trouble.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
         }
         fs::remove_dir_all(&folder).expect("the directory is ours");
     }

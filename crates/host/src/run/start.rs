@@ -198,14 +198,11 @@ fn start_with<L>(
     let (surroundings, not_lasting) = process_env::find(file, &node.name);
     let answers = opened.answers(checked.dns_domain.as_deref());
     let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
-    let warnings = warnings::of_node(file, &node.name, open_rpc)
-        .into_iter()
-        .chain(warnings::of_machine(file))
-        .map(|warning| warning.reason);
+    let warnings = [warnings::of_node(file, &node.name, open_rpc), warnings::of_machine(file)].concat();
     let warnings = file_warnings
         .into_iter()
         .chain([fallback, told.warning, not_kept, not_lasting].into_iter().flatten())
-        .chain(warnings)
+        .chain(warnings.into_iter().map(|warning| warning.reason))
         .chain(std::mem::take(&mut opened.multicast.troubles))
         .map(|text| (Level::Warn, text));
     let recording = recording(file)?;

@@ -35,20 +35,17 @@ pub(crate) struct LocalState {
 impl LocalState {
     /// Warns when the configured key goes out of use.
     pub(crate) fn on_keyring_changed(&mut self, cx: &mut Cx<'_>) {
-        let is_old = self.has_old_key(cx);
+        let is_old = has_old_key(cx);
         if !std::mem::replace(&mut self.has_logged_old_key, is_old) && is_old {
             cx.log(Level::Warn, "agent", &format!("{OLD_KEY}. Remedy: {OLD_KEY_REMEDY}"));
         }
     }
+}
 
-    fn has_old_key(&self, cx: &Cx<'_>) -> bool {
-        cx.settings
-            .dynamic
-            .configured_key
-            .as_ref()
-            .zip(cx.node.keyring())
-            .is_some_and(|(key, keys)| key != keys.primary())
-    }
+/// Whether the cluster no longer uses the configured key as its primary one.
+fn has_old_key(cx: &Cx<'_>) -> bool {
+    let configured = cx.settings.dynamic.configured_key.as_ref();
+    configured.zip(cx.node.keyring()).is_some_and(|(key, keys)| key != keys.primary())
 }
 
 /// All problems of this host.
@@ -60,7 +57,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_handlers(view, now));
     all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
     all.extend(connectivity::problems(view, cx));
-    all.extend(of_keys(view, cx));
+    all.extend(of_keys(cx));
     all.extend(of_duties(view, cx));
     all.extend(file_warnings(view));
     all.extend(slow_handler(view, now));
@@ -146,7 +143,7 @@ fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
         .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
 }
 
-fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     let mut all = Vec::new();
     let strangers: Vec<String> =
         cx.node.strangers().take(PROBLEM_NAMES).map(|host| host.to_string()).collect();
@@ -154,7 +151,7 @@ fn of_keys(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         let what = format!("{} and this host have no encryption key in common", strangers.join(", "));
         all.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
     }
-    if view.local.has_old_key(cx) {
+    if has_old_key(cx) {
         all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
     }
     if cx.settings.dynamic.exec.is_on() {
