@@ -33,7 +33,7 @@ impl Services {
         boot: Option<&str>,
         now: Instant,
     ) -> Services {
-        let restored = |ServiceRule { service, check: rule }| {
+        let restored = |ServiceRule { service, check: rule, .. }| {
             let saved = saved.service(&service.name);
             let result = saved
                 .and_then(|saved| saved.result.as_ref())
@@ -66,7 +66,7 @@ impl Services {
     /// Applies the services of the configuration. One at another port is new, but stays drained.
     pub(super) fn reload(&mut self, cx: &Cx<'_>) {
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
-        for ServiceRule { service, check: rule } in cx.settings.dynamic.services.iter().cloned() {
+        for ServiceRule { service, check: rule, .. } in cx.settings.dynamic.services.iter().cloned() {
             let old =
                 before.iter().position(|old| old.service.name == service.name).map(|at| before.remove(at));
             let (drain, is_expected) = old.as_ref().map_or((None, true), |old| (old.drain, old.is_expected));
