@@ -123,6 +123,10 @@ pub mod model {
 }
 
 pub mod ops {
+    pub mod why {
+        pub use crate::ops::why::*;
+    }
+
     pub mod status {
         pub use crate::ops::status::*;
     }

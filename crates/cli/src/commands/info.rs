@@ -11,6 +11,7 @@ use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
 use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
+use villein_agent::internal::ops::status::is_failure;
 use villein_agent::internal::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
@@ -39,9 +40,9 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
         };
         let colour = match (section.as_str(), key) {
             ("dropped", _) | ("serf", "failed" | "health_score") if value != "0" => Some(Colour::Odd),
-            ("files", _) if value.contains("not written") || value.contains("stays") => Some(Colour::Bad),
+
             ("encryption", _) => Some(Colour::Bad),
-            ("checks" | "services", _) if value.starts_with("fails") => Some(Colour::Bad),
+            ("checks" | "files" | "services", _) if is_failure(value) => Some(Colour::Bad),
             ("doubt", _) => Some(Colour::Bad),
             ("tags", UNAVAILABLE_TAG) => Some(Colour::Odd),
             _ => None,

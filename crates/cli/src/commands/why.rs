@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use serde::Serialize;
+use villein_agent::internal::ops::why::HINT;
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
@@ -28,7 +29,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         let mut hint = "";
         for finding in found
             .iter_mut()
-            .filter(|finding| format == Format::Text && finding.remedy.starts_with(b"'villein why "))
+            .filter(|finding| format == Format::Text && finding.remedy.starts_with(HINT.as_bytes()))
         {
             (finding.remedy, hint) =
                 (villein_rpc::Text::default(), "'villein why NAME' says what was seen.\n");

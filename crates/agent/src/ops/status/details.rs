@@ -11,6 +11,16 @@ use std::collections::BTreeMap;
 /// Lines by the name or path of what they describe.
 pub(crate) type Lines = BTreeMap<String, String>;
 
+// `stats` carries only text, so the beginnings of the lines about failures are part of the protocol.
+const FAILS: &str = "fails";
+const HELD: &str = "stays as it is";
+const NOT_WRITTEN: &str = "not written";
+
+/// Whether a line that an agent of any release has sent about a check, service or file reports a failure.
+pub fn is_failure(line: &str) -> bool {
+    [FAILS, HELD, NOT_WRITTEN].iter().any(|start| line.starts_with(start))
+}
+
 pub(crate) fn checks(view: View<'_>) -> Lines {
     view.features.health.report().checks().map(of_check).collect()
 }
@@ -23,7 +33,7 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
     let time = time_text(*at);
     let line = match outcome {
         CheckOutcome::Passing => format!("succeeds, last {time}"),
-        CheckOutcome::Failing { why, .. } => format!("fails, last {time}: {why}"),
+        CheckOutcome::Failing { why, .. } => format!("{FAILS}, last {time}: {why}"),
         CheckOutcome::Tolerated { failures, limit, why } => {
             format!("{failures} of {limit} failures, last {time}: {why}")
         }
@@ -37,8 +47,8 @@ pub(crate) fn files(view: View<'_>) -> Lines {
         FileState::Current { members, written: Some(at) } => {
             format!("{}, written {}", counted(*members), time_text(*at))
         }
-        FileState::Held(reason) => format!("stays as it is: {reason}"),
-        FileState::Failed { at, why } => format!("not written {}: {why}", time_text(*at)),
+        FileState::Held(reason) => format!("{HELD}: {reason}"),
+        FileState::Failed { at, why } => format!("{NOT_WRITTEN} {}: {why}", time_text(*at)),
     };
     let files = view.features.files.report().files();
     files.filter_map(|(path, file)| Some((path, line(file.state.as_ref()?)))).collect()

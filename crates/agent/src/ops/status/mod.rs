@@ -18,6 +18,7 @@ mod overview;
 mod report;
 
 pub(crate) use self::cluster::GONE_FOR_GOOD;
+pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
 

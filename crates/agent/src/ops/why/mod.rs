@@ -26,6 +26,9 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 
+/// Beginning of a remedy that only points to the account of a member. Clients match it to print it once.
+pub const HINT: &str = "'villein why ";
+
 /// Chooses the agents that are asked.
 #[derive(Debug)]
 pub(crate) struct Why {
@@ -229,7 +232,7 @@ fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
             (
                 if failures > 0 { "bad" } else { "odd" },
                 failed + &by + &last.unwrap_or_default(),
-                format!("'villein why {node}' says by what"),
+                format!("{HINT}{node}' says by what"),
             )
         } else {
             let what = format!("accused {}, which others reach", listed(&accused));

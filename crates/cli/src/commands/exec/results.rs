@@ -154,15 +154,15 @@ impl Printer {
         }
         groups.sort_by_cached_key(|group| (rank(&group.end), group.names.first().map(order)));
         let has_left = !left.is_empty();
-        let lists: [(&str, &str, &[(Text, String)]); 3] = [
-            ("no answer", "lost", &who.missing),
-            ("not asked", "skipped", &who.skipped),
-            ("not asked", "skipped", left),
+        let lists = [
+            ("no answer", "lost", Some(Colour::Bad), &who.missing[..]),
+            ("not asked", "skipped", None, &who.skipped),
+            ("not asked", "skipped", None, left),
         ];
         for group in &groups {
             self.print(&shown(group, self.terminal), out)?;
         }
-        for (heading, result, list) in lists {
+        for (heading, result, colour, list) in lists {
             if self.format == Format::Json {
                 for (node, why) in list {
                     self.print(&Line { why: Some(why.clone()), ..Line::new(node, result) }.text(), out)?;
@@ -175,7 +175,7 @@ impl Printer {
             for why in reasons {
                 let names: Vec<Text> =
                     list.iter().filter(|(_, other)| other == why).map(|(name, _)| name.clone()).collect();
-                let colour = (heading == "no answer").then_some(Colour::Bad);
+
                 self.print(&about(heading, &names, why, (self.terminal, colour)), out)?;
             }
         }
