@@ -1,9 +1,9 @@
 //! Output on the console from the start to the exit.
 
 mod lab;
-#[path = "life/notify.rs"]
+#[path = "lifecycle/notify.rs"]
 mod notify;
-#[path = "life/reload.rs"]
+#[path = "lifecycle/reload.rs"]
 mod reload;
 
 use lab::cluster::{Cluster, config_of};
