@@ -368,7 +368,7 @@ pub enum KeepOp<'a> {
     /// Append these records.
     Append(Contents<'a>),
     /// Append records, and only then start a child, which is the next action. The driver appends which process it is, and
-    /// at last that it has ended (`handlers/kept.rs`).
+    /// at last that it has ended (`features/handlers/events_file.rs`).
     Start {
         /// The child.
         id: ChildId,

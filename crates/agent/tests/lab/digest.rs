@@ -14,6 +14,9 @@ const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/digests.
 /// If this variable is set, the digests are written instead of compared.
 const WRITE: &str = "VILLEIN_WRITE_DIGESTS";
 
+/// Some tests create hundreds of similar clusters. Only the first ones are pinned, to keep the file readable.
+const CLUSTERS_PER_TEST: u32 = 20;
+
 thread_local! {
     /// Number of clusters that the test on this thread has created.
     static CLUSTERS: Cell<u32> = const { Cell::new(0) };
@@ -28,6 +31,7 @@ pub(crate) fn skip() {
 /// Digest of the actions of one cluster. It is checked when the cluster is dropped.
 pub(super) struct Digest {
     name: String,
+    is_pinned: bool,
     hasher: crc32fast::Hasher,
     scribe: Scribe,
 }
@@ -36,8 +40,9 @@ impl Default for Digest {
     fn default() -> Digest {
         let thread = std::thread::current();
         let (file, test) = (env!("CARGO_CRATE_NAME"), thread.name().expect("a test's thread has its name"));
-        let name = format!("{file}::{test}#{}", CLUSTERS.replace(CLUSTERS.get() + 1));
-        Digest { name, hasher: crc32fast::Hasher::new(), scribe: Scribe::default() }
+        let number = CLUSTERS.replace(CLUSTERS.get() + 1);
+        let (name, is_pinned) = (format!("{file}::{test}#{number}"), number < CLUSTERS_PER_TEST);
+        Digest { name, is_pinned, hasher: crc32fast::Hasher::new(), scribe: Scribe::default() }
     }
 }
 
@@ -55,7 +60,7 @@ impl Digest {
 
 impl Drop for Digest {
     fn drop(&mut self) {
-        if std::thread::panicking() || IS_RANDOM.get() {
+        if std::thread::panicking() || IS_RANDOM.get() || !self.is_pinned {
             return;
         }
         let digest = format!("{:08x}", self.hasher.clone().finalize());

@@ -119,16 +119,16 @@ impl Group {
     }
 
     /// Ends a command that takes too long.
-    pub(super) fn on_tick(&mut self, record: &mut Manifest, cx: &mut Cx<'_>) {
+    pub(super) fn on_tick(&mut self, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &mut self.running
             && let Some(result) = command.on_tick(cx)
         {
-            self.advance(Answer::Ran(result), record, cx);
+            self.advance(Answer::Ran(result), manifest, cx);
         }
     }
 
-    /// Begins the round that is due. `stale` is a reason why the member table cannot be trusted.
-    pub(super) fn begin_due(&mut self, stale: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
+    /// Begins the round that is due. `stale` says why the member list cannot be trusted, if so.
+    pub(super) fn begin_due(&mut self, stale: Option<StaleReason>, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
@@ -138,9 +138,9 @@ impl Group {
                 self.files.iter_mut().for_each(|file| file.hold(HoldReason::Stale(reason), cx));
             }
             Some(_) if is_look => self.look = now + FILE_LOOK,
-            None if is_due && self.schedule.has_changes() => self.begin(Purpose::Follow, record, cx),
-            None if is_due => self.begin(Purpose::Retry, record, cx),
-            None if is_look => self.begin(Purpose::Look, record, cx),
+            None if is_due && self.schedule.has_changes() => self.begin(Purpose::Follow, manifest, cx),
+            None if is_due => self.begin(Purpose::Retry, manifest, cx),
+            None if is_look => self.begin(Purpose::Look, manifest, cx),
             _ => {}
         }
     }
@@ -149,7 +149,7 @@ impl Group {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.running {
             Some(OpenRound { awaited: Awaited::Command(command), .. }) => command.deadline(),
-            // The end of a stale comes with an input.
+            // A held group needs no timer: an input reports that the member list is no longer stale.
             None if !self.is_held => self.schedule.due().into_iter().chain(self.next_look()).min(),
             _ => None,
         }
@@ -160,14 +160,14 @@ impl Group {
         (!self.schedule.has_changes()).then_some(self.look)
     }
 
-    fn begin(&mut self, purpose: Purpose, record: &mut Manifest, cx: &mut Cx<'_>) {
+    fn begin(&mut self, purpose: Purpose, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         self.is_held = false;
         self.look = cx.clock.now + FILE_LOOK;
         if purpose != Purpose::Look {
             self.schedule.begin(cx.clock.now);
         }
         let plan = |file: &GeneratedFile| {
-            let is_strange = !file.keeps_the_rest() && !record.has(&file.rule.plan.path);
+            let is_strange = !file.keeps_the_rest() && !manifest.has(&file.rule.plan.path);
             Plan { is_strange, ..file.rule.plan.clone() }
         };
         let reload = match &self.reader {
@@ -176,7 +176,7 @@ impl Group {
         };
         let round = Round::new(self.files.iter().map(plan), reload);
         let running = OpenRound { round, awaited: Awaited::File(FileId(0)), purpose };
-        self.pursue(running, record, cx);
+        self.pursue(running, manifest, cx);
     }
 
     /// Handles the end of an operation on a file, if this group waits for it.
@@ -184,12 +184,12 @@ impl Group {
         &mut self,
         id: FileId,
         result: &Result<Option<Vec<u8>>, String>,
-        record: &mut Manifest,
+        manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
         match &self.running {
             Some(OpenRound { awaited: Awaited::File(awaited), .. }) if *awaited == id => {
-                self.advance(Answer::Done(result.clone()), record, cx);
+                self.advance(Answer::Done(result.clone()), manifest, cx);
             }
             Some(OpenRound { round, awaited: Awaited::Template(awaited), .. }) if *awaited == id => {
                 let Step::Make(path, now) = round.wish() else { return };
@@ -197,7 +197,7 @@ impl Group {
                     Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
                     None => Err(FORGOTTEN.to_owned()),
                 };
-                self.advance(Answer::Made(made), record, cx);
+                self.advance(Answer::Made(made), manifest, cx);
             }
             _ => {}
         }
@@ -208,7 +208,7 @@ impl Group {
         &mut self,
         (id, status): (ChildId, &ChildStatus),
         output: &[u8],
-        record: &mut Manifest,
+        manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
         if let Some(OpenRound { awaited: Awaited::Command(command), .. }) = &self.running
@@ -218,21 +218,21 @@ impl Group {
                 log_unredacted("a file's check or reload command", status, output, cx);
                 explained(ending, &redacted(status, output))
             });
-            self.advance(Answer::Ran(result), record, cx);
+            self.advance(Answer::Ran(result), manifest, cx);
         }
     }
 
     /// Gives the round an answer, and does what it wants next.
-    fn advance(&mut self, answer: Answer, record: &mut Manifest, cx: &mut Cx<'_>) {
+    fn advance(&mut self, answer: Answer, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
         match running.round.answer(answer) {
-            Some(ends) => self.end(ends, running.purpose == Purpose::Look, record, cx),
-            None => self.pursue(running, record, cx),
+            Some(ends) => self.end(ends, running.purpose == Purpose::Look, manifest, cx),
+            None => self.pursue(running, manifest, cx),
         }
     }
 
     /// Does what a round wants.
-    fn pursue(&mut self, mut running: OpenRound, record: &mut Manifest, cx: &mut Cx<'_>) {
+    fn pursue(&mut self, mut running: OpenRound, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         running.awaited = match running.round.wish() {
             Step::Make(path, now) => {
                 let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
@@ -251,7 +251,7 @@ impl Group {
                     },
                 };
                 self.running = Some(running);
-                return self.advance(Answer::Made(made), record, cx);
+                return self.advance(Answer::Made(made), manifest, cx);
             }
             Step::Run(line) => Awaited::Command(Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx)),
             Step::File(path, op) => {
@@ -264,7 +264,7 @@ impl Group {
     }
 
     /// Handles the end of a round. What has failed is tried again after a pause.
-    fn end(&mut self, ends: Vec<End>, is_look: bool, record: &mut Manifest, cx: &mut Cx<'_>) {
+    fn end(&mut self, ends: Vec<End>, is_look: bool, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         let file_of = |files: &[GeneratedFile], end: &End| {
             files.iter().position(|file| file.rule.plan.path == end.path)
         };
@@ -280,7 +280,7 @@ impl Group {
         };
         for end in ends {
             if end.change.is_ok() {
-                record.add(&end.path, cx);
+                manifest.add(&end.path, cx);
             }
             if let Some(at) = file_of(&self.files, &end)
                 && !(is_look && end.change == Ok(Change::None))

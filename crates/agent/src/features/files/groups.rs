@@ -68,14 +68,14 @@ impl Groups {
     }
 
     /// Begins the rounds that are due, as far as there is room.
-    pub(super) fn begin_due(&mut self, stale: Option<StaleReason>, record: &mut Manifest, cx: &mut Cx<'_>) {
+    pub(super) fn begin_due(&mut self, stale: Option<StaleReason>, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         if std::mem::replace(&mut self.stale, stale) != stale {
             self.change(Group::release);
         }
         for _ in self.busy.len()..FILE_ROUNDS {
             let Some(&(due, at)) = self.queue.first().filter(|(due, _)| *due <= cx.clock.now) else { break };
             self.queue.remove(&(due, at));
-            self.all[at].begin_due(stale, record, cx);
+            self.all[at].begin_due(stale, manifest, cx);
             self.place(at);
         }
     }
