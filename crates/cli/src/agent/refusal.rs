@@ -46,12 +46,11 @@ fn is_lasting(args: &AgentArgs, new_flags: &NewKeys) -> bool {
     })
 }
 
-/// Findings of `validate` about the files, with file names and line numbers.
+/// Diagnostics of `validate` about the files, with file names and line numbers.
 fn mistakes(args: &AgentArgs) -> String {
     let files = ValidateArgs { elsewhere: true, strict: false, paths: args.config_files.clone() };
-    let mut said = Vec::new();
-    // Without a file there are no findings, and the message of the start is shown.
-    let _ = validate::run(&files, &mut said);
-    let said = String::from_utf8_lossy(&said);
-    said.lines().filter(|line| !line.ends_with(": ok")).collect::<Vec<_>>().join("; ")
+    let mut output = Vec::new();
+    // Without a file there are no diagnostics, and the message of the start is shown.
+    let _ = validate::run_quietly(&files, &mut output);
+    String::from_utf8_lossy(&output).lines().collect::<Vec<_>>().join("; ")
 }

@@ -20,7 +20,7 @@ use villein_host::internal::preflight::{Diagnostics, diagnose, exposed_secret};
 use super::{Failure, Outcome};
 use crate::args::ValidateArgs;
 
-/// One file with its findings, or a path that could not be read.
+/// One file with its diagnostics, or a path that could not be read.
 #[derive(Default)]
 struct Source {
     path: String,
@@ -32,6 +32,15 @@ struct Source {
 }
 
 pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
+    check(args, true, out)
+}
+
+/// Prints only errors and warnings, without the line for each file that passes.
+pub(crate) fn run_quietly(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
+    check(args, false, out)
+}
+
+fn check(args: &ValidateArgs, lists_passed: bool, out: &mut impl Write) -> Outcome {
     let given = |path: &&PathBuf| !path.as_os_str().is_empty();
     let paths: Vec<&PathBuf> = args.paths.iter().filter(given).collect();
     if paths.is_empty() {
@@ -68,7 +77,7 @@ pub(crate) fn run(args: &ValidateArgs, out: &mut impl Write) -> Outcome {
         for found in sorted {
             writeln!(out, "{}", found.in_file(&source.path))?;
         }
-        if !source.fails(args.strict) {
+        if lists_passed && !source.fails(args.strict) {
             writeln!(out, "{}: ok", source.path)?;
         }
     }
