@@ -25,6 +25,7 @@ pub mod internal;
 pub mod request;
 pub mod response;
 pub mod session;
+#[doc(hidden)]
 pub mod system;
 
 mod compat;

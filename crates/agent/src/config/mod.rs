@@ -1,22 +1,26 @@
 //! The configuration of an agent.
 //!
-//! A [`File`] holds what one source sets; [`table`] defines its keys and [`decode`] reads it. Merged sources and facts about
+//! A [`File`] holds what one source sets; [`settings::merge`] reads and merges files. Merged sources and facts about
 //! the host make a [`Config`], from which an agent is created. The agent parses that once into typed settings. Protocol
 //! defaults come from the core.
 
 mod compat;
+#[doc(hidden)]
 pub mod decode;
 pub(crate) mod diagnostic;
 pub(crate) mod entry;
 pub(crate) mod extension;
+#[doc(hidden)]
 pub mod kept;
 pub(crate) mod lint;
 mod merge;
+#[doc(hidden)]
 pub mod origin;
 mod parsed;
 pub(crate) mod recorded;
 pub(crate) mod reload;
 pub mod settings;
+#[doc(hidden)]
 pub mod table;
 
 use self::entry::exec::Allowed;
@@ -27,6 +31,7 @@ pub use self::recorded::{HostFacts, RecordedConfig};
 pub use self::recorded::{HostFacts as Found, RecordedConfig as Recipe};
 #[doc(hidden)] // Its name in release 0.1.0.
 pub use self::table as file;
+#[doc(inline)]
 pub use self::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, ServiceSpec, Setting};
 use crate::io::{ProcessEnv, Sink};
 use serde::{Deserialize, Serialize};
