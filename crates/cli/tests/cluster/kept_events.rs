@@ -62,9 +62,14 @@ impl Host {
     /// Waits until the events file names the script's process. An agent that is killed before that leaves none to wait for.
     fn wait_until_process_is_kept(&self, agent: &Agent) {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("there is /proc");
+        self.wait_until_stored(boot.trim(), agent);
+    }
+
+    /// Waits until the events file has this text. A client is answered before the file is written.
+    fn wait_until_stored(&self, text: &str, agent: &Agent) {
         let file = || fs::read(self.folder.path("snapshot.events")).unwrap_or_default();
-        let is_known = || String::from_utf8_lossy(&file()).contains(boot.trim());
-        wait_until("the file names the process", is_known, || agent.output());
+        let is_stored = || String::from_utf8_lossy(&file()).contains(text);
+        wait_until(&format!("the events file has {text:?}"), is_stored, || agent.output());
     }
 
     fn go(&self) {
@@ -139,8 +144,9 @@ fn a_script_that_was_killed_with_its_agent_runs_again_only_if_it_may(runtime: Ru
             host.patient()
         );
         let mut agent = host.start(&[&handler]);
-        ask_all(&agent, ["a", "b"].map(|name| event(name, None)));
+        ask_all(&agent, [event("a", None), event("b", Some(b"payload of b".into()))]);
         host.wait_for("ran", "a\n", &agent);
+        host.wait_until_stored("payload of b", &agent);
         agent.signal("KILL");
         agent.wait();
         let pids = host.folder.read("pid");
