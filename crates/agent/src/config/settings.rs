@@ -493,7 +493,7 @@ pub(crate) fn away_time(file: &File) -> Duration {
 }
 
 /// Converts nanoseconds; a negative time becomes zero.
-fn duration(nanos: i64) -> Duration {
+pub(super) fn duration(nanos: i64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(0))
 }
 

@@ -25,7 +25,7 @@ use villein_core::time::Instant;
 
 /// Generates what is the same for all features from the list of them.
 macro_rules! features {
-    ($($module:ident::$name:ident,)+) => {
+    ($($module:ident::$name:ident $(<$borrow:lifetime>)?,)+) => {
         /// All features. Others read their reports, and change them only through [`handle`](Features::handle).
         #[derive(Debug)]
         pub(crate) struct Features {
@@ -46,11 +46,11 @@ macro_rules! features {
 
         /// An input for one feature.
         pub(crate) enum Input<'a> {
-            $($name($module::Input<'a>),)+
+            $($name($module::Input$(<$borrow>)?),)+
         }
 
-        $(impl<'a> From<$module::Input<'a>> for Input<'a> {
-            fn from(input: $module::Input<'a>) -> Input<'a> {
+        $(impl<'a> From<$module::Input$(<$borrow>)?> for Input<'a> {
+            fn from(input: $module::Input$(<$borrow>)?) -> Input<'a> {
                 Input::$name(input)
             }
         })+
@@ -97,15 +97,16 @@ macro_rules! features {
     };
 }
 
-// Features get their ticks in this order, so each sees what those before it have decided.
+// Features get their ticks in this order, so each sees what those before it have decided. `<'a>` marks those whose
+// inputs borrow.
 features! {
-    cluster::Cluster,
-    handlers::Handlers,
-    files::Files,
-    health::Health,
-    exec::Exec,
-    duties::Duties,
-    dns::Dns,
+    cluster::Cluster<'a>,
+    handlers::Handlers<'a>,
+    files::Files<'a>,
+    health::Health<'a>,
+    exec::Exec<'a>,
+    duties::Duties<'a>,
+    dns::Dns<'a>,
 }
 
 /// Seeds for the features that need randomness.
