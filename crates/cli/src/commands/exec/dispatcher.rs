@@ -100,6 +100,10 @@ impl Dispatcher {
                 self.spare.look(&members);
                 self.who.refresh(members, &mut self.rollout);
             }
+            if let Some(why) = self.rollout.peek().and_then(|next| self.spare.deadlock(next)) {
+                self.rollout.stop(&why);
+                return Ok(());
+            }
             // The agent may have taken long to answer.
             if interrupted.load(Ordering::Relaxed) || self.has_to_wait() {
                 return Ok(());
@@ -152,6 +156,9 @@ impl Dispatcher {
                     // What this host does now is not known yet.
                     self.looked = None;
                     self.has_run |= matches!(end, ExecEnd::Exited(_) | ExecEnd::Signaled(_));
+                    if matches!(end, ExecEnd::Lost(_)) {
+                        self.spare.on_lost(&run.node);
+                    }
                     let limit = self.time_limit.filter(|_| run.is_late);
                     let has_failed = limit.is_some() || end != ExecEnd::Exited(0);
                     self.rollout.ended(has_failed, Instant::now());

@@ -19,6 +19,8 @@ pub(super) struct Reserve {
     chosen: BTreeSet<Text>,
     /// Those of them that take work.
     working: BTreeSet<Text>,
+    /// Hosts on which the command may still run, although nobody will report its end. They never count as working again.
+    lost: BTreeSet<Text>,
 }
 
 impl Reserve {
@@ -30,7 +32,7 @@ impl Reserve {
             let text = format!("-keep={keep} needs more than {keep} hosts, and {} match.", chosen.len());
             return Err(Failure::Message(text.into()));
         }
-        let mut spare = Reserve { keep, chosen, working: BTreeSet::new() };
+        let mut spare = Reserve { keep, chosen, ..Reserve::default() };
         spare.look(members);
         Ok(spare)
     }
@@ -46,7 +48,23 @@ impl Reserve {
             member.status == "alive" && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
         };
         let names = members.iter().filter(works).map(|member| &member.name);
-        self.working = names.filter(|name| self.chosen.contains(*name)).cloned().collect();
+        self.working =
+            names.filter(|name| self.chosen.contains(*name) && !self.lost.contains(*name)).cloned().collect();
+    }
+
+    /// Takes note of a host whose result is lost.
+    pub(super) fn on_lost(&mut self, host: &Text) {
+        self.working.remove(host);
+        self.lost.insert(host.clone());
+    }
+
+    /// Why the next host can never begin, if lost hosts leave too few others.
+    pub(super) fn deadlock(&self, next: &Text) -> Option<String> {
+        let others = self.chosen.iter().filter(|name| *name != next && !self.lost.contains(*name));
+        (others.count() < self.keep).then(|| {
+            let lost: Vec<_> = self.lost.iter().map(|name| escape::line(name)).collect();
+            format!("-keep={} needs {}, where the command may still run", self.keep, lost.join(" "))
+        })
     }
 
     /// Says why the next host has to wait while these run the command; `None` if it can begin.
@@ -86,6 +104,15 @@ mod tests {
         spare.look(&[member("a", "alive", true), member("b", "failed", false), member("c", "alive", false)]);
         assert!(spare.blocker(&names[2], &running(&[])).is_some());
         assert_eq!(spare.blocker(&names[0], &running(&[])), None, "it takes no work anyway");
+        spare.on_lost(&names[0]);
+        spare.look(&all);
+        assert!(spare.blocker(&names[2], &running(&[1])).is_some(), "the command may run on there");
+        assert_eq!(spare.deadlock(&names[2]), None);
+        spare.on_lost(&names[1]);
+        assert_eq!(
+            spare.deadlock(&names[2]).as_deref(),
+            Some("-keep=1 needs a b, where the command may still run")
+        );
         assert!(Reserve::new(3, &who, &all).is_err());
     }
 }
