@@ -279,10 +279,10 @@ pub const FILE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration:
 /// Members that cannot be in a file and are named in the log; the others are only counted.
 pub const LEFT_OUT_NAMED: usize = 5;
 
-/// Pause before the cluster is told again whether this host takes work, after its tags were refused.
+/// Pause before the health tags are published again after a refusal, or written again after a failure of the tags file.
 pub const HEALTH_PUBLISH_RETRY: Duration = Duration::from_secs(10);
 
-/// Longest pause between two runs of a check while somebody waits for its success.
+/// Longest pause between two runs of a check while somebody waits for its success, or a stored success is in doubt.
 pub const CHECK_AWAITED: Duration = Duration::from_secs(1);
 
 /// Shortest pause between two runs of a check, and its shortest time limit. Each run is a process.

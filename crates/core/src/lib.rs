@@ -66,6 +66,8 @@ pub mod expression;
 #[doc(hidden)]
 pub mod gotext;
 mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod io;
 #[doc(hidden)]
 pub mod lease;

@@ -6,6 +6,7 @@ use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::features::{cluster, duties, exec, handlers, health};
 use crate::io::Outbox;
+use crate::model::shutdown::Ending;
 use villein_core::command::{Command, CommandId};
 use villein_core::io as node_io;
 
@@ -21,6 +22,9 @@ impl Agent {
                 Effect::ResumeOutput(call) => self.send(exec::Input::ResumeOutput(call), out),
                 Effect::ChangeTags(reply_to, change) => {
                     self.send(cluster::Input::ChangeTags(reply_to, change), out);
+                }
+                Effect::PublishHealth(reply_to, change) => {
+                    self.send(cluster::Input::PublishHealth(reply_to, change), out);
                 }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
@@ -65,6 +69,9 @@ impl Agent {
             }
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
+                if departure.ending == Ending::Stop {
+                    self.send(health::Input::StopsForGood, out);
+                }
                 self.send(duties::Input::Depart(departure), out);
                 self.propagate_duties_stopped(out);
             }

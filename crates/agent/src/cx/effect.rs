@@ -31,6 +31,8 @@ pub(crate) enum Effect {
     ResumeOutput(StreamId),
     /// Change the tags of this node, after writing them to the tags file if there is one.
     ChangeTags(ReplyTo, TagChange),
+    /// Change the health tags at once. The tags file follows, because bad news must not wait for a disk.
+    PublishHealth(ReplyTo, TagChange),
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.
@@ -83,6 +85,8 @@ pub(crate) enum ReplyTo {
     Reload,
     /// The health feature, which publishes its tags.
     Health,
+    /// A client whose drain, or end of a drain, is in force.
+    Drained(RequestId),
     /// A handler's answer to a query: the name of the query and the size of the answer in bytes.
     Script(Text, u64),
     /// The `exec` request for which another host is called.

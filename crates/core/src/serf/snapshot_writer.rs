@@ -215,10 +215,11 @@ impl SnapshotWriter {
         }
     }
 
-    /// Records a command of the operator, who may kill the agent next.
+    /// Records a command of the operator, who may kill the agent or cut the power next.
     fn record_at_once(&mut self, record: Record, cx: &mut Cx<'_>) {
         self.record(record, cx);
         self.flush_at = self.flush_at.map(|_| cx.now);
+        (self.sync_at, self.synced) = (self.sync_at.map(|_| cx.now), None);
     }
 
     /// Records that this node leaves. From now on the file is that of a node that no longer knows the cluster, unless
@@ -349,6 +350,10 @@ impl SnapshotWriter {
 }
 
 impl Serf {
+    pub(crate) fn is_snapshot_behind(&self) -> bool {
+        self.snapshot.rewrite
+    }
+
     /// Handles a failed write to the snapshot.
     pub(crate) fn on_store_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
         self.snapshot.on_failed(why, cx);

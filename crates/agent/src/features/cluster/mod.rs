@@ -101,6 +101,7 @@ pub(crate) enum Input<'a> {
     },
     AddressBack,
     ChangeTags(ReplyTo, TagChange),
+    PublishHealth(ReplyTo, TagChange),
     /// The node has been given new tags.
     TagsChanged,
     /// A reload has found these tags in the configuration.
@@ -134,6 +135,8 @@ pub(crate) struct Report<'a> {
     pub(crate) unadvertised_seed: Option<SocketAddr>,
     /// Advertised address that this host no longer has.
     pub(crate) lost_address: Option<IpAddr>,
+    /// Whether the tags file lacks a change of the health tags.
+    pub(crate) is_tags_file_behind: bool,
 }
 
 impl Cluster {
@@ -199,6 +202,7 @@ impl Cluster {
                 }
                 self.persistence.change_tags(reply_to, change, cx);
             }
+            Input::PublishHealth(reply_to, change) => self.persistence.publish_health(reply_to, &change, cx),
             Input::TagsChanged => self.runtime_tags.persist(cx),
             Input::ConfiguredTags(tags) => self.runtime_tags.on_reload(tags, cx),
             Input::KeyringChanged { token, keys } => self.persistence.save_keyring(token, keys, cx),
@@ -210,7 +214,7 @@ impl Cluster {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let discovery = self.discovery.as_ref().map(Discovery::deadline);
         let all = [discovery, self.lifecycle.deadline(), self.seeds.deadline(), self.connectivity.deadline()];
-        all.into_iter().flatten().min()
+        all.into_iter().chain([self.persistence.deadline()]).flatten().min()
     }
 
     #[inline]
@@ -226,6 +230,7 @@ impl Cluster {
             join_failure: self.joins.last_failure.as_ref(),
             unadvertised_seed: self.joins.unadvertised_seed,
             lost_address: self.lost_address,
+            is_tags_file_behind: self.persistence.is_behind(),
         }
     }
 
@@ -235,6 +240,7 @@ impl Cluster {
         }
         self.lifecycle.on_tick(cx);
         self.seeds.on_tick(cx);
+        self.persistence.on_tick(cx);
         self.connectivity.poll(self.send_failures.cannot_send(), cx);
     }
 

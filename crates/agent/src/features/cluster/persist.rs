@@ -1,7 +1,8 @@
 //! Files that the agent keeps up to date: tags and keys (agent.md 13 and 14).
 //!
 //! A change takes effect only once it is written: a change of tags waits for its file, and so does the answer to a key
-//! query. Each change starts from the result of the one before it, so that none is lost. Invariant: one file is written
+//! query. Only the health tags change first and are written afterwards, so that a failing disk cannot keep a dead service
+//! in service. Each change starts from the result of the one before it, so that none is lost. Invariant: one file is written
 //! at a time, in the order of the changes.
 
 use crate::config::kept::keys_text;
@@ -9,7 +10,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::faults::{Fault, StateFile};
 use crate::io::SaveId;
-use crate::limits::KEPT_CHANGES;
+use crate::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
 use crate::model::tags::TagChange;
 use crate::text::escape;
 use crate::text::gojson::{self, Object};
@@ -19,6 +20,7 @@ use villein_core::command::{Command, CommandError, Reply};
 use villein_core::crypto::Key;
 use villein_core::member::Tags;
 use villein_core::note::Level;
+use villein_core::time::Instant;
 
 /// Changes that are to be written to files.
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ pub(crate) struct Persistence {
     /// The change that is being written.
     saving: Option<(SaveId, Saving)>,
     next_save: u64,
+    /// Time from which the node's tags are to be written, if the file lacks a change of them.
+    rewrite_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -39,8 +43,12 @@ enum Change {
 /// Next step after a file is written.
 #[derive(Debug)]
 enum Saving {
-    Tags(ReplyTo, Tags),
-    Keys { token: u64 },
+    Tags(ReplyTo, TagChange),
+    /// The tags that the node already has.
+    PresentTags,
+    Keys {
+        token: u64,
+    },
 }
 
 impl Persistence {
@@ -57,6 +65,29 @@ impl Persistence {
         }
         self.changes.push_back((path, Change::Tags(reply_to, change)));
         self.advance(cx);
+    }
+
+    /// Changes the health tags, and then has the tags file follow.
+    pub(crate) fn publish_health(&mut self, reply_to: ReplyTo, change: &TagChange, cx: &mut Cx<'_>) {
+        cx.command_now(reply_to, Command::SetTags(change.applied_to(cx.node.local_member().tags)));
+        if cx.settings.tags_file.is_some() {
+            self.rewrite_at = Some(cx.clock.now);
+            cx.emit(Effect::PersistNext);
+        }
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        self.rewrite_at.is_some() || matches!(self.saving, Some((_, Saving::PresentTags)))
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.rewrite_at.filter(|_| self.saving.is_none())
+    }
+
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if self.deadline().is_some_and(|due| due <= cx.clock.now) {
+            cx.emit(Effect::PersistNext);
+        }
     }
 
     /// Writes changed keys to the keyring file.
@@ -83,14 +114,7 @@ impl Persistence {
                 Change::Tags(reply_to, change) => {
                     let tags = change.applied_to(cx.node.local_member().tags);
                     match cx.node.check_tags(&tags) {
-                        Ok(()) => {
-                            self.save(
-                                path,
-                                &gojson::pretty(&Object(&tags)),
-                                Saving::Tags(reply_to, tags),
-                                cx,
-                            );
-                        }
+                        Ok(()) => self.save(path, &tags_text(&tags), Saving::Tags(reply_to, change), cx),
                         Err(why) => cx.emit(Effect::Reply(reply_to, Reply::Failed(why))),
                     }
                 }
@@ -98,6 +122,12 @@ impl Persistence {
                     self.save(path, &keys_text(&keys), Saving::Keys { token }, cx);
                 }
             }
+        }
+        if let Some(path) = cx.settings.tags_file.clone()
+            && self.deadline().is_some_and(|due| due <= cx.clock.now)
+        {
+            self.rewrite_at = None;
+            self.save(path, &tags_text(&cx.node.local_member().tags), Saving::PresentTags, cx);
         }
     }
 
@@ -113,17 +143,28 @@ impl Persistence {
         let Some((_, saved)) = self.saving.take_if(|(saving, _)| *saving == id) else { return };
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
-        let file = if matches!(saved, Saving::Tags(..)) { StateFile::Tags } else { StateFile::Keyring };
+        let file = if matches!(saved, Saving::Keys { .. }) { StateFile::Keyring } else { StateFile::Tags };
         match result {
             Ok(()) => cx.faults.on_written(file),
             Err(why) => cx.faults.record(Fault::WriteFailed(file, why.to_owned()), cx.clock.now),
         }
         match (saved, result) {
-            (Saving::Tags(reply_to, tags), Ok(())) => cx.command_now(reply_to, Command::SetTags(tags)),
+            (Saving::Tags(reply_to, change), Ok(())) => {
+                // The health tags may have changed during the write.
+                let tags = change.applied_to(cx.node.local_member().tags);
+                if cx.node.check_tags(&tags).is_err() {
+                    self.rewrite_at = Some(cx.clock.now);
+                }
+                cx.command_now(reply_to, Command::SetTags(tags));
+            }
             (Saving::Tags(reply_to, _), Err(why)) => {
-                let text = format!("Failed to write tags file: {}", escape::line(why.as_bytes()));
-                cx.log(Level::Err, "agent", &text);
+                let text = log_tags_not_saved(why, cx);
                 cx.emit(Effect::Reply(reply_to, Reply::Failed(CommandError::TagsNotKept(text))));
+            }
+            (Saving::PresentTags, Ok(())) => {}
+            (Saving::PresentTags, Err(why)) => {
+                log_tags_not_saved(why, cx);
+                self.rewrite_at.get_or_insert(cx.clock.now + HEALTH_PUBLISH_RETRY);
             }
             (Saving::Keys { token }, Ok(())) => {
                 cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
@@ -141,6 +182,17 @@ impl TagChange {
         tags.extend(self.set.clone());
         tags
     }
+}
+
+fn tags_text(tags: &Tags) -> String {
+    gojson::pretty(&Object(tags))
+}
+
+/// Logs a failed write of the tags file, and returns the message.
+fn log_tags_not_saved(why: &str, cx: &mut Cx<'_>) -> String {
+    let text = format!("Failed to write tags file: {}", escape::line(why.as_bytes()));
+    cx.log(Level::Err, "agent", &text);
+    text
 }
 
 /// Reports to the node that the keys were not written. The node uses them all the same, and tells the node that asked.

@@ -1,5 +1,6 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
+use super::loaded::Loaded;
 use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
@@ -46,6 +47,8 @@ pub(super) struct GeneratedFile {
     right_for: Option<u64>,
     /// Time at which this agent last changed the file.
     written: Option<Clock>,
+    /// Used only for templates, because the formats route no traffic.
+    loaded: Loaded,
     pub(super) report: FileReport,
 }
 
@@ -66,7 +69,15 @@ impl GeneratedFile {
             made_of: 0,
             right_for: None,
             written: None,
+            loaded: Loaded::default(),
             report: FileReport::default(),
+        }
+    }
+
+    /// Takes the contents that the file's reader has loaded last.
+    pub(super) fn on_read(&mut self, loaded: Option<&[u8]>) {
+        if matches!(self.rule.source, Source::Template(_)) {
+            self.loaded.on_read(loaded.unwrap_or_default());
         }
     }
 
@@ -122,6 +133,10 @@ impl GeneratedFile {
             return Err(self.too_few().to_string());
         }
         self.made = Some(fingerprint(&contents.bytes));
+        if matches!(form, Form::Template(_)) {
+            let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
+            self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect());
+        }
         Ok(contents.bytes)
     }
 
@@ -198,6 +213,7 @@ impl GeneratedFile {
                 &format!("file {name} was not written by villein: its contents are kept in {kept}"),
             );
         }
+        self.loaded.on_round_ended(end.change.is_ok());
         match end.change {
             Ok(change) => {
                 (self.held_for, self.fault, self.right_for) = (None, None, Some(self.made_of));
@@ -227,13 +243,14 @@ impl GeneratedFile {
         }
     }
 
-    /// Whether the file says which hosts get work, and this member may be one of them.
+    /// Whether the file says which hosts get work, and this member may be one of them, or may still be in it.
     pub(super) fn routes_to(&self, member: &Member) -> bool {
         let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes());
         let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
         matches!(self.rule.source, Source::Template(_))
             && (has_services && may_ask
-                || self.rule.choice.member(&crate::model::records::of_member(member)).is_some())
+                || self.rule.choice.member(&crate::model::records::of_member(member)).is_some()
+                || self.loaded.may_have(member))
     }
 
     /// Whether the file is right for this state of the member table.

@@ -17,6 +17,7 @@ use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::io::{ChildId, ChildStatus, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, FILE_LOOK};
 use crate::model::contact::StaleReason;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -58,6 +59,8 @@ struct OpenRound {
     round: Round,
     awaited: Awaited,
     purpose: Purpose,
+    /// Files that it leaves as they are. Its success says nothing about them, although it may make up for their reload.
+    spared: BTreeSet<PathBuf>,
 }
 
 /// Reason for a round, which decides the files that are made anew.
@@ -106,6 +109,12 @@ impl Group {
     /// Whether a round is under way.
     pub(super) fn is_busy(&self) -> bool {
         self.running.is_some()
+    }
+
+    /// The files of the running round that a reload has taken from this group.
+    pub(super) fn lost_files(&self) -> impl Iterator<Item = &PathBuf> {
+        let own: BTreeSet<&PathBuf> = self.files.iter().map(|file| &file.rule.plan.path).collect();
+        self.running.iter().flat_map(|running| running.round.paths()).filter(move |path| !own.contains(path))
     }
 
     pub(super) fn change(&mut self, urgency: Urgency, now: Instant) {
@@ -175,7 +184,8 @@ impl Group {
             Reader::Anybody(_) => None,
         };
         let round = Round::new(self.files.iter().map(plan), reload);
-        let running = OpenRound { round, awaited: Awaited::File(FileId(0)), purpose };
+        let running =
+            OpenRound { round, awaited: Awaited::File(FileId(0)), purpose, spared: BTreeSet::new() };
         self.pursue(running, manifest, cx);
     }
 
@@ -226,7 +236,7 @@ impl Group {
     fn advance(&mut self, answer: Answer, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         let Some(mut running) = self.running.take() else { return };
         match running.round.answer(answer) {
-            Some(ends) => self.end(ends, running.purpose == Purpose::Look, manifest, cx),
+            Some(ends) => self.end(ends, &running, manifest, cx),
             None => self.pursue(running, manifest, cx),
         }
     }
@@ -235,10 +245,16 @@ impl Group {
     fn pursue(&mut self, mut running: OpenRound, manifest: &mut Manifest, cx: &mut Cx<'_>) {
         running.awaited = match running.round.wish() {
             Step::Make(path, now) => {
-                let file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
+                let mut file = self.files.iter_mut().find(|file| file.rule.plan.path == path);
+                if let Some(file) = &mut file {
+                    file.on_read(running.round.loaded());
+                }
                 let made = match file {
                     None => Err(FORGOTTEN.to_owned()),
-                    Some(file) if running.purpose.spares(file, now) => Ok(now.unwrap_or_default().to_vec()),
+                    Some(file) if running.purpose.spares(file, now) => {
+                        running.spared.insert(path.to_owned());
+                        Ok(now.unwrap_or_default().to_vec())
+                    }
                     Some(file) => match file.unread_template() {
                         Some(template) => {
                             let id = cx.ids.new_file(FileOwner::Files);
@@ -264,7 +280,8 @@ impl Group {
     }
 
     /// Handles the end of a round. What has failed is tried again after a pause.
-    fn end(&mut self, ends: Vec<End>, is_look: bool, manifest: &mut Manifest, cx: &mut Cx<'_>) {
+    fn end(&mut self, ends: Vec<End>, round: &OpenRound, manifest: &mut Manifest, cx: &mut Cx<'_>) {
+        let is_look = round.purpose == Purpose::Look;
         let file_of = |files: &[GeneratedFile], end: &End| {
             files.iter().position(|file| file.rule.plan.path == end.path)
         };
@@ -284,6 +301,7 @@ impl Group {
             }
             if let Some(at) = file_of(&self.files, &end)
                 && !(is_look && end.change == Ok(Change::None))
+                && !(end.change.is_ok() && round.spared.contains(&end.path))
             {
                 self.files[at].end(end, pause, cx);
             }

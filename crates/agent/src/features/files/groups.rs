@@ -1,6 +1,7 @@
 //! All groups of files, with the busy ones and a queue of the others, so that an input costs nothing for idle groups.
 //!
-//! Invariant: a group is busy, queued, held because the member list is stale, or empty.
+//! Invariants: a group is busy, queued, held or empty. One round at a time works on a file, also if a reload moves the file
+//! to another group: the old round could otherwise roll back what the new one has written.
 
 use super::file::GeneratedFile;
 use super::group::{Group, Reader};
@@ -9,6 +10,7 @@ use crate::cx::Cx;
 use crate::limits::FILE_ROUNDS;
 use crate::model::contact::StaleReason;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use villein_core::time::Instant;
 
 #[derive(Debug, Default)]
@@ -18,6 +20,8 @@ pub(super) struct Groups {
     busy: Vec<usize>,
     /// Places of the others, by the time of their next round.
     queue: BTreeSet<(Instant, usize)>,
+    /// Files on which the round of their former group still works.
+    moved: BTreeSet<PathBuf>,
     /// The doubt under which the queue was made.
     stale: Option<StaleReason>,
 }
@@ -48,7 +52,12 @@ impl Groups {
             self.all[at].restart(files, now);
         }
         self.all.retain(|group| group.is_busy() || !group.files.is_empty());
+        self.moved = self.find_moved();
         self.change(|_| {});
+    }
+
+    fn find_moved(&self) -> BTreeSet<PathBuf> {
+        self.all.iter().filter(|group| group.is_busy()).flat_map(Group::lost_files).cloned().collect()
     }
 
     /// Lets each group change the time of its next round.
@@ -64,6 +73,13 @@ impl Groups {
         for at in std::mem::take(&mut self.busy) {
             act(&mut self.all[at]);
             self.place(at);
+        }
+        if !self.moved.is_empty() {
+            let moved = self.find_moved();
+            if moved != self.moved {
+                self.moved = moved;
+                self.change(|_| {});
+            }
         }
     }
 
@@ -88,9 +104,10 @@ impl Groups {
 
     fn place(&mut self, at: usize) {
         let group = &self.all[at];
+        let is_moved = |file: &GeneratedFile| self.moved.contains(&file.rule.plan.path);
         if group.is_busy() {
             self.busy.push(at);
-        } else if !group.files.is_empty() {
+        } else if !group.files.is_empty() && (self.moved.is_empty() || !group.files.iter().any(is_moved)) {
             self.queue.extend(group.deadline().map(|due| (due, at)));
         }
     }

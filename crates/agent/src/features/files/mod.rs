@@ -10,6 +10,7 @@ pub(crate) mod departed;
 mod file;
 mod group;
 mod groups;
+mod loaded;
 mod manifest;
 mod report;
 pub(crate) mod round;

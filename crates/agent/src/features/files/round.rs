@@ -91,6 +91,8 @@ struct Part {
     /// Contents of the file beside.
     beside: Vec<u8>,
     has_beside: bool,
+    /// Whether an earlier round has left that file, so that the service may have read either contents.
+    was_interrupted: bool,
     /// Times that somebody else has changed the file before it could be replaced.
     tries: u32,
     kept: Option<PathBuf>,
@@ -179,6 +181,16 @@ impl Round {
         }
     }
 
+    /// What the service has read last of the file that the present wish is about.
+    pub(super) fn loaded(&self) -> Option<&[u8]> {
+        self.files[self.at].before()
+    }
+
+    /// The paths of all its files.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.iter().map(|part| &part.plan.path)
+    }
+
     /// Takes the answer to the present wish. `Some` when the round is over.
     pub fn answer(&mut self, answer: Answer) -> Option<Vec<End>> {
         let stage = std::mem::replace(&mut self.stage, Stage::Over);
@@ -202,7 +214,7 @@ impl Round {
                 if has_reload { Stage::LookBeside } else { Stage::Make }
             }
             (Stage::LookBeside, Answer::Done(Ok(beside))) => {
-                part.has_beside = beside.is_some();
+                (part.has_beside, part.was_interrupted) = (beside.is_some(), beside.is_some());
                 part.last_read = beside.map(|beside| LastRead(part.read_beside(&beside)));
                 Stage::Make
             }
@@ -347,6 +359,8 @@ impl Round {
                 let why = format!("{}; the old file is back{unread}", self.refusal);
                 for part in self.files.iter_mut().filter(|part| part.state == State::Back) {
                     part.state = State::Over(Err(why.clone()));
+                    // The file beside stays until a reload has succeeded, even if the contents are right by then.
+                    part.has_beside &= result.is_ok() || !part.was_interrupted;
                 }
                 self.forget()
             }
@@ -374,6 +388,7 @@ impl Part {
             new: Vec::new(),
             beside: Vec::new(),
             has_beside: false,
+            was_interrupted: false,
             tries: 0,
             kept: None,
         }

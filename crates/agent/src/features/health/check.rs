@@ -6,7 +6,7 @@
 use super::probe::Run;
 use crate::config::entry::check::{CheckRule, CheckTarget};
 use crate::cx::Cx;
-use crate::cx::child::log_unredacted;
+use crate::cx::child::{Command, log_unredacted};
 use crate::io::{ChildId, ChildStatus, Clock};
 use crate::limits::CHECK_AWAITED;
 use crate::text::escape;
@@ -26,6 +26,8 @@ pub(super) struct Check {
     pub(super) is_pending: bool,
     /// Whether the current run began too early to count for that.
     is_outdated: bool,
+    /// Whether its last success is a stored one. The service may have died long ago, so a failure is verified quickly.
+    is_inherited: bool,
     pub(super) last: Option<CheckResult>,
 }
 
@@ -64,6 +66,7 @@ impl Check {
             is_failing: false,
             is_pending: false,
             is_outdated: false,
+            is_inherited: false,
             last: None,
         }
     }
@@ -71,12 +74,24 @@ impl Check {
     /// A check of an agent that starts. `was_failing` is the stored result, if that still holds.
     pub(super) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
-        Check { has_succeeded, is_failing, is_pending: was_failing.is_none(), ..Check::new(rule, now) }
+        let (is_pending, is_inherited) = (was_failing.is_none(), has_succeeded);
+        Check { has_succeeded, is_failing, is_pending, is_inherited, ..Check::new(rule, now) }
     }
 
-    /// Takes over what is shown of the check that had this name before a reload, until this one has a result.
-    pub(super) fn replacing(self, old: Option<Check>) -> Check {
-        Check { last: old.and_then(|old| old.last), ..self }
+    /// Applies the rule of a reloaded configuration. If it differs, the present state holds until its first result.
+    pub(super) fn reload(&mut self, rule: CheckRule, abandoned: &mut Vec<Command>, now: Instant) {
+        if self.rule != rule {
+            self.abandon(abandoned);
+            (self.rule, self.has_succeeded, self.failures, self.next) = (rule, false, 0, now);
+        }
+    }
+
+    /// Stops waiting for the current run. A command is handed over, because somebody must enforce its timeout.
+    pub(super) fn abandon(&mut self, abandoned: &mut Vec<Command>) {
+        self.is_outdated = false;
+        if let Some(Run::Command(command)) = self.running.take() {
+            abandoned.push(command);
+        }
     }
 
     /// Discards earlier results, and waits for a success.
@@ -138,6 +153,10 @@ impl Check {
         } else {
             self.failures = self.failures.saturating_add(1);
             self.is_failing |= !self.has_succeeded || self.failures >= self.rule.failures;
+        }
+        self.is_inherited &= result.is_err() && !self.is_failing;
+        if self.is_inherited {
+            self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
         if self.is_failing != was_failing {
             self.log(&result, cx);

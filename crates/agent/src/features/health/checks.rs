@@ -5,6 +5,7 @@
 use super::check::Check;
 use crate::config::entry::check::CheckRule;
 use crate::cx::Cx;
+use crate::cx::child::Command;
 use villein_core::time::Instant;
 
 /// All checks of the host.
@@ -27,16 +28,17 @@ impl Checks {
         !self.0.iter().any(|check| check.is_pending)
     }
 
-    /// Applies the checks of the configuration. A check that stays the same keeps its state.
-    pub(super) fn reload(&mut self, cx: &Cx<'_>) {
-        let mut before = std::mem::take(&mut self.0);
-        for rule in cx.settings.dynamic.checks.iter().cloned() {
-            let old =
-                before.iter().position(|check| check.rule.name == rule.name).map(|at| before.remove(at));
-            self.0.push(match old {
-                Some(old) if old.rule == rule => old,
-                old => Check::new(rule, cx.clock.now).replacing(old),
-            });
+    /// Applies the checks of the configuration.
+    pub(super) fn reload(&mut self, abandoned: &mut Vec<Command>, cx: &Cx<'_>) {
+        let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
+        for rule in &cx.settings.dynamic.checks {
+            let old = before.iter().position(|check| check.rule.name == rule.name);
+            let mut check = old.map_or_else(|| Check::new(rule.clone(), now), |at| before.remove(at));
+            check.reload(rule.clone(), abandoned, now);
+            self.0.push(check);
+        }
+        for mut removed in before {
+            removed.abandon(abandoned);
         }
     }
 

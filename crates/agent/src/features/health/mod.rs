@@ -4,7 +4,7 @@
 //! The host stays a member. Its reasons travel in the tag [`UNAVAILABLE_TAG`], and its services in [`SERVICES`]. Agents of
 //! Serf and of older releases carry both. Only this feature sets them: commands and the configuration cannot.
 //!
-//! Invariant: whenever no change of tags is in progress, the tags match the state here.
+//! Invariants: the tags match the state here, unless the node refuses them. A request that is refused has changed nothing.
 
 mod check;
 mod checks;
@@ -18,12 +18,12 @@ pub(crate) use self::report::{Blocker, Excess, Report};
 
 use self::check::Check;
 use self::checks::Checks;
-use self::saved::{SavedDrain, SavedHealth, SavedService};
+use self::saved::{NOT_DRAINED, SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use crate::config::Settings;
-use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
-use crate::cx::request::{RequestId, RequestKind, Response};
+use crate::cx::request::{RequestId, Response};
+use crate::cx::{Cx, child};
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::HEALTH_PUBLISH_RETRY;
 use crate::model::drain::Drain;
@@ -45,6 +45,8 @@ pub(crate) struct Health {
     drained_at: Option<i64>,
     /// Whether the machine shuts down. That ends with the boot, so it is not stored.
     shuts_down: bool,
+    /// Whether the agent ends with no next one in sight. Its results would be of any age then, so they are not stored.
+    stops_for_good: bool,
     checks: Checks,
     services: Services,
     /// Services for which the tags have no room.
@@ -55,8 +57,10 @@ pub(crate) struct Health {
     is_awaited: bool,
     /// The [`SavedHealth`] that was stored last, as text.
     stored: String,
-    /// Whether a change of the tags is in progress.
-    is_publishing: bool,
+    /// Number of changes of the tags that are being broadcast.
+    publishing: usize,
+    /// Commands of checks that a reload has changed or removed. Their results do not count, but their timeouts hold.
+    abandoned: Vec<child::Command>,
     /// Time of the next attempt, if the last change was refused.
     retry: Option<Instant>,
 }
@@ -76,6 +80,8 @@ pub(crate) enum Input<'a> {
     DrainService(RequestId, &'a Text, Option<Drain>),
     /// A client takes the host out of service until the next boot.
     HostShutsDown(RequestId),
+    /// The agent is about to end, and not for a restart.
+    StopsForGood,
     /// Whether a client waits for this host to be back in service. Pending checks then run more often.
     Awaited(bool),
     /// A check has exited with this output.
@@ -118,13 +124,18 @@ impl Health {
                 self.check_room(cx);
             }
             Input::Reload => {
-                self.checks.reload(cx);
-                self.services.reload(cx);
+                self.checks.reload(&mut self.abandoned, cx);
+                self.services.reload(&mut self.abandoned, cx);
                 self.publish(cx);
             }
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
+            Input::DrainHost(client, _) | Input::DrainService(client, ..) | Input::HostShutsDown(client)
+                if let Err(why) = cx.node.check_tags(&cx.node.local_member().tags) =>
+            {
+                cx.respond(client, Response::Done(Err(why.to_string())));
+            }
             Input::DrainHost(client, drain) => self.drain_host(client, drain, cx),
             Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, cx),
             Input::HostShutsDown(client) => {
@@ -132,8 +143,13 @@ impl Health {
                 cx.log(Level::Info, "agent", "this host takes no more work: the machine shuts down");
                 self.publish_for(client, cx);
             }
+            Input::StopsForGood => {
+                self.stops_for_good = true;
+                self.persist(cx);
+            }
             Input::Awaited(is_awaited) => self.is_awaited = is_awaited,
             Input::Child(id, status, output) => {
+                self.abandoned.retain(|command| command.id != id);
                 if self.all_checks().any(|check| check.on_child(id, status, output, cx)) {
                     self.publish(cx);
                 }
@@ -150,7 +166,13 @@ impl Health {
     /// The expiry of a drain is not included, because it is a time of day: see [`Report::next_drain_expiry`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let checks = self.checks.0.iter().chain(self.services.checks());
-        checks.map(|check| check.deadline(self.is_running)).chain([self.retry]).flatten().min()
+        let abandoned = self.abandoned.iter().map(child::Command::deadline);
+        checks
+            .map(|check| check.deadline(self.is_running))
+            .chain(abandoned)
+            .chain([self.retry])
+            .flatten()
+            .min()
     }
 
     pub(crate) fn report(&self) -> Report<'_> {
@@ -172,7 +194,7 @@ impl Health {
         self.checks = Checks::restored(&cx.settings.dynamic.checks, failing, cx.clock.now);
         self.services = Services::restored(&cx.settings.dynamic.services, &saved, Some(boot), cx.clock.now);
         self.persist(cx);
-        // A change that waits for the tags file would come after the first contact with others.
+        // The node has not started, so the first contact with others already carries these tags.
         let (mut tags, (change, _)) = (cx.node.local_member().tags, self.change(cx));
         if !is_published(&change, &tags) {
             tags.retain(|name, _| !tags::is_reserved(name));
@@ -184,8 +206,7 @@ impl Health {
     fn drain_host(&mut self, client: RequestId, drain: Option<Drain>, cx: &mut Cx<'_>) {
         let before = std::mem::replace(&mut self.drain, drain);
         if before.is_some() && drain.is_none() {
-            // Services are changed during a drain, so earlier results say nothing.
-            self.all_checks().for_each(|check| check.reset(cx.clock.now));
+            self.on_drain_ended(cx);
         }
         let (_, excess) = self.change(cx);
         if excess > 0 {
@@ -210,6 +231,11 @@ impl Health {
         self.publish_for(client, cx);
     }
 
+    /// Services are changed during a drain, so earlier results say nothing.
+    fn on_drain_ended(&mut self, cx: &Cx<'_>) {
+        self.all_checks().for_each(|check| check.reset(cx.clock.now));
+    }
+
     fn drain_service(&mut self, client: RequestId, name: &Text, drain: Option<Drain>, cx: &mut Cx<'_>) {
         if let Err(why) = self.services.drain(name, drain, cx) {
             return cx.respond(client, Response::Done(Err(why)));
@@ -221,11 +247,15 @@ impl Health {
     }
 
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        if self.drain.take_if(|drain| drain.has_expired(cx.clock.unix_seconds)).is_some() {
-            cx.log(Level::Info, "agent", "this host takes work again: the time of its drain is over");
-            self.publish(cx);
+        self.abandoned.retain_mut(|command| command.on_tick(cx).is_none());
+        let has_expired = self.drain.take_if(|drain| drain.has_expired(cx.clock.unix_seconds)).is_some();
+        if has_expired {
+            self.on_drain_ended(cx);
+            let state =
+                if self.report().is_in_service() { "takes work again" } else { "is not drained any more" };
+            cx.log(Level::Info, "agent", &format!("this host {state}: the time of its drain is over"));
         }
-        let expired = self.services.expire_drains(cx.clock.unix_seconds);
+        let expired = self.services.expire_drains(cx.clock);
         for name in &expired {
             cx.log(
                 Level::Info,
@@ -233,7 +263,8 @@ impl Health {
                 &format!("service '{name}' is not drained any more: the time is over"),
             );
         }
-        let (mut has_changed, may_run, is_awaited) = (!expired.is_empty(), self.is_running, self.is_awaited);
+        let mut has_changed = has_expired || !expired.is_empty();
+        let (may_run, is_awaited) = (self.is_running, self.is_awaited);
         for check in self.all_checks() {
             has_changed |= check.on_tick(may_run, is_awaited, cx);
         }
@@ -243,7 +274,7 @@ impl Health {
     }
 
     fn on_published(&mut self, reply: &Reply, cx: &mut Cx<'_>) {
-        self.is_publishing = false;
+        self.publishing -= 1;
         match reply {
             Reply::Failed(why) => {
                 let why = escape::line(why.to_string().as_bytes()).into_owned();
@@ -260,13 +291,20 @@ impl Health {
     fn persist(&mut self, cx: &mut Cx<'_>) {
         let boot = &cx.settings.process_env.boot;
         self.drained_at.take_if(|_| self.drain.is_none());
-        let saved = SavedHealth {
+        let mut saved = SavedHealth {
             drain: self.drain.map(|drain| SavedDrain { drain, since: self.drained_at }),
             failing_checks: self.checks.failing().map(str::to_owned).collect(),
             boot: (!self.checks.0.is_empty() && self.checks.have_results()).then(|| boot.clone()),
             services: self.services.saved(boot),
         };
-        let text = saved.to_string();
+        if self.stops_for_good {
+            saved.forget_results();
+        }
+        let mut text = saved.to_string();
+        // With an empty text the next agent would believe the tags file, which may be behind.
+        if text.is_empty() && !self.stored.is_empty() && cx.settings.tags_file.is_some() {
+            NOT_DRAINED.clone_into(&mut text);
+        }
         if self.stored != text {
             self.stored.clone_from(&text);
             cx.command(ReplyTo::Nobody, Command::RememberDrained(text.into()));
@@ -278,16 +316,16 @@ impl Health {
         self.persist(cx);
         self.check_room(cx);
         let (change, _) = self.change(cx);
-        if !self.is_publishing && !is_published(&change, &cx.node.local_member().tags) {
-            self.is_publishing = true;
-            cx.emit(Effect::ChangeTags(ReplyTo::Health, change));
+        if !is_published(&change, &cx.node.local_member().tags) {
+            self.publishing += 1;
+            cx.emit(Effect::PublishHealth(ReplyTo::Health, change));
         }
     }
 
     /// Changes the tags, and answers the client when the change has been broadcast.
     fn publish_for(&self, client: RequestId, cx: &mut Cx<'_>) {
         let (change, _) = self.change(cx);
-        cx.emit(Effect::ChangeTags(ReplyTo::Client(client, RequestKind::Plain), change));
+        cx.emit(Effect::PublishHealth(ReplyTo::Drained(client), change));
     }
 
     /// Finds the services for which the tags have no room, and logs them when they change.

@@ -58,6 +58,10 @@ impl<'a> Report<'a> {
             .chain(checks.pending().map(Unavailable::CheckPending))
     }
 
+    pub(crate) fn is_shutting_down(self) -> bool {
+        self.0.shuts_down
+    }
+
     /// Time of day at which the host was drained, in seconds since 1970.
     pub(crate) fn drained_at(self) -> Option<i64> {
         self.0.drained_at
@@ -92,7 +96,7 @@ impl<'a> Report<'a> {
         let mut services =
             self.0.services.unhealthy(service).map(|(name, state)| Blocker::Service(name, state));
         if in_service {
-            let publishing = self.0.is_publishing.then_some(Blocker::Publishing);
+            let publishing = (self.0.publishing > 0).then_some(Blocker::Publishing);
             return self.unavailable().map(Blocker::Host).chain(services).chain(publishing).collect();
         }
         let is_back = self.is_in_service() && (service.is_empty() || services.next().is_none());

@@ -12,6 +12,9 @@
 use crate::model::drain::Drain;
 use std::fmt;
 
+/// A text that is not empty, and says nothing to any release.
+pub(super) const NOT_DRAINED: &str = "not drained";
+
 /// What the next agent on this host must know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SavedHealth {
@@ -86,6 +89,11 @@ impl SavedHealth {
 
     pub(super) fn service(&self, name: &str) -> Option<&SavedService> {
         self.services.iter().find(|service| service.name == name)
+    }
+
+    pub(super) fn forget_results(&mut self) {
+        (self.failing_checks, self.boot) = (Vec::new(), None);
+        self.services.iter_mut().for_each(|service| service.result = None);
     }
 
     /// Whether any check result is from this boot.

@@ -6,6 +6,8 @@ use super::check::Check;
 use super::saved::{SavedDrain, SavedHealth, SavedResult, SavedService};
 use crate::config::entry::service::ServiceRule;
 use crate::cx::Cx;
+use crate::cx::child::Command;
+use crate::io::Clock;
 use crate::model::drain::Drain;
 use crate::model::service::{Service, State};
 use villein_core::text::Text;
@@ -64,23 +66,25 @@ impl Services {
     }
 
     /// Applies the services of the configuration. One at another port is new, but stays drained.
-    pub(super) fn reload(&mut self, cx: &Cx<'_>) {
+    pub(super) fn reload(&mut self, abandoned: &mut Vec<Command>, cx: &Cx<'_>) {
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
         for ServiceRule { service, check: rule, .. } in cx.settings.dynamic.services.iter().cloned() {
-            let old =
-                before.iter().position(|old| old.service.name == service.name).map(|at| before.remove(at));
-            let (drain, is_expected) = old.as_ref().map_or((None, true), |old| (old.drain, old.is_expected));
-            let has_same_port = old.as_ref().is_some_and(|old| old.service.port == service.port);
-            let check = match old.map(|old| old.check) {
-                Some(old) if has_same_port && old.rule == rule => old,
-                Some(old) if has_same_port => {
-                    let mut check = Check::new(rule, now);
-                    (check.is_failing, check.is_pending) = (old.is_failing, old.is_pending);
-                    check.replacing(Some(old))
-                }
-                old => Check::restored(rule, None, now).replacing(old),
+            let Some(at) = before.iter().position(|old| old.service.name == service.name) else {
+                let check = Check::restored(rule, None, now);
+                self.0.push(LocalService { service, check, drain: None, is_expected: true });
+                continue;
             };
-            self.0.push(LocalService { service, check, drain, is_expected });
+            let mut local = before.remove(at);
+            local.check.reload(rule, abandoned, now);
+            if local.service.port != service.port {
+                local.check.abandon(abandoned);
+                local.check.reset(now);
+                local.check.is_failing = false;
+            }
+            self.0.push(LocalService { service, ..local });
+        }
+        for mut removed in before {
+            removed.check.abandon(abandoned);
         }
     }
 
@@ -125,12 +129,11 @@ impl Services {
     }
 
     /// Ends the drains that have expired, and returns the names of their services.
-    pub(super) fn expire_drains(&mut self, unix_seconds: i64) -> Vec<String> {
+    pub(super) fn expire_drains(&mut self, clock: Clock) -> Vec<String> {
         let expire = |local: &mut LocalService| {
-            local
-                .drain
-                .take_if(|saved| saved.drain.has_expired(unix_seconds))
-                .map(|_| local.service.name.clone())
+            local.drain.take_if(|saved| saved.drain.has_expired(clock.unix_seconds))?;
+            local.check.reset(clock.now);
+            Some(local.service.name.clone())
         };
         self.0.iter_mut().filter_map(expire).collect()
     }

@@ -78,7 +78,7 @@ fn stored_results_count_only_in_the_same_boot() {
 fn a_drain_is_published_and_expires() {
     let (mut health, mut test) = start(config(), "");
     health.handle(Input::DrainHost(CLIENT, Some(Drain { until: Some(60) })), &mut test.cx());
-    let Some(Effect::ChangeTags(_, change)) = test.effects.pop_back() else { panic!("the tags change") };
+    let Some(Effect::PublishHealth(_, change)) = test.effects.pop_back() else { panic!("the tags change") };
     assert_eq!(change.set[UNAVAILABLE_TAG.as_bytes()], "drained until 1970-01-01 00:01:00 UTC");
     assert_eq!(health.report().next_drain_expiry(), Some(60));
     test.advance(Duration::from_secs(60));

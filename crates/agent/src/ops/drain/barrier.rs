@@ -1,10 +1,10 @@
 //! The side of the drained host: asks every live member whether it has applied the change, and answers its clients when all
-//! have.
+//! have and the change is stored. The members to ask follow the member list for as long as a client waits.
 //!
 //! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`DRAIN_UNCONFIRMED`]). Invariant: each client is
 //! answered once, at its timeout at the latest.
 
-use super::{Announcement, HealthTags};
+use super::Announcement;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
@@ -12,13 +12,15 @@ use crate::features::Features;
 use crate::features::health;
 use crate::io::Conn;
 use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_RETRY, DRAIN_UNCONFIRMED};
+use crate::model::contact::StaleReason;
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::is_snapshot_behind;
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Status};
+use villein_core::member::{CallNews, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Finding;
@@ -46,9 +48,8 @@ struct Client {
 #[derive(Debug)]
 struct Inquiry {
     announcement: Announcement,
-    began: Instant,
     /// State of the member table when it was last looked at.
-    changes: u64,
+    changes: Option<u64>,
     others: BTreeMap<Text, Other>,
     /// Time at which all had followed.
     applied_at: Option<Instant>,
@@ -66,8 +67,10 @@ struct Other {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// It cannot say.
-    Unsupported,
+    /// Its version is unknown, because only the snapshot or another member has told of it.
+    Unknown,
+    /// It cannot say, and counts as done at this time.
+    Unsupported(Instant),
     /// It is to be called from this time on.
     Waiting(Instant),
     Calling,
@@ -134,13 +137,13 @@ impl Barrier {
 
     pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
         if self.clients.is_empty() {
-            self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
+            self.inquiry.take().iter().for_each(|inquiry| hang_up(&inquiry.others, cx));
             return;
         }
         let tags = super::health_tags(&cx.node.local_member());
         if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.announcement.tags != tags) {
-            self.inquiry.take().iter().for_each(|inquiry| inquiry.hang_up(cx));
-            self.inquiry = Some(Inquiry::new(tags, cx));
+            self.inquiry.take().iter().for_each(|inquiry| hang_up(&inquiry.others, cx));
+            self.inquiry = Some(Inquiry::new(Announcement::new(cx.node.name().into(), tags)));
         }
         let Some(inquiry) = &mut self.inquiry else { return };
         let now = cx.clock.now;
@@ -188,48 +191,60 @@ impl Client {
 }
 
 impl Inquiry {
-    fn new(tags: HealthTags, cx: &Cx<'_>) -> Inquiry {
-        let now = cx.clock.now;
-        let name = Text::from(cx.node.name());
-        let live = cx.node.members().filter(|member| member.status == Status::Alive && member.name != name);
-        let other = |member: villein_core::member::Member| {
-            let step = if member.versions.can_heed() { Step::Waiting(now) } else { Step::Unsupported };
-            let to = SocketAddr::new(member.addr.ip(), member.port);
-            (member.name, Other { to, step, why: "has not answered yet".to_owned() })
-        };
-        let others = live.map(other).collect();
-        let announcement = Announcement::new(name, tags);
-        Inquiry { announcement, began: now, changes: cx.node.changes(), others, applied_at: None, next: None }
+    fn new(announcement: Announcement) -> Inquiry {
+        Inquiry { announcement, changes: None, others: BTreeMap::new(), applied_at: None, next: None }
+    }
+
+    /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
+    fn follow_members(&mut self, cx: &mut Cx<'_>) {
+        let (node, now) = (cx.node, cx.clock.now);
+        if self.changes.replace(node.changes()) != Some(node.changes()) {
+            let mut before = std::mem::take(&mut self.others);
+            let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
+            for member in node.members().filter(is_other) {
+                let to = member.socket_addr();
+                let new = || Other { to, step: Step::Unknown, why: "has not answered yet".to_owned() };
+                let other = before.remove(&member.name).unwrap_or_else(new);
+                self.others.insert(member.name, Other { to, ..other });
+            }
+            hang_up(&before, cx);
+        }
+        for (name, other) in self.others.iter_mut().filter(|(_, other)| other.step == Step::Unknown) {
+            if node.member(name).is_some_and(|member| member.versions.can_heed()) {
+                other.step = Step::Waiting(now);
+            } else if !node.awaits(name) && node.absence(name).is_none() {
+                other.step = Step::Unsupported(now + DRAIN_UNCONFIRMED);
+            }
+        }
     }
 
     /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
     /// services have followed as well.
     fn blockers(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Vec<(Text, String)> {
         let now = cx.clock.now;
-        if self.changes != cx.node.changes() {
-            self.changes = cx.node.changes();
-            // A member that has failed will never know. One that comes gets the state of all members first.
-            let is_alive =
-                |name: &Text| cx.node.member(name).is_some_and(|member| member.status == Status::Alive);
-            self.others.retain(|name, _| is_alive(name));
-        }
+        self.follow_members(cx);
         self.call(cx);
         let is_behind = |other: &Other| match other.step {
-            Step::Unsupported => now < self.began + DRAIN_UNCONFIRMED,
+            Step::Unsupported(until) => now < until,
             step => step != Step::Applied,
         };
         let behind = self.others.iter().filter(|(_, other)| is_behind(other));
         let mut behind: Vec<(Text, String)> =
             behind.map(|(name, other)| (name.clone(), other.why.clone())).collect();
         let own = self.announcement.blocker(features, cx);
-        behind.extend(own.map(|why| (self.announcement.node.clone(), why)));
+        behind.extend(
+            own.into_iter()
+                .chain(agent_blocker(features, cx))
+                .map(|why| (self.announcement.node.clone(), why)),
+        );
         if !behind.is_empty() {
             self.applied_at = None;
             return behind;
         }
         let applied_at = *self.applied_at.get_or_insert(now);
-        let is_alone = self.others.is_empty() && !features.files.report().has_files();
-        if is_alone || applied_at + DRAIN_LAG <= now {
+        // The lag also lets a failed write of the snapshot show.
+        let has_followers = !self.others.is_empty() || features.files.report().has_files();
+        if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
             return Vec::new();
         }
         vec![(self.announcement.node.clone(), "services and resolvers may still follow".to_owned())]
@@ -248,23 +263,38 @@ impl Inquiry {
         }
     }
 
-    fn hang_up(&self, cx: &mut Cx<'_>) {
-        for other in self.others.values() {
-            if let Step::Asked(call) = other.step {
-                cx.hang_up(call);
-            }
-        }
-    }
-
     /// Time at which something changes although nobody says anything.
     fn next_poll(&self, now: Instant) -> Option<Instant> {
         let due = |other: &Other| match other.step {
-            Step::Waiting(at) => Some(at),
-            Step::Unsupported => Some(self.began + DRAIN_UNCONFIRMED),
+            Step::Waiting(at) | Step::Unsupported(at) => Some(at),
             _ => None,
         };
         // A member that waits for a free call gets it when another one has ended.
         let others = self.others.values().filter_map(due);
         others.chain(self.applied_at.map(|applied_at| applied_at + DRAIN_LAG)).filter(|at| *at > now).min()
+    }
+}
+
+/// Why this agent cannot vouch for a change, whatever the members say.
+fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
+    // Awaited members are named one by one.
+    if let Some(reason) = cx.stale.filter(|reason| *reason != StaleReason::AwaitingMembers) {
+        return Some(reason.to_string());
+    }
+    let unwritten = [
+        (is_snapshot_behind(cx.node), "snapshot"),
+        (features.cluster.report().is_tags_file_behind, "tags file"),
+    ];
+    // A shutdown ends with the boot, so it need not be stored.
+    let (_, file) =
+        unwritten.iter().find(|(is_behind, _)| *is_behind && !features.health.report().is_shutting_down())?;
+    Some(format!("its {file} is not written, so a restart of the agent may undo this"))
+}
+
+fn hang_up(others: &BTreeMap<Text, Other>, cx: &mut Cx<'_>) {
+    for other in others.values() {
+        if let Step::Asked(call) = other.step {
+            cx.hang_up(call);
+        }
     }
 }
