@@ -342,7 +342,11 @@ impl Client {
         self.call(request, self.reply_timeout)
     }
 
-    fn call<T: FromReply>(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<T, RpcError> {
+    pub(crate) fn call<T: FromReply>(
+        &mut self,
+        request: &impl Command,
+        limit: Option<Duration>,
+    ) -> Result<T, RpcError> {
         self.guarded(|client| match client.exchange(request, limit)? {
             error if error.is_empty() => client.body(),
             error => Err(RpcError::Refused(error)),

@@ -32,6 +32,7 @@ mod compat;
 mod decode;
 mod dial;
 mod doctor;
+mod drain;
 mod encode;
 mod exec;
 mod lease;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_core::time::Duration as Time;
-use villein_rpc::request::{Drain, DrainService, Heed};
+use villein_rpc::internal::drain::{self, DrainOrder, Target};
+use villein_rpc::request::Heed;
 use villein_rpc::response::{Finding, refusal};
 use villein_rpc::{Client, RpcError};
 
@@ -28,24 +29,19 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     if args.shutdown && !shuts_down() {
         return Ok(());
     }
+    let (target, context) = match args.service.clone() {
+        Some(name) => (Target::Service(name), "Error draining the service"),
+        None if args.shutdown => (Target::Shutdown, "Error draining this host"),
+        None => (Target::Host, "Error draining this host"),
+    };
+    let order = DrainOrder { target, off: args.off, seconds, timeout_ns: timeout };
     let mut client = connect(&args.rpc)?;
-    if args.shutdown {
-        client.retire().map_err(failed("Error draining this host"))?;
-    } else if let Some(name) = args.service.clone() {
-        client
-            .drain_service(DrainService { name, off: args.off, seconds })
-            .map_err(failed("Error draining the service"))?;
-    } else {
-        client.drain(Drain { off: args.off, seconds }).map_err(failed("Error draining this host"))?;
-    }
-    // At a shutdown, the end of duties may have to wait for the end of this command.
-    let duties = !args.off && !args.shutdown && args.service.is_none();
-    let heed = Heed { service: args.service.clone().unwrap_or_default(), work: args.off, duties, timeout };
+    drain::change(&mut client, &order).map_err(failed(context))?;
     let who = args
         .service
         .as_ref()
         .map_or_else(|| "This host".to_owned(), |name| format!("The service {name} of this host"));
-    let left = hear(&mut client, heed)?;
+    let left = await_members(&mut client, order.barrier())?;
     let told = if args.off { "takes work again" } else { "takes no more work" };
     if left.is_empty() {
         writeln!(out, "{who} {told}, and every live member knows.")?;
@@ -85,7 +81,7 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
 }
 
 /// Waits until all have followed. Returns what is still waited for when the time is over.
-fn hear(client: &mut Client, heed: Heed) -> Result<Vec<Finding>, Failure> {
+fn await_members(client: &mut Client, heed: Heed) -> Result<Vec<Finding>, Failure> {
     match client.heed(heed) {
         Err(RpcError::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
             thread::sleep(UNASKED);
