@@ -10,11 +10,13 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Commands of this program that run in the background: ten seeds whose runs must not have changed, 200 worlds with
-/// faults, 500 with leases, a thousand nodes that join at once, and the distribution, which some tests install.
-const BACKGROUND: [&[&str]; 5] = [
+/// faults, 500 with leases, 300 with whole agents, a thousand nodes that join at once, and the distribution, which some
+/// tests install.
+const BACKGROUND: [&[&str]; 6] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
+    &["sim", "agents", "--seeds=300"],
     &["sim", "bootstrap"],
     &["dist"],
 ];

@@ -13,6 +13,7 @@
 
 #[doc(hidden)]
 pub mod agenda;
+mod agents;
 mod alarms;
 #[doc(hidden)]
 pub mod bounds;
@@ -28,6 +29,8 @@ pub mod disk;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod host;
+#[doc(hidden)]
+pub mod internal;
 #[doc(hidden)]
 pub mod leases;
 pub mod network;

@@ -5,6 +5,7 @@ mod fuzzing;
 use clap::{CommandFactory, Parser};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use villein_sim::internal::agents;
 use villein_sim::scenarios::{self, ClusterArguments, Request, Scenario, Size};
 use villein_sim::seed::Seed;
 use villein_sim::{leases, pages, say, swarm};
@@ -13,7 +14,7 @@ use villein_sim::{leases, pages, say, swarm};
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask sim", disable_help_flag = true)]
 struct Arguments {
-    /// Things to run: `swarm`, `leases`, `all`, or scenarios by their names
+    /// Things to run: `swarm`, `leases`, `agents`, `all`, or scenarios by their names
     what: Vec<String>,
     /// Any text, such as the hash of a commit; equal seeds make equal runs
     #[arg(long, default_value = "1")]
@@ -33,6 +34,8 @@ struct Arguments {
     #[command(flatten)]
     swarm: swarm::Campaign,
     #[command(flatten)]
+    agents: agents::Options,
+    #[command(flatten)]
     cluster: ClusterArguments,
 }
 
@@ -45,6 +48,7 @@ fn list() -> String {
     let checks = [
         ("swarm", swarm::ABOUT),
         ("leases", leases::ABOUT),
+        ("agents", agents::ABOUT),
         ("digests", "whether ten seeds still make the runs that they made"),
     ]
     .map(line);
@@ -110,6 +114,11 @@ fn run(arguments: &Arguments) -> Result<bool, String> {
         }
         if name == "leases" {
             holds &= leases::run(&Seed::new(&arguments.seed), arguments.swarm.seeds, arguments.swarm.trace);
+            continue;
+        }
+        if name == "agents" {
+            let swarm::Campaign { seeds, trace, .. } = arguments.swarm;
+            holds &= agents::run(&Seed::new(&arguments.seed), seeds, &arguments.agents, trace);
             continue;
         }
         if name == "swarm" {

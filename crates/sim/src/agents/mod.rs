@@ -1,0 +1,153 @@
+//! Worlds of whole agents, under operations that overlap.
+//!
+//! A seed gives a [`plan`]: a few [hosts](host) and the operations on them. The [`world`] runs a production agent on each
+//! host, [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk to
+//! the operations that it needs.
+
+mod client;
+mod host;
+mod operations;
+mod plan;
+mod rules;
+mod run;
+mod streams;
+mod truth;
+mod world;
+
+use self::plan::{Kind, Plan};
+use self::rules::Rule;
+use self::run::{Coverage, Outcome};
+use crate::report::numbers::count;
+use crate::seed::Seed;
+use crate::{progress, say};
+use clap::ValueEnum;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+
+/// Purpose, in one line.
+pub const ABOUT: &str = "whole agents under overlapping drains, restarts, reloads and failing disks";
+
+/// Number of worlds from which on a campaign fails if an operation or a rule never came up.
+const FULL_CAMPAIGN: u64 = 200;
+
+/// Number of failures that a campaign shrinks and prints.
+const FAILURES_SHOWN: u64 = 10;
+
+/// Options.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Of agents")]
+pub struct Options {
+    /// Kinds of operations to leave out, with commas between them
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_enum)]
+    omit: Vec<Kind>,
+    /// Run only the operations with these numbers, as a failure prints them
+    #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
+    only: Option<Vec<usize>>,
+}
+
+#[derive(Default)]
+struct Tally {
+    worlds: u64,
+    failures: u64,
+    inputs: u64,
+    coverage: Coverage,
+}
+
+/// Runs so many worlds, and returns whether every rule held in each.
+pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
+    let (next, tally) = (AtomicU64::new(0), Mutex::new(Tally::default()));
+    let bar = progress::bar("worlds", worlds);
+    let work = || {
+        loop {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            if number >= worlds {
+                return;
+            }
+            // A single world uses the seed itself, so that the printed command reproduces it.
+            let mut plan =
+                Plan::draw(if worlds == 1 { seed.clone() } else { Seed::new(format!("{seed}/{number}")) });
+            plan.steps.retain(|step| {
+                !options.omit.contains(&step.operation.kind())
+                    && options.only.as_ref().is_none_or(|only| only.contains(&step.number))
+            });
+            let outcome = run::run(&plan, is_traced);
+            let failures = tally.lock().expect("no worker panics").add(&outcome);
+            if let Some(violation) = outcome.violation.filter(|_| failures <= FAILURES_SHOWN) {
+                let text = describe(&shrink(plan, violation.rule));
+                bar.suspend(|| say::line(text));
+            }
+            bar.inc(1);
+        }
+    };
+    let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
+    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    bar.finish_and_clear();
+    let tally = tally.into_inner().expect("no worker panics");
+    let is_full = worlds >= FULL_CAMPAIGN && options.omit.is_empty() && options.only.is_none();
+    tally.print(is_full)
+}
+
+impl Tally {
+    /// Adds a world, and returns the number of failures so far.
+    fn add(&mut self, outcome: &Outcome) -> u64 {
+        self.worlds += 1;
+        self.inputs += outcome.inputs;
+        self.failures += u64::from(outcome.violation.is_some());
+        for (name, times) in &outcome.coverage {
+            *self.coverage.entry(name.clone()).or_default() += times;
+        }
+        self.failures
+    }
+
+    /// Prints the summary, and returns whether the campaign has passed.
+    fn print(&self, needs_coverage: bool) -> bool {
+        for (name, times) in &self.coverage {
+            say::line(format_args!("{:>12}  {name}", count(*times)));
+        }
+        let operations = Kind::value_variants().iter().map(|kind| kind.counter());
+        let expected = operations.chain(Rule::COUNTED.map(Rule::counter));
+        let gaps: Vec<String> =
+            expected.filter(|name| needs_coverage && !self.coverage.contains_key(name)).collect();
+        say::line(format_args!("{} worlds, {} inputs", count(self.worlds), count(self.inputs)));
+        if !gaps.is_empty() {
+            say::line(format_args!("never came up: {}", gaps.join(", ")));
+        }
+        match self.failures {
+            0 => say::line("every rule held"),
+            failures => say::line(format_args!("{failures} worlds broke a rule")),
+        }
+        self.failures == 0 && gaps.is_empty()
+    }
+}
+
+/// Removes operations until the rule holds without any one of the rest.
+fn shrink(mut plan: Plan, rule: Rule) -> Plan {
+    loop {
+        let before = plan.steps.len();
+        for at in (0..before).rev() {
+            let step = plan.steps.remove(at);
+            if run::run(&plan, false).violation.is_none_or(|violation| violation.rule != rule) {
+                plan.steps.insert(at, step);
+            }
+        }
+        if plan.steps.len() == before {
+            return plan;
+        }
+    }
+}
+
+/// The violation of a failing plan, its operations, and the command that reproduces it.
+fn describe(plan: &Plan) -> String {
+    let violation = run::run(plan, false).violation.expect("runs are reproducible");
+    let mut lines = vec![violation.to_string()];
+    lines.extend(plan.steps.iter().map(|step| format!("    {step}")));
+    // Number 0 is never used, so it selects no operation.
+    let numbers: Vec<String> = plan.steps.iter().map(|step| step.number.to_string()).collect();
+    let only = if numbers.is_empty() { "0".to_owned() } else { numbers.join(",") };
+    lines.push(format!("    cargo xtask sim agents --seeds 1 --seed '{}' --only {only} --trace", plan.seed));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,271 @@
+//! What a seed decides before a world runs: its hosts, and the operations on them.
+//!
+//! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
+
+use crate::network::HostId;
+use crate::seed::Seed;
+use clap::ValueEnum;
+use std::fmt;
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+
+/// Time of the first operation. The cluster has formed by then.
+pub(super) const FIRST_STEP: Instant = Instant::from_nanos(8_000_000_000);
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub(super) seed: Seed,
+    pub(super) roles: Vec<Role>,
+    /// `at_least` of the generated files.
+    pub(super) at_least: usize,
+    pub(super) steps: Vec<Step>,
+    #[cfg(test)]
+    pub(super) defect: Option<Defect>,
+}
+
+/// What a host is configured for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Role {
+    pub(super) is_balancer: bool,
+    pub(super) services: Vec<Service>,
+    pub(super) has_check: bool,
+    pub(super) has_tags_file: bool,
+    /// Such a host is only a member: it is never drained.
+    pub(super) speaks_serf: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Service {
+    Web,
+    Db,
+}
+
+/// A host as a whole, or one of its services.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    Host,
+    Service(Service),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Step {
+    /// Position in the plan before it was shrunk, from 1.
+    pub(super) number: usize,
+    pub(super) at: Instant,
+    pub(super) host: HostId,
+    pub(super) operation: Operation,
+}
+
+/// A misbehaving host, with which a test shows that a rule can fail.
+#[cfg(test)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    /// The reload command succeeds without loading anything, after the first operation.
+    FakeReload,
+    /// The snapshot is gone at every start.
+    ForgetfulDisk,
+    /// Probes find a listener at every port.
+    BlindProbe,
+    /// Children ignore all signals.
+    DeafChildren,
+    /// Agents are signalled without an operation.
+    StraySignal,
+}
+
+/// Declares each operation with its kind.
+macro_rules! operations {
+    ($($(#[doc = $doc:literal])+ $name:ident$(($($field:ty),+))?,)+) => {
+        /// Something that happens to a host. A duration says for how long.
+        #[derive(Clone, Copy, Debug)]
+        pub(super) enum Operation {
+            $($(#[doc = $doc])+ $name$(($($field),+))?,)+
+        }
+
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+        pub(super) enum Kind {
+            $($(#[doc = $doc])+ $name,)+
+        }
+
+        impl Operation {
+            pub(super) fn kind(self) -> Kind {
+                match self {
+                    $(Operation::$name { .. } => Kind::$name,)+
+                }
+            }
+        }
+    };
+}
+
+operations! {
+    /// `villein drain`, with `-for` unless the seconds are 0
+    Drain(Scope, u64),
+    /// `villein drain -off`
+    Undrain(Scope),
+    /// `villein tags -set`
+    Tag(u8),
+    /// `systemctl restart villein`
+    Restart(Duration),
+    /// `systemctl stop villein`, and a start
+    Stop(Duration),
+    /// `kill -9`, and a start
+    Kill(Duration),
+    /// A shutdown and a boot
+    Reboot(Duration),
+    /// A power failure, which loses what was not synced
+    PowerLoss(Duration),
+    /// A power failure, after which the disk is empty
+    Wipe(Duration),
+    /// The agent is suspended
+    Freeze(Duration),
+    /// The host reaches no other
+    Isolate(Duration),
+    /// Packets of the host do not reach one other
+    Cut(HostId, Duration),
+    /// A service dies, or the host's check fails
+    Outage(Scope, Duration),
+    /// The host's check hangs
+    Hang(Duration),
+    /// Every write fails
+    FullDisk(Duration),
+    /// Operations on files take up to a second
+    SlowDisk(Duration),
+    /// The balancer's present reload command takes seconds, and fails
+    BadReload(Duration),
+    /// SIGHUP, with another reload command for the balancer
+    ChangeReload,
+    /// SIGHUP, with another timeout for all checks
+    ChangeTimeout,
+    /// SIGHUP, with a service added or removed
+    ToggleService(Service),
+}
+
+impl Kind {
+    /// Name under which the operations of this kind are counted.
+    pub(super) fn counter(self) -> String {
+        format!("operation {}", self.to_possible_value().expect("no kind is hidden").get_name())
+    }
+}
+
+impl Service {
+    pub(super) const ALL: [Service; 2] = [Service::Web, Service::Db];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Service::Web => "web",
+            Service::Db => "db",
+        }
+    }
+
+    pub(super) fn port(self) -> u16 {
+        match self {
+            Service::Web => 80,
+            Service::Db => 5432,
+        }
+    }
+}
+
+impl Scope {
+    pub(super) const ALL: [Scope; 3] =
+        [Scope::Host, Scope::Service(Service::Web), Scope::Service(Service::Db)];
+
+    pub(super) fn covers(self, service: Service) -> bool {
+        self == Scope::Host || self == Scope::Service(service)
+    }
+}
+
+impl Plan {
+    pub(super) fn draw(seed: Seed) -> Plan {
+        let rng = &mut seed.rng("plan");
+        let (hosts, balancers) = (3 + rng.below(4), 1 + rng.below(2));
+        let mut roles: Vec<Role> = (0..hosts).map(|at| Role::draw(at < balancers, rng)).collect();
+        if hosts > 4 && rng.below(2) == 0 {
+            roles[hosts - 1] = Role { speaks_serf: true, ..Role::default() };
+        }
+        let mut kinds: Vec<Kind> =
+            Kind::value_variants().iter().copied().filter(|_| rng.below(2) == 0).collect();
+        // Most promises are about drains.
+        kinds.extend([Kind::Drain, Kind::Drain, Kind::Undrain]);
+        let (at_least, mut at) = (rng.below(2), FIRST_STEP);
+        let step = |number| {
+            let longest_pause = [50, 1000, 1000, 5000][rng.below(4)];
+            at = at + rng.duration_below(Duration::from_millis(longest_pause));
+            let kind = kinds[rng.below(kinds.len())];
+            let host = match kind {
+                Kind::BadReload | Kind::ChangeReload => rng.below(balancers),
+                _ if rng.below(5) == 0 => rng.below(hosts),
+                _ => rng.below(balancers + 1),
+            };
+            Step { number, at, host: HostId(host as u32), operation: Operation::draw(kind, hosts, rng) }
+        };
+        let steps = (1..=24).map(step).collect();
+        Plan {
+            seed,
+            roles,
+            at_least,
+            steps,
+            #[cfg(test)]
+            defect: None,
+        }
+    }
+}
+
+impl Role {
+    fn draw(is_balancer: bool, rng: &mut Rng) -> Role {
+        let has_web = !is_balancer || rng.below(2) == 0;
+        let services = [has_web.then_some(Service::Web), (rng.below(3) == 0).then_some(Service::Db)];
+        Role {
+            is_balancer,
+            services: services.into_iter().flatten().collect(),
+            has_check: rng.below(2) == 0,
+            has_tags_file: rng.below(3) == 0,
+            speaks_serf: false,
+        }
+    }
+}
+
+impl Operation {
+    fn draw(kind: Kind, hosts: usize, rng: &mut Rng) -> Operation {
+        let longest = Duration::from_secs([1, 5, 15, 40][rng.below(4)]);
+        let time = rng.duration_below(longest);
+        let service = [Service::Web, Service::Web, Service::Db][rng.below(3)];
+        let scope = if rng.below(2) == 0 { Scope::Host } else { Scope::Service(service) };
+        match kind {
+            Kind::Drain => Operation::Drain(scope, [0, 0, 3, 8][rng.below(4)]),
+            Kind::Undrain => Operation::Undrain(scope),
+            Kind::Tag => Operation::Tag(rng.below(100) as u8),
+            Kind::Restart => Operation::Restart(time / 8),
+            Kind::Stop => Operation::Stop(time),
+            Kind::Kill => Operation::Kill(time),
+            Kind::Reboot => Operation::Reboot(time),
+            Kind::PowerLoss => Operation::PowerLoss(time),
+            Kind::Wipe => Operation::Wipe(time),
+            Kind::Freeze => Operation::Freeze(time / 2),
+            Kind::Isolate => Operation::Isolate(time),
+            Kind::Cut => Operation::Cut(HostId(rng.below(hosts) as u32), time),
+            Kind::Outage => Operation::Outage(scope, time * 2),
+            Kind::Hang => Operation::Hang(time * 2),
+            Kind::FullDisk => Operation::FullDisk(time),
+            Kind::SlowDisk => Operation::SlowDisk(time),
+            Kind::BadReload => Operation::BadReload(time),
+            Kind::ChangeReload => Operation::ChangeReload,
+            Kind::ChangeTimeout => Operation::ChangeTimeout,
+            Kind::ToggleService => Operation::ToggleService(service),
+        }
+    }
+}
+
+/// Node name of a host.
+pub(super) fn name(host: HostId) -> String {
+    format!("h{}", host.index())
+}
+
+/// A point in time as the trace shows it.
+pub(super) fn time(at: Instant) -> String {
+    format!("{:.3}s", at.since(Instant::ORIGIN).as_secs_f64())
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} #{} {:.1?}", time(self.at), name(self.host), self.number, self.operation)
+    }
+}

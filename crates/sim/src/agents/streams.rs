@@ -1,0 +1,127 @@
+//! TCP connections between agents. Each direction delivers its segments in order, and retransmits across a partition.
+
+use super::world::{Event, Message, World};
+use crate::host::{addr, at};
+use crate::network::HostId;
+use std::collections::{BTreeMap, VecDeque};
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
+use villein_core::time::Duration;
+
+const REFUSED: &str = "connection refused";
+const RETRANSMISSION: Duration = Duration::from_millis(400);
+
+#[derive(Default)]
+pub(super) struct Streams {
+    /// Both ends of each connection: the dialling one at an even index, the accepting one after it.
+    ends: Vec<End>,
+    /// Indices of the ends that an agent has open.
+    open: BTreeMap<(HostId, StreamId), usize>,
+}
+
+struct End {
+    host: HostId,
+    id: StreamId,
+    /// Segments that have not arrived at the other end. The first one is under way.
+    outgoing: VecDeque<Segment>,
+}
+
+enum Segment {
+    Open,
+    Accept,
+    Data(Vec<u8>),
+    Close,
+    Reset(&'static str),
+}
+
+impl World<'_> {
+    pub(super) fn on_stream(&mut self, host: HostId, id: StreamId, op: ConnOp<'_>) {
+        let streams = &mut self.streams;
+        let (end, segment) = match op {
+            ConnOp::Connect { to } => {
+                // A line of the snapshot that a power failure has cut may name a port at which nothing listens.
+                let Some(to) = at(to) else {
+                    let event = ConnEvent::Failed(REFUSED);
+                    return self.post(host, Duration::ZERO, Input::Conn { conn: Conn::Gossip(id), event });
+                };
+                let end = streams.ends.len();
+                let far = (to, StreamId::accepted(end as u64));
+                streams.ends.extend([(host, id), far].map(|(host, id)| End {
+                    host,
+                    id,
+                    outgoing: VecDeque::new(),
+                }));
+                streams.open.insert((host, id), end);
+                (Some(end), Segment::Open)
+            }
+            ConnOp::Write(bytes) => (streams.open.get(&(host, id)).copied(), Segment::Data(bytes.to_vec())),
+            ConnOp::Close | ConnOp::Abort => (streams.open.remove(&(host, id)), Segment::Close),
+            _ => unreachable!("{op:?} is for clients"),
+        };
+        if let Some(end) = end {
+            self.send_segment(end, segment);
+        }
+    }
+
+    /// Closes the connections of an agent that has ended.
+    pub(super) fn close_streams(&mut self, host: HostId) {
+        let ends: Vec<_> = self.streams.open.extract_if(.., |(of, _), _| *of == host).collect();
+        for (_, end) in ends {
+            self.send_segment(end, Segment::Close);
+        }
+    }
+
+    fn send_segment(&mut self, end: usize, segment: Segment) {
+        let outgoing = &mut self.streams.ends[end].outgoing;
+        outgoing.push_back(segment);
+        if outgoing.len() == 1 {
+            self.transmit(end);
+        }
+    }
+
+    /// Tries to send the first segment of an end.
+    pub(super) fn transmit(&mut self, end: usize) {
+        let (from, to) = (self.streams.ends[end].host, self.streams.ends[end ^ 1].host);
+        let have_power = [from, to].iter().all(|host| self.hosts[host.index()].boot.is_some());
+        match self.network.push(self.now, from, to).filter(|_| have_power) {
+            Some(arrival) => self.agenda.plan(arrival, Event::Segment(end)),
+            None if self.is_open(end) => self.agenda.plan(self.now + RETRANSMISSION, Event::Retransmit(end)),
+            None => self.streams.ends[end].outgoing.clear(),
+        }
+    }
+
+    /// Delivers the first segment of an end.
+    pub(super) fn on_segment(&mut self, sender: usize) {
+        let receiver = sender ^ 1;
+        let segment = self.streams.ends[sender].outgoing.pop_front().expect("one is under way");
+        if !self.streams.ends[sender].outgoing.is_empty() {
+            self.transmit(sender);
+        }
+        let End { host, id, .. } = self.streams.ends[receiver];
+        let conn = Conn::Gossip(id);
+        let event = match segment {
+            Segment::Open if self.process(host).is_some() => {
+                self.streams.open.insert((host, id), receiver);
+                self.send_segment(receiver, Segment::Accept);
+                ConnEvent::Accepted { from: addr(self.streams.ends[sender].host) }
+            }
+            Segment::Open => return self.send_segment(receiver, Segment::Reset(REFUSED)),
+            Segment::Data(_) if !self.is_open(receiver) => {
+                return self.send_segment(receiver, Segment::Reset("connection reset by peer"));
+            }
+            _ if !self.is_open(receiver) => return,
+            Segment::Data(bytes) => return self.deliver(host, Message::Data(conn, bytes)),
+            Segment::Accept => ConnEvent::Connected,
+            Segment::Close => ConnEvent::End,
+            Segment::Reset(why) => {
+                self.streams.open.remove(&(host, id));
+                ConnEvent::Failed(why)
+            }
+        };
+        self.deliver(host, Input::Conn { conn, event }.into());
+    }
+
+    fn is_open(&self, end: usize) -> bool {
+        let End { host, id, .. } = self.streams.ends[end];
+        self.streams.open.get(&(host, id)) == Some(&end)
+    }
+}

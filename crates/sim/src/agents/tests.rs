@@ -1,0 +1,187 @@
+//! Handwritten plans: one that breaks each rule, and the overlaps that once broke one.
+
+use super::plan::Operation::{self, *};
+use super::plan::{Defect, FIRST_STEP, Plan, Role, Scope, Service, Step};
+use super::rules::Rule;
+use super::run::run;
+use super::shrink;
+use crate::network::HostId;
+use crate::seed::Seed;
+use villein_core::time::Duration;
+
+const BALANCER: u32 = 0;
+/// A web server with a check of its host, and one with a tags file.
+const CHECKED: u32 = 1;
+const TAGGED: u32 = 2;
+
+const WEB: Scope = Scope::Service(Service::Web);
+
+const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// A balancer and three web servers, with operations at so many milliseconds.
+fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
+    let web = Role { services: vec![Service::Web], ..Role::default() };
+    let roles = vec![
+        Role { is_balancer: true, ..Role::default() },
+        Role { has_check: true, ..web.clone() },
+        Role { has_tags_file: true, ..web.clone() },
+        web,
+    ];
+    let step = |(&(millis, host, operation), number)| Step {
+        number,
+        at: FIRST_STEP + Duration::from_millis(millis),
+        host: HostId(host),
+        operation,
+    };
+    let steps = steps.iter().zip(1..).map(step).collect();
+    Plan { seed: Seed::new("by hand"), roles, at_least: 0, steps, defect: None }
+}
+
+#[track_caller]
+fn breaks(rule: Rule, defect: Option<Defect>, steps: &[(u64, u32, Operation)]) {
+    let violation = run(&Plan { defect, ..plan(steps) }, false).violation;
+    assert_eq!(violation.as_ref().map(|violation| violation.rule), Some(rule), "{violation:?}");
+}
+
+#[track_caller]
+fn holds(steps: &[(u64, u32, Operation)]) {
+    if let Some(violation) = run(&plan(steps), false).violation {
+        panic!("{violation}");
+    }
+}
+
+#[test]
+fn each_rule_can_be_broken() {
+    let drain = (0, CHECKED, Drain(Scope::Host, 0));
+    breaks(Rule::DrainedGetsNoTraffic, Some(Defect::FakeReload), &[drain]);
+    breaks(Rule::OutcomeIsTrue, Some(Defect::ForgetfulDisk), &[drain, (5000, CHECKED, Kill(secs(1)))]);
+    breaks(Rule::UnhealthyIsOut, Some(Defect::BlindProbe), &[(0, CHECKED, Outage(WEB, secs(30)))]);
+    breaks(Rule::TimeoutsHold, Some(Defect::DeafChildren), &[(0, CHECKED, Hang(secs(20)))]);
+    breaks(Rule::Converges, Some(Defect::FakeReload), &[(0, CHECKED, ToggleService(Service::Web))]);
+    breaks(Rule::DrainSucceeds, None, &[(0, BALANCER, BadReload(secs(1000)))]);
+    breaks(Rule::KeepsRunning, Some(Defect::StraySignal), &[(0, CHECKED, Tag(1))]);
+}
+
+#[test]
+fn a_failing_plan_shrinks_to_what_it_needs() {
+    let steps =
+        [(0, TAGGED, Tag(1)), (100, CHECKED, Outage(WEB, secs(30))), (200, BALANCER, Restart(secs(1)))];
+    let shrunk = shrink(Plan { defect: Some(Defect::BlindProbe), ..plan(&steps) }, Rule::UnhealthyIsOut);
+    assert_eq!(shrunk.steps.iter().map(|step| step.number).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn equal_seeds_make_equal_runs() {
+    let [first, second] = [(); 2].map(|()| run(&Plan::draw(Seed::new("twice")), false));
+    assert_eq!((first.inputs, first.coverage), (second.inputs, second.coverage));
+}
+
+#[test]
+fn a_corrected_reload_command_is_not_undone_by_the_failing_one() {
+    let drain = (100, CHECKED, Drain(Scope::Host, 0));
+    holds(&[(0, BALANCER, BadReload(secs(60))), drain, (300, BALANCER, ChangeReload)]);
+}
+
+#[test]
+fn a_drain_waits_for_a_balancer_that_only_the_snapshot_knows() {
+    holds(&[
+        (0, BALANCER, Restart(secs(15))),
+        (3000, CHECKED, Restart(secs(0))),
+        (6000, CHECKED, Drain(WEB, 0)),
+    ]);
+}
+
+#[test]
+fn a_drain_waits_for_a_balancer_that_returns_meanwhile() {
+    let broken = [(0, BALANCER, BadReload(secs(60))), (0, BALANCER, Kill(secs(10)))];
+    holds(&[broken[0], broken[1], (9500, CHECKED, Drain(Scope::Host, 0))]);
+}
+
+#[test]
+fn a_drain_waits_for_a_file_that_still_has_a_removed_service() {
+    let removed = (0, CHECKED, ToggleService(Service::Web));
+    holds(&[(0, BALANCER, BadReload(secs(60))), removed, (2000, CHECKED, Drain(Scope::Host, 0))]);
+}
+
+#[test]
+fn a_drain_is_not_confirmed_on_a_host_that_is_cut_off() {
+    holds(&[(0, CHECKED, Isolate(secs(60))), (35_000, CHECKED, Drain(Scope::Host, 0))]);
+}
+
+#[test]
+fn a_drain_that_a_leaving_agent_refuses_is_not_stored() {
+    holds(&[
+        (0, CHECKED, Stop(secs(1))),
+        (200, CHECKED, Drain(Scope::Host, 0)),
+        (200, CHECKED, Drain(WEB, 0)),
+    ]);
+}
+
+#[test]
+fn a_drain_is_confirmed_only_when_it_is_stored() {
+    for host in [CHECKED, TAGGED] {
+        holds(&[
+            (0, host, FullDisk(secs(20))),
+            (100, host, Drain(Scope::Host, 0)),
+            (9000, host, Kill(secs(1))),
+        ]);
+        holds(&[
+            (0, host, Drain(WEB, 0)),
+            (100, host, Drain(Scope::Host, 0)),
+            (3000, host, PowerLoss(secs(1))),
+        ]);
+    }
+}
+
+#[test]
+fn bad_news_does_not_wait_for_the_tags_file() {
+    holds(&[(0, TAGGED, FullDisk(secs(60))), (100, TAGGED, Outage(WEB, secs(60)))]);
+}
+
+#[test]
+fn a_drain_that_expires_waits_for_the_checks() {
+    for scope in [Scope::Host, WEB] {
+        holds(&[(0, CHECKED, Drain(scope, 6)), (2000, CHECKED, Outage(WEB, secs(30)))]);
+    }
+}
+
+#[test]
+fn a_stored_success_does_not_keep_a_dead_service_in_for_long() {
+    for end in [Stop(secs(20)), Kill(secs(20))] {
+        holds(&[(0, CHECKED, end), (5000, CHECKED, Outage(WEB, secs(60)))]);
+    }
+}
+
+#[test]
+fn a_reload_neither_heals_a_check_nor_loses_its_process() {
+    let reloads = (0..4).map(|round| (20_500 + round * 1000, CHECKED, ChangeTimeout));
+    holds(&[(0, CHECKED, Hang(secs(60)))].into_iter().chain(reloads).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_drain_that_expires_during_a_leave_does_not_return_from_the_tags_file() {
+    for leave in [6500, 7000, 7500] {
+        holds(&[(0, TAGGED, Drain(WEB, 8)), (leave, TAGGED, Restart(secs(2)))]);
+    }
+}
+
+#[test]
+fn a_reload_stays_due_if_the_balancer_may_have_booted_with_another_file() {
+    let drain = (100, CHECKED, Drain(WEB, 3));
+    holds(&[(0, BALANCER, BadReload(secs(40))), drain, (300, BALANCER, PowerLoss(secs(10)))]);
+}
+
+#[test]
+fn a_file_that_could_not_be_rolled_back_is_not_taken_for_current() {
+    let faults = [
+        (0, BALANCER, BadReload(secs(25))),
+        (100, CHECKED, Drain(WEB, 0)),
+        (300, BALANCER, FullDisk(secs(25))),
+    ];
+    // Each change fails again, until the next attempt is later than the periodic look.
+    let changes = (0..4).map(|round| (7000 + round * 4000, TAGGED, Tag(round as u8)));
+    let steps = faults.into_iter().chain([(6500, CHECKED, Undrain(WEB))]).chain(changes);
+    holds(&steps.collect::<Vec<_>>());
+}
