@@ -80,8 +80,9 @@ fn equal_seeds_make_equal_runs() {
 
 #[test]
 fn a_corrected_reload_command_is_not_undone_by_the_failing_one() {
-    let drain = (100, CHECKED, Drain(Scope::Host, 0));
-    holds(&[(0, BALANCER, BadReload(secs(60))), drain, (300, BALANCER, ChangeReload)]);
+    // The old command works again by the time of its rollback, so the balancer would load the old file.
+    let broken = (0, BALANCER, BadReload(Duration::from_millis(250)));
+    holds(&[broken, (100, CHECKED, Drain(Scope::Host, 0)), (300, BALANCER, ChangeReload)]);
 }
 
 #[test]
@@ -107,16 +108,22 @@ fn a_drain_waits_for_a_file_that_still_has_a_removed_service() {
 
 #[test]
 fn a_drain_is_not_confirmed_on_a_host_that_is_cut_off() {
-    holds(&[(0, CHECKED, Isolate(secs(60))), (35_000, CHECKED, Drain(Scope::Host, 0))]);
+    let outcome =
+        run(&plan(&[(0, CHECKED, Isolate(secs(130))), (90_000, CHECKED, Drain(Scope::Host, 0))]), false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    // The balancer has dropped the host as failed, so only the command's outcome shows the difference.
+    assert_eq!(outcome.coverage.get("drain in force, but not confirmed"), Some(&1));
 }
 
 #[test]
 fn a_drain_that_a_leaving_agent_refuses_is_not_stored() {
-    holds(&[
-        (0, CHECKED, Stop(secs(1))),
-        (200, CHECKED, Drain(Scope::Host, 0)),
-        (200, CHECKED, Drain(WEB, 0)),
-    ]);
+    for at in [100, 300, 600, 900] {
+        holds(&[
+            (0, CHECKED, Restart(secs(1))),
+            (at, CHECKED, Drain(Scope::Host, 0)),
+            (at, CHECKED, Drain(WEB, 0)),
+        ]);
+    }
 }
 
 #[test]
