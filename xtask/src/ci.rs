@@ -10,13 +10,15 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Commands of this program that run in the background: ten seeds whose runs must not have changed, 200 worlds with
-/// faults, 500 with leases, 300 with whole agents, a thousand nodes that join at once, and the distribution, which some
-/// tests install.
-const BACKGROUND: [&[&str]; 6] = [
+/// faults, 500 with leases, 300 with whole agents, their planted faults, a rolling deployment, a thousand nodes that
+/// join at once, and the distribution, which some tests install.
+const BACKGROUND: [&[&str]; 8] = [
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
     &["sim", "agents", "--seeds=300"],
+    &["sim", "agents", "--planted"],
+    &["sim", "agents", "--rollout=200", "--servers=20"],
     &["sim", "bootstrap"],
     &["dist"],
 ];

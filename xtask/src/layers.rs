@@ -11,6 +11,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "io",
             "text",
             "model",
+            "client",
             "render",
             "config",
             "cx",

@@ -7,6 +7,16 @@ pub mod agent {
     pub use crate::agent::new_extended;
 }
 
+pub mod client {
+    pub mod drain {
+        pub use crate::client::drain::*;
+    }
+
+    pub mod exec {
+        pub use crate::client::exec::*;
+    }
+}
+
 pub mod config {
     pub mod diagnostic {
         pub use crate::config::diagnostic::*;
@@ -109,6 +119,10 @@ pub mod model {
         pub use crate::model::host::*;
     }
 
+    pub mod problem {
+        pub use crate::model::problem::listed;
+    }
+
     pub mod service {
         pub use crate::model::service::*;
 
@@ -123,6 +137,10 @@ pub mod model {
 }
 
 pub mod ops {
+    pub mod catch_up {
+        pub use crate::ops::catch_up::decode;
+    }
+
     pub mod why {
         pub use crate::ops::why::*;
     }

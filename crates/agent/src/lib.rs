@@ -20,6 +20,7 @@
 
 mod agent;
 mod api;
+mod client;
 mod compat;
 pub mod config;
 mod cx;

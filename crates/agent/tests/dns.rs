@@ -58,7 +58,7 @@ fn ask(cluster: &mut Cluster, at: usize, name: &str) -> (RCODE, Vec<String>) {
     let from = SocketAddr::from(([127, 0, 0, 1], 5353));
     let bytes = question(&format!("{name}.cluster.internal"));
     cluster.give(at, Input::Datagram { socket: Socket::Dns, from, bytes: &bytes });
-    read(&cluster.nodes[at].answers.pop().expect("each question is answered"))
+    read(&cluster.hosts[at].answers.pop().expect("each question is answered"))
 }
 
 fn found(last: &[u8]) -> (RCODE, Vec<String>) {
@@ -92,7 +92,7 @@ fn who_cannot_know_the_members_sends_resolvers_elsewhere() {
     cluster.join(at, 0);
     cluster.pass(SECOND);
     assert_eq!(ask(&mut cluster, at, "web.role"), found(&[1, 2, 3, 4]));
-    cluster.nodes[at].side = 1;
+    cluster.hosts[at].side = 1;
     let mut outcomes = Vec::new();
     for _ in 0..60 {
         cluster.pass(SECOND);
@@ -107,12 +107,12 @@ fn who_cannot_know_the_members_sends_resolvers_elsewhere() {
 fn a_member_that_died_during_a_restart_takes_no_names_away() {
     let mut cluster = three();
     cluster.pass(SECOND * 2);
-    let snapshot = cluster.nodes[0].snapshot.clone();
-    (cluster.nodes[0].exit, cluster.nodes[2].exit) = (Some(1), Some(1));
+    let snapshot = cluster.hosts[0].snapshot.bytes().to_vec();
+    (cluster.hosts[0].exit, cluster.hosts[2].exit) = (Some(1), Some(1));
     cluster.pass(SECOND * 10);
     let at = cluster.start(server("alpha", 1), Restored::parse(&snapshot, false));
     cluster.pass(SECOND * 2);
-    assert_eq!(cluster.nodes[at].agent.node().awaited(), 1);
+    assert_eq!(cluster.hosts[at].agent.node().awaited(), 1);
     assert_eq!(ask(&mut cluster, at, "beta"), found(&[2]));
 }
 
@@ -133,7 +133,7 @@ fn framed(name: &str) -> Vec<u8> {
 
 /// Answers on a connection since the last call.
 fn answers(cluster: &mut Cluster, conn: u64) -> Vec<(RCODE, Vec<String>)> {
-    let written = cluster.nodes[0].written.remove(&Conn::Dns(conn)).unwrap_or_default();
+    let written = cluster.hosts[0].written.remove(&Conn::Dns(conn)).unwrap_or_default();
     let (mut rest, mut answers) = (&written[..], Vec::new());
     while let Some((length, after)) = rest.split_first_chunk::<2>() {
         let (answer, after) = after.split_at(usize::from(u16::from_be_bytes(*length)));
@@ -157,10 +157,10 @@ fn questions_may_follow_each_other_on_a_connection() {
     send(&mut cluster, 5, &both.repeat(count));
     cluster.give(0, Input::Conn { conn: Conn::Dns(5), event: ConnEvent::End });
     assert_eq!(answers(&mut cluster, 5).len(), 2 * count);
-    assert_eq!(cluster.nodes[0].closed, [5], "who asks no more gets all answers first");
+    assert_eq!(cluster.hosts[0].closed, [5], "who asks no more gets all answers first");
     connect(&mut cluster, 6);
     send(&mut cluster, 6, b"\0\x01?");
-    assert_eq!(cluster.nodes[0].closed, [5, 6], "this is no resolver");
+    assert_eq!(cluster.hosts[0].closed, [5, 6], "this is no resolver");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn silent_connections_make_room() {
     cluster.pass(SECOND);
     send(&mut cluster, 0, &framed("beta.cluster.internal"));
     connect(&mut cluster, count);
-    assert_eq!(cluster.nodes[0].closed, [1], "this one has been silent for the longest time");
+    assert_eq!(cluster.hosts[0].closed, [1], "this one has been silent for the longest time");
     cluster.pass(DNS_IDLE);
-    assert_eq!(cluster.nodes[0].closed.len() as u64, count + 1);
+    assert_eq!(cluster.hosts[0].closed.len() as u64, count + 1);
 }

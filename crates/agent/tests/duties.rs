@@ -110,7 +110,7 @@ fn a_voter_honours_the_grants_that_release_0_3_0_stored() {
     let mut config = node("a", 1, &["a"]);
     config.sources.merged.snapshot_path = Some("snapshot".into());
     let mut cluster = Cluster::default();
-    cluster.start_with(config, files.map(|(path, text)| (path.to_owned(), text.to_owned())).into());
+    cluster.start_with(config, files.map(|(path, text)| (path.to_owned(), text.into())).into());
     cluster.local_client(0, 0);
     lock(&mut cluster, 0);
 
@@ -155,7 +155,7 @@ fn every_host_shows_why_nobody_has_a_duty() {
     let all = listed(&mut cluster, 1);
     assert_eq!(all[0].stuck, [Stuck { node: "c".into(), why: "its stop fails".into() }]);
     assert!(all[6].why.starts_with(b"on b: no work is taken"), "{all:?}");
-    cluster.nodes[1].side = 1;
+    cluster.hosts[1].side = 1;
     assert_eq!(listed(&mut cluster, 400)[6].why.to_string(), "on b: the agent has failed");
 }
 
@@ -166,7 +166,7 @@ fn the_log_warns_of_a_missing_voter_and_of_one_without_a_disk() {
     cluster.join(1, 0);
     cluster.join(2, 0);
     let counts =
-        |cluster: &Cluster, text: &str| [0, 1, 2].map(|at| cluster.nodes[at].printed.matches(text).count());
+        |cluster: &Cluster, text: &str| [0, 1, 2].map(|at| cluster.hosts[at].printed.matches(text).count());
     cluster.pass(Duration::from_secs(50));
     assert_eq!(counts(&cluster, "set snapshot_path"), [1, 0, 0]);
     assert_eq!(counts(&cluster, "is missing"), [0; 3]);
@@ -205,7 +205,7 @@ fn a_host_that_is_cut_off_is_told_to_stop_before_another_one_begins() {
     lock(&mut cluster, 0);
     let last = held(&mut cluster, 0);
     lock(&mut cluster, 1);
-    cluster.nodes[0].side = 1;
+    cluster.hosts[0].side = 1;
     cluster.pass(Duration::from_nanos(last.stop - 6_000_000_000));
     let told = heard(&mut cluster, 0);
     assert!(
@@ -238,7 +238,7 @@ fn a_duty_has_a_guard_while_the_host_takes_work() {
     config.duties = vec![vip];
     let mut cluster = Cluster::new([config]);
     cluster.local_client(0, 0);
-    let (id, program) = cluster.nodes[0].programs.pop().expect("the guard runs");
+    let (id, program) = cluster.hosts[0].programs.pop().expect("the guard runs");
     let words: Vec<String> =
         program.words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
     assert!(program.prints && words[1] == "lock-guard", "{words:?}");
@@ -247,24 +247,24 @@ fn a_duty_has_a_guard_while_the_host_takes_work() {
     let drain = |off| Request::Drain(Drain { off, seconds: 0 });
     cluster.request(0, 0, 1, &drain(false));
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(cluster.nodes[0].killed, [(id, Kill::Politely)]);
+    assert_eq!(cluster.hosts[0].killed, [(id, Kill::Politely)]);
     end(&mut cluster, id);
     cluster.pass(Duration::from_mins(10));
-    assert!(cluster.nodes[0].programs.is_empty(), "it is drained");
+    assert!(cluster.hosts[0].programs.is_empty(), "it is drained");
     cluster.request(0, 0, 2, &drain(true));
     cluster.pass(Duration::from_secs(1));
-    let (id, _) = cluster.nodes[0].programs.pop().expect("a new guard runs");
+    let (id, _) = cluster.hosts[0].programs.pop().expect("a new guard runs");
 
     // One that ends by itself is started again, after ever longer pauses.
     end(&mut cluster, id);
-    assert!(cluster.nodes[0].programs.is_empty());
+    assert!(cluster.hosts[0].programs.is_empty());
     cluster.pass(Duration::from_secs(1));
-    let (id, _) = cluster.nodes[0].programs.pop().expect("it is offered again");
+    let (id, _) = cluster.hosts[0].programs.pop().expect("it is offered again");
     end(&mut cluster, id);
     cluster.pass(Duration::from_secs(1));
-    assert!(cluster.nodes[0].programs.is_empty());
+    assert!(cluster.hosts[0].programs.is_empty());
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(cluster.nodes[0].programs.len(), 1);
+    assert_eq!(cluster.hosts[0].programs.len(), 1);
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
         let (status, output) = (ChildStatus::Exited(137), Printed::default());
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
-        let (next, program) = cluster.nodes[0].programs.pop().expect("another guard runs");
+        let (next, program) = cluster.hosts[0].programs.pop().expect("another guard runs");
         let order = program.env.iter().find_map(|(_, value)| {
             villein_agent::internal::features::duties::guard::GuardSpec::decode(value)
         });
@@ -285,7 +285,7 @@ fn a_killed_guard_is_followed_at_once_also_on_a_drained_host() {
     }
     end(&mut cluster, id);
     cluster.pass(Duration::from_mins(1));
-    assert!(cluster.nodes[0].programs.is_empty());
+    assert!(cluster.hosts[0].programs.is_empty());
 }
 
 #[test]
@@ -300,11 +300,11 @@ fn a_duty_has_one_guard_though_the_agent_is_another_one() {
     let file = villein_agent::internal::features::duties::supervisor::guard_file(FOLDER, b"vip")
         .display()
         .to_string();
-    cluster.nodes[at].files.insert(file.clone(), "a guard".to_owned());
-    cluster.nodes[at].locked.insert(file);
+    cluster.hosts[at].files.insert(file.clone(), "a guard".into());
+    cluster.hosts[at].locked.insert(file);
     cluster.begin(at);
     cluster.pass(Duration::from_secs(10));
-    assert!(cluster.nodes[at].programs.is_empty(), "an earlier agent has started one, which lives");
+    assert!(cluster.hosts[at].programs.is_empty(), "an earlier agent has started one, which lives");
 
     // It was for the duty as that was configured before.
     cluster.local_client(at, 0);
@@ -313,12 +313,12 @@ fn a_duty_has_one_guard_though_the_agent_is_another_one() {
     cluster.pass(Duration::from_secs(1));
     let told = heard(&mut cluster, at);
     assert!(told.contains(&LeaseRecord::Quit("the duty has changed".into())), "{told:?}");
-    cluster.nodes[at].locked.clear();
+    cluster.hosts[at].locked.clear();
     cluster.pass(Duration::from_secs(1));
-    assert!(cluster.nodes[at].programs.is_empty(), "it still ends");
+    assert!(cluster.hosts[at].programs.is_empty(), "it still ends");
     cluster.give(at, Input::Conn { conn: Conn::Rpc(0), event: ConnEvent::End });
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(cluster.nodes[at].programs.len(), 1);
+    assert_eq!(cluster.hosts[at].programs.len(), 1);
 }
 
 #[test]
@@ -357,10 +357,9 @@ fn lasting(name: &str, number: u8, voters: &[&str]) -> Config {
 /// Replaces an agent by the next one on its host, which knows nobody. Returns the place of that one.
 fn replace(cluster: &mut Cluster, at: usize, config: Config) -> usize {
     cluster.give(at, Input::Signal(Signal::Terminate));
-    assert_eq!(cluster.nodes[at].exit, Some(1));
+    assert_eq!(cluster.hosts[at].exit, Some(1));
     let next = cluster.add(config, Restored::default());
-    cluster.nodes[next].files = cluster.nodes[at].files.clone();
-    cluster.nodes[next].memory = cluster.nodes[at].memory.take();
+    cluster.hosts[next].files = cluster.hosts[at].files.clone();
     cluster.begin(next);
     next
 }
@@ -380,7 +379,7 @@ fn a_lease_outlives_all_agents_that_know_of_it() {
     assert_eq!((&*before.boot, &*before.folder), (&b"one"[..], &b"/run/villein/a"[..]));
 
     let next: Vec<usize> = (0..3).map(|at| replace(&mut cluster, at, config(at))).collect();
-    assert_eq!(cluster.nodes[next[1]].memory, None, "it was taken away");
+    assert!(!cluster.hosts[next[1]].files.keys().any(|path| path.ends_with("votes")), "it was taken away");
     cluster.pass(Duration::from_secs(1));
     let Held { number, life, place, ballot, until, voters, .. } = before.clone();
     let resume = Some(Resume { number, life, place, ballot, until, voters });
@@ -407,12 +406,12 @@ fn holder() -> (Cluster, ChildId) {
     config.surroundings.service = Some(service);
     let mut cluster = Cluster::new([config]);
     cluster.local_client(0, 0);
-    let (guard, _) = cluster.nodes[0].programs.pop().expect("the guard runs");
+    let (guard, _) = cluster.hosts[0].programs.pop().expect("the guard runs");
     (cluster, guard)
 }
 
 fn answer_of_systemd(cluster: &mut Cluster, answer: &[u8]) {
-    let (id, program) = cluster.nodes[0].programs.pop().expect("systemd is asked");
+    let (id, program) = cluster.hosts[0].programs.pop().expect("systemd is asked");
     assert!(program.words.ends_with(&[b"--system".to_vec(), b"villein.service".to_vec()]), "{program:?}");
     let output = Printed { first: answer, last: b"", total: answer.len() as u64 };
     let (status, errors) = (ChildStatus::Exited(0), Printed::default());
@@ -425,41 +424,41 @@ fn an_agent_leaves_when_its_duties_have_ended() {
     cluster.pass(Duration::from_secs(6));
     lock(&mut cluster, 0);
     held(&mut cluster, 0);
-    cluster.nodes[0].notified.clear();
+    cluster.hosts[0].notified.clear();
     cluster.give(0, Input::Signal(Signal::Interrupt));
-    assert_eq!(cluster.nodes[0].killed, []);
+    assert_eq!(cluster.hosts[0].killed, []);
     answer_of_systemd(&mut cluster, b"KillMode=process\n349 villein.service stop running\n");
-    assert_eq!(cluster.nodes[0].killed, [(guard, Kill::Politely)]);
+    assert_eq!(cluster.hosts[0].killed, [(guard, Kill::Politely)]);
     let told = heard(&mut cluster, 0);
     assert_eq!(told, [LeaseRecord::End("the agent of this host stops".into())]);
 
     // It goes on as long as that takes, and with it the lease.
     let patience = ServiceState::Patience(Duration::from_secs(30));
     cluster.pass(Duration::from_secs(25));
-    let asked: Vec<_> = cluster.nodes[0].notified.drain(..).map(|(_, states)| states).collect();
+    let asked: Vec<_> = cluster.hosts[0].notified.drain(..).map(|(_, states)| states).collect();
     assert_eq!(asked, [vec![ServiceState::Clearing, patience], vec![patience], vec![patience]]);
     held(&mut cluster, 0);
     end(&mut cluster, guard);
-    assert_eq!(cluster.nodes[0].exit, None, "a client has not given its lease back");
+    assert_eq!(cluster.hosts[0].exit, None, "a client has not given its lease back");
     cluster.request(0, 0, SEQ + 1, &Request::Stop(Stop { stop: SEQ }));
     cluster.pass(Duration::from_secs(3));
-    assert_eq!(cluster.nodes[0].exit, Some(0));
-    assert!(!cluster.nodes[0].printed.contains("may still run"));
+    assert_eq!(cluster.hosts[0].exit, Some(0));
+    assert!(!cluster.hosts[0].printed.contains("may still run"));
 }
 
 #[test]
 fn an_agent_does_not_wait_for_ever() {
     let (mut cluster, guard) = holder();
     cluster.give(0, Input::Signal(Signal::Interrupt));
-    let (question, _) = cluster.nodes[0].programs.pop().expect("systemd is asked");
+    let (question, _) = cluster.hosts[0].programs.pop().expect("systemd is asked");
     cluster.pass(Duration::from_secs(6));
-    assert_eq!(cluster.nodes[0].killed, [(question, Kill::AtOnce), (guard, Kill::Politely)]);
+    assert_eq!(cluster.hosts[0].killed, [(question, Kill::AtOnce), (guard, Kill::Politely)]);
     cluster.pass(Duration::from_mins(9));
-    assert_eq!(cluster.nodes[0].exit, None, "{}", cluster.nodes[0].printed);
+    assert_eq!(cluster.hosts[0].exit, None, "{}", cluster.hosts[0].printed);
     cluster.pass(Duration::from_mins(2));
-    assert_eq!(cluster.nodes[0].exit, Some(0));
+    assert_eq!(cluster.hosts[0].exit, Some(0));
     assert!(
-        cluster.nodes[0].printed.contains("[ERR] agent: this may still run here: vip; its lease runs out")
+        cluster.hosts[0].printed.contains("[ERR] agent: this may still run here: vip; its lease runs out")
     );
 
     // What cannot be ended gets a minute.
@@ -475,16 +474,16 @@ fn an_agent_does_not_wait_for_ever() {
     cluster.give(0, Input::Signal(Signal::Interrupt));
     answer_of_systemd(&mut cluster, b"KillMode=process\n");
     cluster.pass(Duration::from_secs(58));
-    assert_eq!(cluster.nodes[0].exit, None);
+    assert_eq!(cluster.hosts[0].exit, None);
     cluster.pass(Duration::from_secs(7));
-    assert_eq!(cluster.nodes[0].exit, Some(0));
+    assert_eq!(cluster.hosts[0].exit, Some(0));
 
     // Whoever does not want to wait says it twice.
     let (mut cluster, _) = holder();
     cluster.give(0, Input::Signal(Signal::Interrupt));
     answer_of_systemd(&mut cluster, b"KillMode=process\n");
     cluster.give(0, Input::Signal(Signal::Interrupt));
-    assert_eq!(cluster.nodes[0].exit, Some(1));
+    assert_eq!(cluster.hosts[0].exit, Some(1));
 }
 
 fn end(cluster: &mut Cluster, id: ChildId) {

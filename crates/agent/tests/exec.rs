@@ -75,7 +75,7 @@ fn program_ends(cluster: &mut Cluster, id: ChildId, status: ChildStatus, output:
 fn a_command_runs_and_its_output_comes_back() {
     let mut cluster = pair(true, &["wc *"]);
     ask(&mut cluster, "b", &["wc", "-c"], b"input");
-    let (id, program) = cluster.nodes[1].programs.pop().expect("it runs");
+    let (id, program) = cluster.hosts[1].programs.pop().expect("it runs");
     assert_eq!(
         (program.words, program.user, &program.stdin[..]),
         (vec![b"wc".to_vec(), b"-c".to_vec()], None, &b"input"[..])
@@ -106,7 +106,7 @@ fn what_is_not_allowed_is_not_run() {
     ] {
         let mut cluster = pair(has_key, allow);
         ask(&mut cluster, node, command, b"");
-        assert!(cluster.nodes[1].programs.is_empty(), "{expected}");
+        assert!(cluster.hosts[1].programs.is_empty(), "{expected}");
         assert!(
             matches!(end(&mut cluster), ExecEnd::Refused(why) if why.to_string().contains(expected)),
             "{expected}"
@@ -144,13 +144,13 @@ fn a_client_needs_a_user_with_rights_or_the_token() {
 fn a_stopped_command_is_told_to_end_and_then_killed() {
     let mut cluster = pair(true, &["sleep *"]);
     ask(&mut cluster, "b", &["sleep", "100"], b"");
-    let (id, _) = cluster.nodes[1].programs.pop().expect("it runs");
+    let (id, _) = cluster.hosts[1].programs.pop().expect("it runs");
     cluster.request(0, CLIENT, 8, &Request::Stop(Stop { stop: SEQ }));
     cluster.take(0, CLIENT);
     cluster.pass(Duration::from_secs(1));
-    assert_eq!(cluster.nodes[1].killed, [(id, Kill::Politely)]);
+    assert_eq!(cluster.hosts[1].killed, [(id, Kill::Politely)]);
     cluster.pass(Duration::from_secs(5));
-    assert_eq!(cluster.nodes[1].killed.last(), Some(&(id, Kill::AtOnce)));
+    assert_eq!(cluster.hosts[1].killed.last(), Some(&(id, Kill::AtOnce)));
     program_ends(&mut cluster, id, ChildStatus::Signaled(9), b"");
     assert_eq!(end(&mut cluster), ExecEnd::Signaled(9));
 }
@@ -159,10 +159,10 @@ fn a_stopped_command_is_told_to_end_and_then_killed() {
 fn a_command_outlives_the_client_that_asked() {
     let mut cluster = pair(true, &["sleep *"]);
     ask(&mut cluster, "b", &["sleep", "100"], b"");
-    let (id, _) = cluster.nodes[1].programs.pop().expect("it runs");
+    let (id, _) = cluster.hosts[1].programs.pop().expect("it runs");
     cluster.give(0, Input::Conn { conn: Conn::Rpc(CLIENT), event: ConnEvent::Failed("gone") });
     cluster.pass(Duration::from_mins(1));
-    assert_eq!(cluster.nodes[1].killed, []);
+    assert_eq!(cluster.hosts[1].killed, []);
     program_ends(&mut cluster, id, ChildStatus::Exited(0), b"done");
     assert!(cluster.log_since(1, 0).contains("with success: sleep 100"));
 }
@@ -172,8 +172,8 @@ fn a_host_that_is_gone_is_told() {
     let mut cluster = pair(true, &["sleep *"]);
     ask(&mut cluster, "b", &["sleep", "100"], b"");
     cluster.take(0, CLIENT);
-    cluster.nodes[1].side = 1;
-    cluster.nodes[1].exit = Some(0);
+    cluster.hosts[1].side = 1;
+    cluster.hosts[1].exit = Some(0);
     cluster.pass(Duration::from_secs(21));
     let answer = end(&mut cluster);
     assert!(
@@ -192,12 +192,12 @@ fn agents_that_do_not_know_it_are_left_alone() {
     let mut cluster = Cluster::new([node("a", 1, true, &[]), serf]);
     cluster.join(0, 1);
     cluster.local_client(0, CLIENT);
-    let dialed = cluster.dialed.clone();
+    let dialed = cluster.env.dialed.clone();
     ask(&mut cluster, "b", &["id"], b"");
     assert!(
         matches!(end(&mut cluster), ExecEnd::Refused(why) if why.to_string().contains("does not know 'exec'"))
     );
-    assert_eq!(cluster.dialed, dialed);
+    assert_eq!(cluster.env.dialed, dialed);
 }
 
 /// Clients read a report with every answer about keys, also with a refusal.
@@ -225,17 +225,17 @@ fn a_command_that_is_stopped_while_its_host_is_frozen_never_begins() {
     // The host freezes before it takes the call, while its answer is under way, or before it reads the request.
     for (pieces, is_stopped) in [(0, true), (1, true), (2, true), (0, false), (2, false)] {
         let mut cluster = pair(true, &["reboot"]);
-        cluster.stalls_after = Some(pieces);
+        cluster.env.stalls_after = Some(pieces);
         ask(&mut cluster, "b", &["reboot"], b"");
         if is_stopped {
             cluster.request(0, CLIENT, 8, &Request::Stop(Stop { stop: SEQ }));
         }
-        cluster.stalls_after = None;
-        for ((at, id), bytes) in std::mem::take(&mut cluster.stalled) {
+        cluster.env.stalls_after = None;
+        for ((at, id), bytes) in std::mem::take(&mut cluster.env.stalled) {
             cluster.give(at, Input::Conn { conn: Conn::Gossip(id), event: ConnEvent::Data(&bytes) });
         }
         cluster.pass(Duration::from_secs(1));
-        assert_eq!(cluster.nodes[1].programs.is_empty(), is_stopped, "{pieces}");
+        assert_eq!(cluster.hosts[1].programs.is_empty(), is_stopped, "{pieces}");
         assert_eq!(heard(&mut cluster).1.len(), usize::from(is_stopped), "the client hears one end");
     }
 }
@@ -245,14 +245,14 @@ fn a_command_waits_for_the_end_of_a_restart() {
     for is_back in [true, false] {
         let mut cluster = pair(true, &["uptime"]);
         cluster.give(1, Input::Signal(Signal::Terminate));
-        assert_eq!(cluster.nodes[1].exit, Some(1));
+        assert_eq!(cluster.hosts[1].exit, Some(1));
         ask(&mut cluster, "b", &["uptime"], b"");
         cluster.pass(Duration::from_secs(1));
         assert_eq!(heard(&mut cluster), (String::new(), Vec::new()));
         if is_back {
             let next = cluster.start(node("b", 2, true, &["uptime"]), Restored::default());
             cluster.join(next, 0);
-            assert_eq!(cluster.nodes[next].programs.len(), 1);
+            assert_eq!(cluster.hosts[next].programs.len(), 1);
         } else {
             cluster.pass(Duration::from_secs(40));
             assert_eq!(end(&mut cluster), ExecEnd::Lost("failed".into()));

@@ -50,14 +50,14 @@ fn three(files: &[FileSpec]) -> Cluster {
     beta.node.snapshot = true;
     let mut cluster = Cluster::new([beta, native("gamma", 3)]);
     cluster.join(1, 0);
-    cluster.names.insert(
+    cluster.env.names.insert(
         ("127.0.0.2".to_owned(), villein_agent::io::Lookup::Host),
         vec!["127.0.0.2:7946".parse().expect("it is one")],
     );
     let at = cluster.start(follower(files), Restored::default());
-    cluster.nodes[at]
+    cluster.hosts[at]
         .files
-        .insert("/lb.j2".to_owned(), "{{ members | map(attribute='name') | join(' ') }}\n".to_owned());
+        .insert("/lb.j2".to_owned(), "{{ members | map(attribute='name') | join(' ') }}\n".into());
     cluster.pass(SECOND * 3);
     assert_eq!(cluster.alive(), [3, 3, 3]);
     cluster
@@ -65,7 +65,7 @@ fn three(files: &[FileSpec]) -> Cluster {
 
 /// Names in the hosts file of the third agent.
 fn names(cluster: &Cluster) -> String {
-    let file = cluster.nodes[2].files.get("/etc/hosts").cloned().unwrap_or_default();
+    let file = cluster.hosts[2].file("/etc/hosts");
     let lines = file.lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| line.split(' ').nth(1).unwrap_or_default()).collect::<Vec<_>>().join(" ")
 }
@@ -78,8 +78,9 @@ fn more_files_than_are_written_at_a_time_all_follow() {
         ..hosts()
     };
     let mut cluster = three(&(0..3 * FILE_ROUNDS).map(file).collect::<Vec<_>>());
-    let with_gamma =
-        |cluster: &Cluster| cluster.nodes[2].files.values().filter(|text| text.contains("gamma")).count();
+    let with_gamma = |cluster: &Cluster| {
+        cluster.hosts[2].files.values().filter(|text| text.to_string().contains("gamma")).count()
+    };
     assert_eq!(with_gamma(&cluster), 3 * FILE_ROUNDS);
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.pass(SECOND * 3);
@@ -93,7 +94,7 @@ fn a_file_has_the_members_and_follows_them() {
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.pass(SECOND * 2);
     assert_eq!(names(&cluster), "alpha beta");
-    cluster.nodes[0].side = 1;
+    cluster.hosts[0].side = 1;
     cluster.pass(SECOND * 30);
     assert_eq!(names(&cluster), "alpha", "of two members, one has failed");
 }
@@ -102,7 +103,7 @@ fn a_file_has_the_members_and_follows_them() {
 fn status_any_keeps_hosts_that_have_left_or_failed() {
     let mut cluster = three(&[FileSpec { status: Some("any".into()), ..hosts() }]);
     cluster.give(1, Input::Signal(Signal::Interrupt));
-    cluster.nodes[0].side = 1;
+    cluster.hosts[0].side = 1;
     cluster.pass(SECOND * 100);
     assert_eq!((cluster.alive()[2], names(&cluster).as_str()), (1, "alpha beta gamma"));
 }
@@ -111,15 +112,14 @@ fn status_any_keeps_hosts_that_have_left_or_failed() {
 fn files_of_one_service_are_written_together_and_read_once() {
     let other = FileSpec { path: Some("/sites.cfg".into()), ..balancer() };
     let mut cluster = three(&[balancer(), other]);
-    assert_eq!(cluster.nodes[2].ran, ["check", "check", "reload"]);
-    cluster.failing.insert("reload".to_owned());
+    assert_eq!(cluster.hosts[2].ran, ["check", "check", "reload"]);
+    cluster.env.failing.insert("reload".to_owned());
     let at = cluster.start(config_of("delta", 4), Restored::default());
     cluster.join(at, 0);
     cluster.pass(SECOND * 2);
-    let texts =
-        |cluster: &Cluster| ["/lb.cfg", "/sites.cfg"].map(|path| cluster.nodes[2].files[path].clone());
+    let texts = |cluster: &Cluster| ["/lb.cfg", "/sites.cfg"].map(|path| cluster.hosts[2].file(path));
     assert_eq!(texts(&cluster), ["alpha beta gamma\n"; 2]);
-    cluster.failing.clear();
+    cluster.env.failing.clear();
     cluster.pass(SECOND * 10);
     assert_eq!(texts(&cluster), ["alpha beta delta gamma\n"; 2]);
 }
@@ -130,16 +130,15 @@ fn a_file_that_fails_changes_nothing_for_the_others_of_its_service() {
         FileSpec { path: Some("/other.cfg".into()), template: Some("/other.j2".into()), ..balancer() };
     let mut cluster = three(&[balancer(), broken]);
     for (path, text) in [("/lb.cfg", "mine"), ("/other.cfg", "old"), ("/other.j2", "")] {
-        cluster.nodes[2].files.insert(path.to_owned(), text.to_owned());
+        cluster.hosts[2].files.insert(path.to_owned(), text.into());
     }
     cluster.pass(SECOND * 600);
-    let texts =
-        |cluster: &Cluster| ["/lb.cfg", "/other.cfg"].map(|path| cluster.nodes[2].files[path].clone());
+    let texts = |cluster: &Cluster| ["/lb.cfg", "/other.cfg"].map(|path| cluster.hosts[2].file(path));
     assert_eq!(texts(&cluster), ["mine", "old"]);
-    cluster.nodes[2].files.remove("/lb.cfg");
+    cluster.hosts[2].files.remove("/lb.cfg");
     cluster.pass(SECOND * 60);
     assert_eq!(texts(&cluster), ["alpha beta gamma\n", "old"]);
-    cluster.nodes[2].files.insert("/other.j2".to_owned(), "mended".to_owned());
+    cluster.hosts[2].files.insert("/other.j2".to_owned(), "mended".into());
     cluster.pass(SECOND * 300);
     assert_eq!(texts(&cluster)[1], "mended");
 }
@@ -152,34 +151,34 @@ fn thirty_hosts_that_die_together_are_two_reloads() {
         cluster.join(at, 0);
     }
     cluster.pass(SECOND * 20);
-    let servers = |cluster: &Cluster| cluster.nodes[2].files["/lb.cfg"].split(' ').count();
+    let servers = |cluster: &Cluster| cluster.hosts[2].file("/lb.cfg").split(' ').count();
     assert_eq!(servers(&cluster), 60);
-    cluster.nodes[2].ran.clear();
-    cluster.nodes[30..].iter_mut().for_each(|node| node.exit = Some(137));
+    cluster.hosts[2].ran.clear();
+    cluster.hosts[30..].iter_mut().for_each(|node| node.exit = Some(137));
     cluster.pass(SECOND * 60);
-    let reloads = cluster.nodes[2].ran.iter().filter(|line| *line == "reload").count();
-    assert_eq!((servers(&cluster), reloads), (30, 2), "{}", cluster.nodes[2].printed);
+    let reloads = cluster.hosts[2].ran.iter().filter(|line| *line == "reload").count();
+    assert_eq!((servers(&cluster), reloads), (30, 2), "{}", cluster.hosts[2].printed);
 }
 
 #[test]
 fn what_is_deleted_comes_back_and_what_is_edited_stays() {
     let mut cluster = three(&[hosts(), balancer()]);
     let own = "127.0.0.1 localhost\n";
-    cluster.nodes[2].files.insert("/etc/hosts".to_owned(), own.to_owned());
-    cluster.nodes[2].files.remove("/lb.cfg");
+    cluster.hosts[2].files.insert("/etc/hosts".to_owned(), own.into());
+    cluster.hosts[2].files.remove("/lb.cfg");
     cluster.pass(SECOND * 60);
-    assert!(cluster.nodes[2].files["/etc/hosts"].starts_with(&format!("{own}# BEGIN villein")));
+    assert!(cluster.hosts[2].file("/etc/hosts").starts_with(&format!("{own}# BEGIN villein")));
     assert_eq!(
-        (names(&cluster).as_str(), &*cluster.nodes[2].files["/lb.cfg"]),
+        (names(&cluster).as_str(), &*cluster.hosts[2].file("/lb.cfg")),
         ("localhost alpha beta gamma", "alpha beta gamma\n")
     );
-    cluster.nodes[2].files.insert("/lb.cfg".to_owned(), "mine".to_owned());
+    cluster.hosts[2].files.insert("/lb.cfg".to_owned(), "mine".into());
     cluster.pass(SECOND * 300);
-    assert_eq!(cluster.nodes[2].files["/lb.cfg"], "mine");
+    assert_eq!(cluster.hosts[2].file("/lb.cfg"), "mine");
     let at = cluster.start(config_of("delta", 4), Restored::default());
     cluster.join(at, 0);
     cluster.pass(SECOND * 2);
-    assert_eq!(cluster.nodes[2].files["/lb.cfg"], "alpha beta delta gamma\n");
+    assert_eq!(cluster.hosts[2].file("/lb.cfg"), "alpha beta delta gamma\n");
 }
 
 /// The list of written files lies beside the snapshot.
@@ -189,20 +188,19 @@ fn what_a_file_held_before_villein_is_kept_once() {
     let mut config = Config { retry_join: Vec::new(), ..follower(&[hosts(), balancer()]) };
     config.sources.merged.snapshot_path = Some("/s".into());
     let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n"), ("/etc/hosts", "mine\n")];
-    let mut files: BTreeMap<String, String> =
-        texts.map(|(path, text)| (path.to_owned(), text.to_owned())).into();
+    let mut files = BTreeMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
     for kept in [Some("mine\n"), None] {
         let at = cluster.start_with(config.clone(), files);
         cluster.pass(SECOND);
-        files = cluster.nodes[at].files.clone();
+        files = cluster.hosts[at].files.clone();
         assert_eq!(files["/lb.cfg"], "1\n");
         assert_eq!(files["/s.files"], "# Files that villein has written\n/etc/hosts\n/lb.cfg\n");
-        assert_eq!(files.remove("/.lb.cfg.before-villein").as_deref(), kept);
+        assert_eq!(files.remove("/.lb.cfg.before-villein").as_deref(), kept.map(str::as_bytes));
         assert_eq!(files.len(), 4);
         cluster.give(at, Input::Signal(Signal::Interrupt));
         cluster.pass(SECOND * 10);
         // What villein itself wrote is not worth keeping.
-        files.insert("/lb.cfg".to_owned(), "9\n".to_owned());
+        files.insert("/lb.cfg".to_owned(), "9\n".into());
     }
     let log = cluster.log_since(0, 0);
     assert!(
@@ -217,7 +215,7 @@ fn what_a_file_held_before_villein_is_kept_once() {
 fn nothing_is_written_before_the_cluster_is_reached() {
     let mut cluster = Cluster::new([follower(&[hosts()])]);
     cluster.pass(SECOND * 100);
-    assert_eq!(cluster.nodes[0].files.len(), 0);
+    assert_eq!(cluster.hosts[0].files.len(), 0);
     let log = cluster.log_since(0, 0);
     assert_eq!(
         log.matches("/etc/hosts stays as it is: this agent has not reached its cluster yet").count(),
@@ -226,14 +224,14 @@ fn nothing_is_written_before_the_cluster_is_reached() {
     );
     let mut alone = Cluster::new([Config { retry_join: Vec::new(), ..follower(&[hosts()]) }]);
     alone.pass(SECOND);
-    assert_eq!(alone.nodes[0].files.len(), 1, "who looks for nobody is a cluster");
+    assert_eq!(alone.hosts[0].files.len(), 1, "who looks for nobody is a cluster");
 }
 
 /// Starts a load balancer whose snapshot names `beta` and `gamma`, and `more`. Its file is that of the third agent.
 fn restart_balancer(cluster: &mut Cluster, more: &str) -> usize {
     let snapshot = format!("alive: beta 127.0.0.2:7946\nalive: gamma 127.0.0.3:7946\n{more}");
     let at = cluster.add(follower(&[balancer()]), Restored::parse(snapshot.as_bytes(), false));
-    cluster.nodes[at].files = cluster.nodes[2].files.clone();
+    cluster.hosts[at].files = cluster.hosts[2].files.clone();
     cluster.begin(at);
     at
 }
@@ -244,27 +242,27 @@ fn a_member_that_failed_while_the_agent_was_down_is_out_at_once() {
     let delta = cluster.start(native("delta", 4), Restored::default());
     cluster.join(delta, 0);
     cluster.pass(SECOND * 5);
-    cluster.nodes[2].exit = Some(1);
+    cluster.hosts[2].exit = Some(1);
     cluster.pass(SECOND * 20);
-    cluster.nodes[1].exit = Some(1);
+    cluster.hosts[1].exit = Some(1);
     cluster.pass(SECOND * 60);
-    assert_eq!(cluster.nodes[2].files["/lb.cfg"], "alpha beta delta gamma\n");
+    assert_eq!(cluster.hosts[2].file("/lb.cfg"), "alpha beta delta gamma\n");
     let at = restart_balancer(&mut cluster, "");
     cluster.pass(SECOND * 2);
-    assert_eq!(cluster.nodes[at].files["/lb.cfg"], "alpha beta delta\n");
+    assert_eq!(cluster.hosts[at].file("/lb.cfg"), "alpha beta delta\n");
 }
 
 #[test]
 fn an_awaited_member_keeps_its_place_and_holds_up_nobody() {
     let mut cluster = three(&[balancer()]);
-    cluster.nodes[2].exit = Some(1);
+    cluster.hosts[2].exit = Some(1);
     let at = restart_balancer(&mut cluster, "alive: slow 127.0.0.9:7946\n# tags: slow /4Gkcm9sZaN3ZWI=\n");
     cluster.pass(SECOND * 3);
     cluster.client(0, 1);
     cluster.request(0, 1, 2, &Request::Drain(Drain::default()));
     cluster.pass(SECOND * 2);
-    assert_eq!(cluster.nodes[at].agent.node().awaited(), 1);
-    assert_eq!(cluster.nodes[at].files["/lb.cfg"], "alpha gamma slow\n");
+    assert_eq!(cluster.hosts[at].agent.node().awaited(), 1);
+    assert_eq!(cluster.hosts[at].file("/lb.cfg"), "alpha gamma slow\n");
 }
 
 /// Without its tags an awaited member would drop out of files that select by tag.
@@ -272,14 +270,14 @@ fn an_awaited_member_keeps_its_place_and_holds_up_nobody() {
 fn a_snapshot_without_tags_holds_files_only_in_a_cluster_that_has_tags() {
     for (has_tags, expected) in [(true, "alpha beta gamma\n"), (false, "alpha beta gamma slow\n")] {
         let mut cluster = three(&[balancer()]);
-        cluster.nodes[2].exit = Some(1);
+        cluster.hosts[2].exit = Some(1);
         if has_tags {
             cluster.client(0, 1);
             cluster.request(0, 1, 2, &Request::Drain(Drain::default()));
         }
         let at = restart_balancer(&mut cluster, "alive: slow 127.0.0.9:7946\n");
         cluster.pass(SECOND * 5);
-        assert_eq!(cluster.nodes[at].files["/lb.cfg"], expected);
+        assert_eq!(cluster.hosts[at].file("/lb.cfg"), expected);
     }
 }
 
@@ -290,27 +288,30 @@ fn who_remembers_others_waits_for_them() {
     for (snapshot, files) in [("alive: alpha 127.0.0.1:7946\n", 1), ("alive: beta 127.0.0.2:7946\n", 0)] {
         let mut cluster = Cluster::new([]);
         let own_address = ["127.0.0.1:7946".parse().expect("it is one")];
-        cluster.names.insert(("127.0.0.1".to_owned(), villein_agent::io::Lookup::Host), own_address.to_vec());
+        cluster
+            .env
+            .names
+            .insert(("127.0.0.1".to_owned(), villein_agent::io::Lookup::Host), own_address.to_vec());
         let config = Config { retry_join: own.clone(), ..follower(&[hosts()]) };
         cluster.start(config, Restored::parse(snapshot.as_bytes(), false));
         cluster.pass(SECOND * 25);
-        assert_eq!(cluster.nodes[0].files.len(), files, "{snapshot}");
+        assert_eq!(cluster.hosts[0].files.len(), files, "{snapshot}");
         // The other host refuses connections for so long that its agent is not being restarted.
         cluster.pass(SECOND * 40);
-        assert_eq!(cluster.nodes[0].files.len(), 1, "{snapshot}");
+        assert_eq!(cluster.hosts[0].files.len(), 1, "{snapshot}");
     }
 }
 
 #[test]
 fn who_is_cut_off_leaves_its_files_alone() {
     let mut cluster = three(&[hosts()]);
-    cluster.nodes[2].side = 1;
+    cluster.hosts[2].side = 1;
     cluster.pass(SECOND * 100);
     assert_eq!(cluster.alive(), [2, 2, 1]);
     assert_eq!(names(&cluster), "alpha beta gamma");
     let log = cluster.log_since(2, 0);
     assert_eq!(log.matches("stays as it is: this agent seems to be cut off").count(), 1, "{log}");
-    cluster.nodes[2].side = 0;
+    cluster.hosts[2].side = 0;
     for _ in 0..600 {
         cluster.pass(SECOND / 10);
         assert_eq!(names(&cluster), "alpha beta gamma");
@@ -323,28 +324,28 @@ fn who_leaves_leaves_its_files_alone() {
     let mut cluster = three(&[hosts()]);
     cluster.give(2, Input::Signal(Signal::Interrupt));
     cluster.pass(SECOND * 20);
-    assert_eq!(cluster.nodes[2].exit, Some(0));
+    assert_eq!(cluster.hosts[2].exit, Some(0));
     assert_eq!(names(&cluster), "alpha beta gamma");
 }
 
 #[test]
 fn a_service_that_refuses_a_file_gets_the_old_one_back_and_then_another_try() {
     let mut cluster = three(&[balancer()]);
-    let text = |cluster: &Cluster| cluster.nodes[2].files["/lb.cfg"].clone();
+    let text = |cluster: &Cluster| cluster.hosts[2].file("/lb.cfg");
     assert_eq!(text(&cluster), "alpha beta gamma\n");
-    assert_eq!(cluster.nodes[2].ran, ["check", "reload"]);
-    cluster.failing.insert("reload".to_owned());
+    assert_eq!(cluster.hosts[2].ran, ["check", "reload"]);
+    cluster.env.failing.insert("reload".to_owned());
     let at = cluster.start(config_of("delta", 4), Restored::default());
     cluster.join(at, 0);
     cluster.pass(SECOND * 2);
     assert_eq!(text(&cluster), "alpha beta gamma\n");
     assert!(cluster.log_since(2, 0).contains("/lb.cfg not written: reload: exit status 1"));
-    cluster.failing.clear();
+    cluster.env.failing.clear();
     cluster.pass(SECOND * 10);
     assert_eq!(text(&cluster), "alpha beta delta gamma\n");
-    let ran = cluster.nodes[2].ran.len();
+    let ran = cluster.hosts[2].ran.len();
     cluster.pass(SECOND * 600);
-    assert_eq!(cluster.nodes[2].ran.len(), ran, "nothing is done when nothing changed");
+    assert_eq!(cluster.hosts[2].ran.len(), ran, "nothing is done when nothing changed");
 }
 
 #[test]
@@ -364,22 +365,22 @@ fn a_drained_host_gets_no_work_and_is_still_found() {
     cluster.request(0, 7, 1, &Request::Drain(Drain { off: false, seconds: 60 }));
     cluster.pass(SECOND * 2);
     assert_eq!(
-        (names(&cluster).as_str(), &*cluster.nodes[2].files["/lb.cfg"]),
+        (names(&cluster).as_str(), &*cluster.hosts[2].file("/lb.cfg")),
         ("alpha beta gamma", "alpha gamma\n")
     );
     let out = "villein_out";
     let told =
-        cluster.nodes[2].agent.node().members().find_map(|member| member.tags.get(out.as_bytes()).cloned());
+        cluster.hosts[2].agent.node().members().find_map(|member| member.tags.get(out.as_bytes()).cloned());
     assert!(told.is_some_and(|told| told.to_string().starts_with("drained until 2026-")));
     let change = TagChange { tags: [(out.into(), "x".into())].into(), delete_tags: Vec::new() };
     cluster.take(0, 7);
     cluster.request(0, 7, 2, &Request::Tags(change));
     assert!(String::from_utf8_lossy(&cluster.take(0, 7)).contains("only 'drain'"));
     // The host comes back with its snapshot, and knows.
-    let snapshot = Restored::parse(&cluster.nodes[0].snapshot, false);
+    let snapshot = Restored::parse(cluster.hosts[0].snapshot.bytes(), false);
     assert!(snapshot.drained.to_string().starts_with("drained until"));
     cluster.pass(SECOND * 60);
-    assert_eq!(cluster.nodes[2].files["/lb.cfg"], "alpha beta gamma\n");
+    assert_eq!(cluster.hosts[2].file("/lb.cfg"), "alpha beta gamma\n");
 }
 
 /// All that the agent decides follows from what it is told, files and commands included.
@@ -391,8 +392,8 @@ fn a_recording_replays_what_became_of_the_files() {
     let found = villein_agent::config::HostFacts::new("127.0.0.1:7946".parse().expect("it is one"), machine);
     let mut cluster = Cluster::new([]);
     let at = cluster.start_recorded(villein_agent::config::RecordedConfig::new(&sources, found), b"");
-    cluster.nodes[at].files.insert("/lb.j2".to_owned(), "{{ members | length }}".to_owned());
-    cluster.failing.insert("reload".to_owned());
+    cluster.hosts[at].files.insert("/lb.j2".to_owned(), "{{ members | length }}".into());
+    cluster.env.failing.insert("reload".to_owned());
     cluster.pass(SECOND * 9);
     let recording = cluster.recording(at);
     let (header, inputs) = villein_agent::recording::Reader::open(&recording).expect("it is whole");
@@ -413,10 +414,10 @@ fn a_host_whose_check_fails_gets_no_work() {
     config.checks = vec![check];
     let at = cluster.start(config, Restored::default());
     cluster.join(at, 0);
-    let text = |cluster: &Cluster| cluster.nodes[2].files["/lb.cfg"].clone();
+    let text = |cluster: &Cluster| cluster.hosts[2].file("/lb.cfg");
     cluster.pass(SECOND * 2);
     assert_eq!(text(&cluster), "alpha beta delta gamma\n");
-    cluster.failing.insert("probe".to_owned());
+    cluster.env.failing.insert("probe".to_owned());
     cluster.pass(SECOND * 15);
     assert_eq!(text(&cluster), "alpha beta delta gamma\n", "two failures are none");
     cluster.pass(SECOND * 15);
@@ -424,14 +425,14 @@ fn a_host_whose_check_fails_gets_no_work() {
     assert!(
         cluster.log_since(at, 0).contains("check 'web' fails, so this host takes no work: exit status 1")
     );
-    cluster.failing.clear();
+    cluster.env.failing.clear();
     cluster.pass(SECOND * 12);
     assert_eq!(text(&cluster), "alpha beta delta gamma\n");
 }
 
 /// Reason why the agent at this place takes no work, as it tells others.
 fn out_of(cluster: &Cluster, at: usize) -> String {
-    let tags = cluster.nodes[at].agent.node().local_member().tags;
+    let tags = cluster.hosts[at].agent.node().local_member().tags;
     tags.get(&b"villein_out"[..]).map(ToString::to_string).unwrap_or_default()
 }
 
@@ -442,14 +443,14 @@ fn after_a_boot_checks_must_succeed_and_after_a_restart_their_last_results_count
     (config.checks, config.node.snapshot) = (vec![check], true);
     let mut cluster = Cluster::new([]);
     let mut start = |boot: &str, snapshot: &str, refused: &str| {
-        cluster.failing = [refused.to_owned()].into();
+        cluster.env.failing = [refused.to_owned()].into();
         let at = cluster.add(config.clone(), Restored::parse(snapshot.as_bytes(), false));
         let surroundings = ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() };
         cluster.give(at, Input::Surroundings(surroundings));
         let first = out_of(&cluster, at);
         cluster.give(at, Input::Started);
         cluster.pass(SECOND);
-        let (then, snapshot) = (out_of(&cluster, at), cluster.nodes[at].snapshot.clone());
+        let (then, snapshot) = (out_of(&cluster, at), cluster.hosts[at].snapshot.bytes().to_vec());
         cluster.give(at, Input::Signal(Signal::Interrupt));
         cluster.pass(SECOND * 10);
         (first, then, String::from_utf8(snapshot).expect("it is text"))
@@ -472,7 +473,7 @@ fn a_host_comes_back_when_its_checks_have_succeeded_again() {
     cluster.pass(SECOND);
     cluster.client(0, 7);
     cluster.request(0, 7, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
-    cluster.failing.insert("probe".to_owned());
+    cluster.env.failing.insert("probe".to_owned());
     cluster.request(0, 7, 2, &Request::Drain(Drain { off: true, seconds: 0 }));
     cluster.request(
         0,
@@ -482,7 +483,7 @@ fn a_host_comes_back_when_its_checks_have_succeeded_again() {
     );
     cluster.pass(SECOND * 5);
     assert_eq!(out_of(&cluster, 0), "check web fails", "its last success was before the drain");
-    cluster.failing.clear();
+    cluster.env.failing.clear();
     cluster.pass(SECOND + SECOND / 2);
     assert_eq!(out_of(&cluster, 0), "", "it runs every second while somebody waits");
 }
@@ -492,14 +493,14 @@ fn a_host_comes_back_when_its_checks_have_succeeded_again() {
 fn who_can_send_nothing_leaves_its_files_alone() {
     let mut cluster = three(&[hosts()]);
     let others = (1..5).map(|last| std::net::SocketAddr::from(([127, 0, 0, last], 7946)));
-    cluster.nodes[2].unreachable = others.collect();
+    cluster.hosts[2].unreachable = others.collect();
     cluster.pass(SECOND * 8);
     let delta = cluster.start(config_of("delta", 4), Restored::default());
     cluster.join(delta, 0);
     cluster.pass(SECOND * 8);
     assert_eq!((cluster.alive()[2], names(&cluster).as_str()), (4, "alpha beta gamma"));
     assert!(cluster.log_since(2, 0).contains("stays as it is: this agent cannot send anything"));
-    cluster.nodes[2].unreachable.clear();
+    cluster.hosts[2].unreachable.clear();
     cluster.pass(SECOND * 20);
     assert_eq!(names(&cluster), "alpha beta delta gamma");
 }
@@ -510,14 +511,14 @@ fn who_finds_only_itself_is_the_first_after_a_while() {
     let mut cluster = Cluster::new([]);
     for last in [1, 9] {
         let addr = std::net::SocketAddr::from(([127, 0, 0, last], 7946));
-        cluster.names.insert((format!("127.0.0.{last}"), villein_agent::io::Lookup::Host), vec![addr]);
+        cluster.env.names.insert((format!("127.0.0.{last}"), villein_agent::io::Lookup::Host), vec![addr]);
     }
     let retry_join = vec!["127.0.0.1:7946".to_owned(), "127.0.0.9:7946".to_owned()];
     cluster.start(Config { retry_join, ..follower(&[hosts()]) }, Restored::default());
     cluster.pass(SECOND * 290);
-    assert_eq!(cluster.nodes[0].files.len(), 0);
+    assert_eq!(cluster.hosts[0].files.len(), 0);
     cluster.pass(SECOND * 20);
-    assert_eq!(cluster.nodes[0].files.len(), 1);
+    assert_eq!(cluster.hosts[0].files.len(), 1);
 }
 
 /// A client of a drained host hears when all have followed, and until then what is in the way.
@@ -527,7 +528,7 @@ fn a_drain_is_true_when_it_returns() {
     cluster.client(0, 7);
     let mut seq = 0;
     let mut ask = |cluster: &mut Cluster, off: bool, refused: &str| {
-        cluster.failing = [refused.to_owned()].into();
+        cluster.env.failing = [refused.to_owned()].into();
         cluster.take(0, 7);
         cluster.request(0, 7, seq + 1, &Request::Drain(Drain { off, seconds: 0 }));
         cluster.request(
@@ -546,7 +547,7 @@ fn a_drain_is_true_when_it_returns() {
             assert!(tenths < 99, "{}", cluster.log_since(0, 0));
         }
         let answer = String::from_utf8_lossy(&answer).into_owned();
-        (tenths, answer, cluster.nodes[2].files["/lb.cfg"].clone())
+        (tenths, answer, cluster.hosts[2].file("/lb.cfg"))
     };
     let (tenths, _, text) = ask(&mut cluster, false, "");
     assert_eq!(text, "alpha gamma\n");
@@ -570,7 +571,7 @@ fn a_drain_that_was_refused_does_not_come_later() {
     let change = TagChange { tags: [("x".into(), "x".into())].into(), delete_tags: Vec::new() };
     cluster.request(0, 7, 2, &Request::Tags(change));
     cluster.pass(SECOND * 100);
-    let tags = cluster.nodes[0].agent.node().local_member().tags;
+    let tags = cluster.hosts[0].agent.node().local_member().tags;
     assert_eq!(tags.keys().map(ToString::to_string).collect::<Vec<_>>(), ["x"]);
 }
 
@@ -591,11 +592,11 @@ fn a_restart_ends_no_alarm() {
         let mut cluster = Cluster::new([]);
         let snapshot = format!("# failed: lost 127.0.0.7:7946\n{snapshot}");
         cluster.start(config, Restored::parse(snapshot.as_bytes(), false));
-        cluster.nodes[0].files.insert("/nodes.json".to_owned(), held.to_owned());
+        cluster.hosts[0].files.insert("/nodes.json".to_owned(), held.into());
         let beta = cluster.start(config_of("beta", 2), Restored::default());
         cluster.join(beta, 0);
         cluster.pass(SECOND * 5);
-        let file = cluster.nodes[0].files["/nodes.json"].clone();
+        let file = cluster.hosts[0].file("/nodes.json");
         assert!(
             file.contains("alpha") && file.matches("lost").count() == 1 && !file.contains("left"),
             "{file}"

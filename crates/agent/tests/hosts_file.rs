@@ -48,13 +48,13 @@ fn cluster(writer_is_native: bool, web_is_native: bool) -> Cluster {
 
 fn end_web(cluster: &mut Cluster, job: &str) {
     cluster.give(WEB, Input::Signal(Signal::Interrupt));
-    let (id, _) = cluster.nodes[WEB].programs.pop().expect("systemd is asked");
+    let (id, _) = cluster.hosts[WEB].programs.pop().expect("systemd is asked");
     let (status, output) = (ChildStatus::Exited(0), Printed { last: job.as_bytes(), ..Printed::default() });
     cluster.give(WEB, Input::ProgramEnded { id, status, output, errors: Printed::default() });
 }
 
 fn is_listed(cluster: &Cluster) -> bool {
-    cluster.nodes[WRITER].files["/etc/hosts"].contains("127.0.0.2 web\n")
+    cluster.hosts[WRITER].file("/etc/hosts").contains("127.0.0.2 web\n")
 }
 
 fn stays_listed(cluster: &mut Cluster, seconds: u32) {
@@ -65,7 +65,7 @@ fn stays_listed(cluster: &mut Cluster, seconds: u32) {
 }
 
 fn status_of_web(cluster: &Cluster) -> &'static str {
-    cluster.nodes[WRITER].agent.node().member(b"web").expect("it is known").status.name()
+    cluster.hosts[WRITER].agent.node().member(b"web").expect("it is known").status.name()
 }
 
 /// Whether the agent tells `render` that the member may return.
@@ -144,7 +144,7 @@ fn force_leave_removes_a_host_that_is_shut_down() {
 #[test]
 fn a_failed_member_keeps_its_name_until_force_leave() {
     let mut cluster = cluster(true, true);
-    cluster.nodes[WEB].exit = Some(137);
+    cluster.hosts[WEB].exit = Some(137);
     stays_listed(&mut cluster, 200);
     assert_eq!(status_of_web(&cluster), "failed");
     force_leave(&mut cluster);

@@ -113,7 +113,7 @@ fn a_stream_begins_with_the_state_and_goes_on_after_a_pause() {
 fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
     let mut cluster = Cluster::new([config_of("alpha", 1)]);
     cluster.browse(0, 1, NEAR, &get("/v1/events"));
-    cluster.nodes[0].drains = false;
+    cluster.hosts[0].drains = false;
     let body = "x".repeat(400);
     let fire = format!(
         "POST /v1/events/load?coalesce=false HTTP/1.1\r\nHost: localhost\r\nContent-Length: 400\r\n\r\n{body}"
@@ -128,11 +128,11 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
             },
         );
     }
-    assert!(cluster.nodes[0].closed.contains(&1));
+    assert!(cluster.hosts[0].closed.contains(&1));
     assert!(
         cluster.log_since(0, 0).contains("closed a stream of events over HTTP: its client does not read")
     );
-    cluster.nodes[0].drains = true;
+    cluster.hosts[0].drains = true;
     cluster.browse(0, 2, NEAR, &get("/livez"));
     assert!(cluster.page(0, 2).starts_with("HTTP/1.1 200"));
 }
@@ -140,7 +140,7 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
 #[test]
 fn a_query_ends_with_who_did_not_answer() {
     let mut cluster = two();
-    cluster.nodes[1].side = 1;
+    cluster.hosts[1].side = 1;
     cluster.browse(0, 1, SOCKET, b"POST /v1/queries/load?timeout=2s HTTP/1.1\r\nHost: localhost\r\n\r\n");
     cluster.pass(SECOND * 3);
     let page = cluster.page(0, 1);
@@ -166,7 +166,7 @@ fn idle_clients_are_closed_and_streams_are_not() {
         cluster.pass(SECOND * 10);
         cluster.browse_on(0, 1, b"x");
     }
-    assert_eq!(cluster.nodes[0].closed, [1]);
+    assert_eq!(cluster.hosts[0].closed, [1]);
     assert!(cluster.page(0, 2).contains("1\r\n\n\r\n"), "a sign of life");
 }
 
@@ -182,10 +182,10 @@ fn wrong_tokens_are_counted_and_close_the_connection() {
     {
         cluster.browse(0, conn, NEAR, &ask(token));
         cluster.browse_on(0, conn, &ask(token));
-        assert!(!cluster.nodes[0].closed.contains(&conn), "{token}");
+        assert!(!cluster.hosts[0].closed.contains(&conn), "{token}");
         cluster.browse_on(0, conn, &ask(token));
         assert_eq!(cluster.page(0, conn).matches(&format!("HTTP/1.1 {expected}")).count(), 3, "{token}");
-        assert_eq!(cluster.nodes[0].closed.contains(&conn), closes, "{token}");
+        assert_eq!(cluster.hosts[0].closed.contains(&conn), closes, "{token}");
     }
     assert_eq!(cluster.log_since(0, 0).matches("wrong token").count(), 1);
     cluster.browse(0, 4, SOCKET, &ask("guess"));
@@ -227,12 +227,12 @@ fn a_stream_goes_on_over_a_restart_or_says_that_it_cannot() {
         cluster.browse_on(0, 2, &post("/v1/events/two?coalesce=false"));
         match signal {
             Some(signal) => cluster.give(0, Input::Signal(signal)),
-            None => cluster.nodes[0].exit = Some(137),
+            None => cluster.hosts[0].exit = Some(137),
         }
         cluster.pass(SECOND * pause);
-        let at = cluster.start_with(config, cluster.nodes[0].files.clone());
+        let at = cluster.start_with(config, cluster.hosts[0].files.clone());
         cluster.browse(at, 2, SOCKET, &post("/v1/events/three?coalesce=false"));
-        assert!(!cluster.nodes[at].files.contains_key("/s.stream"), "a crash must not leave it");
+        assert!(!cluster.hosts[at].files.contains_key("/s.stream"), "a crash must not leave it");
         let again = format!("GET /v1/events?since={first} HTTP/1.0\r\nLast-Event-ID: {last}\r\n\r\n");
         cluster.browse(at, 1, NEAR, again.as_bytes());
         let told = records(&cluster.page(at, 1));
@@ -280,7 +280,7 @@ fn requests_get_the_answers_that_the_standards_want() {
         cluster.browse(0, conn, SOCKET, &request);
         let (page, request) = (cluster.page(0, conn), String::from_utf8_lossy(&request));
         assert!(page.starts_with(&format!("HTTP/1.1 {status} ")) && page.contains(part), "{request}{page}");
-        assert_eq!(cluster.nodes[0].closed.contains(&conn), closes, "{request}");
+        assert_eq!(cluster.hosts[0].closed.contains(&conn), closes, "{request}");
     }
     cluster.browse_on(0, 2, &get("/livez"));
     assert!(cluster.page(0, 2).starts_with("HTTP/1.1 200"), "a connection goes on after HEAD");

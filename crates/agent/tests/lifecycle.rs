@@ -368,17 +368,17 @@ fn the_halves_of_a_cluster_find_each_other_again() {
     assert_eq!(cluster.alive(), [4, 4, 4, 4]);
 
     // While all seeds are live members, they are not contacted.
-    let marks: Vec<usize> = cluster.nodes.iter().map(|node| node.printed.len()).collect();
-    let dialed = cluster.dialed.clone();
+    let marks: Vec<usize> = cluster.hosts.iter().map(|node| node.printed.len()).collect();
+    let dialed = cluster.env.dialed.clone();
     cluster.pass(HOUR);
-    assert_eq!(cluster.dialed, dialed, "a seed that is a live member needs no contact");
+    assert_eq!(cluster.env.dialed, dialed, "a seed that is a live member needs no contact");
 
     for place in [2, 3] {
-        cluster.nodes[place].side = 1;
+        cluster.hosts[place].side = 1;
     }
     cluster.pass(A_WHILE);
     assert_eq!(cluster.alive(), [2, 2, 2, 2]);
-    for node in &mut cluster.nodes {
+    for node in &mut cluster.hosts {
         node.side = 0;
     }
     cluster.pass(A_WHILE);
@@ -400,10 +400,10 @@ fn who_is_found_again_by_a_seed_hears_what_it_has_missed() {
     fire(&mut cluster, "early");
     cluster.start(forgetful("beta", 2, &["127.0.0.1"]), Restored::default());
     cluster.pass(Duration::from_secs(5));
-    cluster.nodes[1].side = 1;
+    cluster.hosts[1].side = 1;
     cluster.pass(A_WHILE);
     fire(&mut cluster, "meanwhile");
-    cluster.nodes[1].side = 0;
+    cluster.hosts[1].side = 0;
     cluster.pass(A_WHILE);
     assert_eq!(cluster.alive(), [2, 2]);
     let log = cluster.log_since(1, 0);
@@ -416,14 +416,14 @@ fn a_node_that_is_alone_looks_for_its_seeds_as_often_as_it_would_retry() {
     // The address that was joined at the start is also a seed.
     let start = Config { start_join: vec!["127.0.0.2".to_owned()], ..forgetful("alpha", 1, &[]) };
     let mut cluster = Cluster::new([forgetful("beta", 2, &[]), start]);
-    cluster.nodes[0].side = 1;
+    cluster.hosts[0].side = 1;
     // Time for the failure to be detected, and for the last attempts to reconnect.
     cluster.pass(Duration::from_secs(300));
-    let before = cluster.dialed[&addr(2)];
+    let before = cluster.env.dialed[&addr(2)];
     cluster.pass(Duration::from_secs(300));
-    assert_eq!(cluster.dialed[&addr(2)] - before, 10);
-    assert_eq!(cluster.nodes[1].exit, None, "this never ends the agent");
-    cluster.nodes[0].side = 0;
+    assert_eq!(cluster.env.dialed[&addr(2)] - before, 10);
+    assert_eq!(cluster.hosts[1].exit, None, "this never ends the agent");
+    cluster.hosts[0].side = 0;
     cluster.pass(Duration::from_secs(30));
     assert_eq!(cluster.alive(), [2, 2]);
 }
@@ -435,11 +435,11 @@ fn seeds_are_looked_up_again_and_found_where_they_moved() {
         ("dns+srv://_serf._tcp.example", "_serf._tcp.example", Lookup::Service),
     ] {
         let mut cluster = Cluster::new([forgetful("beta", 2, &[])]);
-        cluster.names.insert((name.to_owned(), lookup), vec![addr(2)]);
+        cluster.env.names.insert((name.to_owned(), lookup), vec![addr(2)]);
         cluster.start(forgetful("alpha", 1, &[seed]), Restored::default());
         assert_eq!(cluster.alive(), [2, 2]);
-        cluster.nodes[0].side = 1;
-        cluster.names.insert((name.to_owned(), lookup), vec![addr(3)]);
+        cluster.hosts[0].side = 1;
+        cluster.env.names.insert((name.to_owned(), lookup), vec![addr(3)]);
         cluster.start(forgetful("gamma", 3, &[]), Restored::default());
         cluster.pass(A_WHILE);
         assert_eq!(cluster.alive(), [1, 2, 2], "{seed}");
@@ -450,15 +450,15 @@ fn seeds_are_looked_up_again_and_found_where_they_moved() {
 fn a_name_with_many_addresses_is_not_contacted_manyfold() {
     let mut cluster = Cluster::new([forgetful("beta", 2, &[])]);
     let lookup = ("seeds.example".to_owned(), Lookup::Host);
-    cluster.names.insert(lookup.clone(), vec![addr(2)]);
+    cluster.env.names.insert(lookup.clone(), vec![addr(2)]);
     cluster.start(forgetful("alpha", 1, &["seeds.example"]), Restored::default());
-    cluster.names.insert(lookup, (1..=14).map(addr).collect());
-    cluster.dialed.clear();
+    cluster.env.names.insert(lookup, (1..=14).map(addr).collect());
+    cluster.env.dialed.clear();
     cluster.pass(A_WHILE);
-    let dialed: usize = cluster.dialed.values().sum();
+    let dialed: usize = cluster.env.dialed.values().sum();
     assert!((1..=6).contains(&dialed), "one or two looks: {dialed}");
     cluster.pass(5 * HOUR);
-    assert_eq!(cluster.dialed.len(), 12, "each has its turn");
+    assert_eq!(cluster.env.dialed.len(), 12, "each has its turn");
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn seeds_from_before_a_restart_are_joined_and_never_end_the_agent() {
     let mut cluster = Cluster::new([]);
     cluster.start(alpha, restored);
     cluster.pass(HOUR);
-    assert_eq!(cluster.nodes[0].exit, None);
+    assert_eq!(cluster.hosts[0].exit, None);
     cluster.start(forgetful("beta", 2, &[]), Restored::default());
     cluster.pass(Duration::from_secs(31));
     assert_eq!(cluster.alive(), [2, 2]);
@@ -482,7 +482,7 @@ fn texts_that_worked_are_remembered_in_the_snapshot() {
     cluster.join(2, 1);
     cluster.join(2, 1);
     let seeds = |cluster: &Cluster| {
-        let snapshot = String::from_utf8_lossy(&cluster.nodes[2].snapshot).into_owned();
+        let snapshot = String::from_utf8_lossy(cluster.hosts[2].snapshot.bytes()).into_owned();
         snapshot.lines().filter(|line| line.contains("seed")).map(str::to_owned).collect::<Vec<_>>()
     };
     cluster.pass(Duration::from_secs(1));
@@ -494,8 +494,8 @@ fn what_is_worth_keeping_is_written_before_the_exit() {
     let mut config = config();
     config.node.snapshot = true;
     let mut lab = Lab::new(config);
-    assert!(lab.snapshot.is_empty(), "it is not written at once");
+    assert!(lab.snapshot.bytes().is_empty(), "it is not written at once");
     lab.signal(Signal::Terminate);
-    assert_eq!(String::from_utf8_lossy(&lab.snapshot), "alive: alpha 127.0.0.1:7946\n");
+    assert_eq!(String::from_utf8_lossy(lab.snapshot.bytes()), "alive: alpha 127.0.0.1:7946\n");
     assert_eq!(lab.exit, Some(1));
 }

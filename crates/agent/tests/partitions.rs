@@ -33,22 +33,22 @@ fn cluster(count: u8) -> Cluster {
 
 /// Agents that have said this.
 fn sayers(cluster: &Cluster, text: &str) -> Vec<usize> {
-    (0..cluster.nodes.len()).filter(|at| cluster.log_since(*at, 0).contains(text)).collect()
+    (0..cluster.hosts.len()).filter(|at| cluster.log_since(*at, 0).contains(text)).collect()
 }
 
 #[test]
 fn an_agent_without_a_network_notices_it_soon() {
     for count in [3, 5, 12] {
         let mut cluster = cluster(count);
-        cluster.nodes[0].side = 1;
+        cluster.hosts[0].side = 1;
         cluster.pass(SOON);
         assert_eq!(sayers(&cluster, CUT_OFF), [0], "of {count}");
-        assert_eq!(cluster.nodes[0].ran, ["cut.sh"]);
+        assert_eq!(cluster.hosts[0].ran, ["cut.sh"]);
         cluster.pass(SECOND * 100);
         assert_eq!(sayers(&cluster, BACK), [0; 0]);
-        cluster.nodes[0].side = 0;
+        cluster.hosts[0].side = 0;
         cluster.pass(SECOND * 60);
-        assert_eq!(cluster.nodes[0].ran, ["cut.sh", "back.sh"], "of {count}");
+        assert_eq!(cluster.hosts[0].ran, ["cut.sh", "back.sh"], "of {count}");
         assert_eq!(cluster.log_since(0, 0).matches(CUT_OFF).count(), 1);
         assert_eq!(sayers(&cluster, BACK), [0]);
     }
@@ -58,11 +58,11 @@ fn an_agent_without_a_network_notices_it_soon() {
 fn a_minority_doubts_itself_and_a_majority_does_not() {
     for (count, minority) in [(5, 2), (7, 3), (12, 4)] {
         let mut cluster = cluster(count);
-        (0..minority).for_each(|at| cluster.nodes[at].side = 1);
+        (0..minority).for_each(|at| cluster.hosts[at].side = 1);
         cluster.pass(SOON);
         assert_eq!(sayers(&cluster, CUT_OFF), (0..minority).collect::<Vec<_>>(), "{minority} of {count}");
         cluster.pass(SECOND * 10);
-        (0..minority).for_each(|at| cluster.nodes[at].side = 0);
+        (0..minority).for_each(|at| cluster.hosts[at].side = 0);
         cluster.pass(SECOND * 60);
         assert_eq!(sayers(&cluster, BACK), (0..minority).collect::<Vec<_>>(), "{minority} of {count}");
     }
@@ -71,11 +71,11 @@ fn a_minority_doubts_itself_and_a_majority_does_not() {
 #[test]
 fn hosts_that_really_fail_are_believed_to_have_failed() {
     let mut cluster = cluster(5);
-    cluster.nodes[4].exit = Some(9);
+    cluster.hosts[4].exit = Some(9);
     cluster.pass(SECOND * 60);
     assert_eq!(sayers(&cluster, CUT_OFF), [0; 0], "one of five");
-    cluster.nodes[2].exit = Some(9);
-    cluster.nodes[3].exit = Some(9);
+    cluster.hosts[2].exit = Some(9);
+    cluster.hosts[3].exit = Some(9);
     cluster.pass(SECOND * 60);
     assert_eq!(cluster.alive()[..2], [2, 2]);
     for at in [0, 1] {

@@ -44,7 +44,7 @@ fn recipe() -> RecordedConfig {
 /// comes back, there are an event and a query, and at the end the first agent leaves.
 fn life(time: Duration) -> (Vec<u8>, String) {
     let mut cluster = Cluster::new([]);
-    cluster.prints.insert(b"hostname".to_vec(), b"here".to_vec());
+    cluster.env.prints.insert(b"hostname".to_vec(), b"here".to_vec());
     cluster.start_recorded(recipe(), b"alive: beta 127.0.0.2:7946\nclock: 7\n");
     for (name, number) in [("beta", 2), ("gamma", 3)] {
         let mut config = config_of(name, number);
@@ -54,9 +54,9 @@ fn life(time: Duration) -> (Vec<u8>, String) {
     }
     cluster.pass(Duration::from_secs(5));
     assert_eq!(cluster.alive(), [3; 3]);
-    cluster.nodes[1].side = 1;
+    cluster.hosts[1].side = 1;
     cluster.pass(time / 2);
-    cluster.nodes[1].side = 0;
+    cluster.hosts[1].side = 0;
     cluster.client(0, 1);
     let event = UserEvent { name: "deploy".into(), payload: Some(b"1.2".to_vec()), coalesce: false };
     cluster.request(0, 1, 1, &Request::Event(event));
@@ -65,8 +65,8 @@ fn life(time: Duration) -> (Vec<u8>, String) {
     cluster.pass(time / 2);
     cluster.give(0, Input::Signal(Signal::Interrupt));
     cluster.pass(Duration::from_secs(20));
-    assert_eq!(cluster.nodes[0].exit, Some(0));
-    (cluster.recording(0), cluster.nodes[0].printed.clone())
+    assert_eq!(cluster.hosts[0].exit, Some(0));
+    (cluster.recording(0), cluster.hosts[0].printed.clone())
 }
 
 /// Replays a recording. Returns the number of inputs, the number of the first input with a difference, the reports, and

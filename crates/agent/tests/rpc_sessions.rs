@@ -310,7 +310,7 @@ fn a_member_that_cannot_be_told_fakes_no_line_by_its_name() {
     let mut cluster = Cluster::new([alpha, odd]);
     cluster.join(0, 1);
     cluster.client(0, 1);
-    let mark = cluster.nodes[0].printed.len();
+    let mark = cluster.hosts[0].printed.len();
     let payload = Some(vec![0; 600]);
     cluster.request(0, 1, 1, &Request::Event(UserEvent { payload, ..UserEvent::default() }));
     let log = cluster.log_since(0, mark);
@@ -847,18 +847,18 @@ fn keys_change_everywhere_and_who_does_not_answer_is_named() {
     let install = Request::InstallKey(Key { key: OTHER_KEY.into() });
     let (error, report) = key_command(&mut cluster, &install);
     assert_eq!((error.as_str(), report.num_nodes, report.num_resp), ("", 2, 2));
-    for node in &cluster.nodes {
+    for node in &cluster.hosts {
         let wanted = format!("[\n  \"{KEY}\",\n  \"{OTHER_KEY}\"\n]");
         assert_eq!(node.saved, [("ring.json".to_owned(), wanted)]);
     }
-    cluster.nodes[1].disk_error = Some("open ring.json: is a directory");
+    cluster.hosts[1].disk_error = Some("open ring.json: is a directory");
     let (error, report) = key_command(&mut cluster, &Request::UseKey(Key { key: OTHER_KEY.into() }));
     assert_eq!(error, "1/2 nodes reported failure");
     let why = report.messages[&b"beta"[..]].to_string();
     assert!(why.starts_with("Failed to write keyring file: open ring.json: is a directory"), "{why}");
 
     // No agent has noticed yet that beta is gone.
-    cluster.nodes[1].side = 1;
+    cluster.hosts[1].side = 1;
     let (error, report) = key_command(&mut cluster, &Request::ListKeys);
     assert_eq!(error, "1/2 nodes reported success");
     assert_eq!(report.messages, [("beta".into(), "no answer in time".into())].into());
@@ -960,7 +960,7 @@ fn changes_of_tags_without_a_file_are_not_lost_either() {
     cluster.request(0, 2, 1, &nobody);
     cluster.request(0, 2, 2, &change(&[("c", "")], &[]));
     cluster.pass(Duration::from_secs(10));
-    let tags = cluster.nodes[0].agent.node().local_member().tags;
+    let tags = cluster.hosts[0].agent.node().local_member().tags;
     let names: Vec<_> = tags.keys().map(ToString::to_string).collect();
     assert_eq!(names, ["a", "b", "c"]);
 }

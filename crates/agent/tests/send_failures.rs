@@ -28,14 +28,14 @@ fn three() -> Cluster {
 }
 
 fn count(cluster: &Cluster, text: &str) -> usize {
-    cluster.nodes[0].printed.matches(text).count()
+    cluster.hosts[0].printed.matches(text).count()
 }
 
 #[test]
 fn that_nothing_can_be_sent_is_said_now_and_then_and_its_end_once() {
     let mut cluster = three();
-    cluster.nodes[0].unreachable.extend([place(2), place(3)]);
-    let mark = cluster.nodes[0].printed.len();
+    cluster.hosts[0].unreachable.extend([place(2), place(3)]);
+    let mark = cluster.hosts[0].printed.len();
     cluster.pass(Duration::from_secs(10));
     let log = cluster.log_since(0, mark);
     let said: Vec<&str> = log.lines().filter(|line| line.starts_with("[ERR]")).collect();
@@ -50,24 +50,24 @@ fn that_nothing_can_be_sent_is_said_now_and_then_and_its_end_once() {
     assert_eq!(count(&cluster, LOST), 3);
     assert_eq!(count(&cluster, "[INFO] agent: packets can be sent"), 0);
 
-    cluster.nodes[0].unreachable.clear();
+    cluster.hosts[0].unreachable.clear();
     cluster.pass(Duration::from_secs(3600));
     assert_eq!(count(&cluster, LOST), 3);
     assert_eq!(count(&cluster, "[INFO] agent: packets can be sent from 127.0.0.1 again, after 721"), 1);
     assert_eq!(cluster.alive(), [3, 3, 3]);
-    assert_eq!((1..3).filter(|&at| cluster.nodes[at].printed.contains("can be sent")).count(), 0);
+    assert_eq!((1..3).filter(|&at| cluster.hosts[at].printed.contains("can be sent")).count(), 0);
 }
 
 #[test]
 fn an_agent_that_is_cut_off_altogether_says_so_too() {
     let mut cluster = three();
-    cluster.nodes[0].unreachable.extend([place(2), place(3)]);
-    cluster.nodes[0].side = 1;
+    cluster.hosts[0].unreachable.extend([place(2), place(3)]);
+    cluster.hosts[0].side = 1;
     cluster.pass(Duration::from_secs(60));
     assert_eq!(cluster.alive(), [1, 2, 2]);
     assert_eq!(count(&cluster, LOST), 1);
-    cluster.nodes[0].unreachable.clear();
-    cluster.nodes[0].side = 0;
+    cluster.hosts[0].unreachable.clear();
+    cluster.hosts[0].side = 0;
     cluster.pass(Duration::from_secs(300));
     assert_eq!(cluster.alive(), [3, 3, 3]);
     assert_eq!(count(&cluster, "[INFO] agent: packets can be sent from 127.0.0.1 again, after "), 1);
@@ -76,7 +76,7 @@ fn an_agent_that_is_cut_off_altogether_says_so_too() {
 #[test]
 fn one_peer_that_cannot_be_reached_is_not_the_network() {
     let mut cluster = three();
-    cluster.nodes[0].unreachable.insert(place(3));
+    cluster.hosts[0].unreachable.insert(place(3));
     cluster.pass(Duration::from_secs(3600));
     assert!(count(&cluster, "failed to send to 127.0.0.3:7946: network is unreachable\n") > 100);
     assert_eq!(count(&cluster, "can be sent"), 0);
@@ -86,10 +86,10 @@ fn one_peer_that_cannot_be_reached_is_not_the_network() {
 #[test]
 fn failures_that_are_told_late_are_failures() {
     let mut cluster = three();
-    cluster.nodes[0].unreachable.extend([place(2), place(3)]);
+    cluster.hosts[0].unreachable.extend([place(2), place(3)]);
     cluster.pass(Duration::from_secs(10));
     assert_eq!(count(&cluster, LOST), 1);
-    let agent = &mut cluster.nodes[0].agent;
+    let agent = &mut cluster.hosts[0].agent;
     let mut out = Outbox::new();
     let mut clock = Clock { now: agent.deadline().expect("it probes"), unix_seconds: 0, offset_seconds: 0 };
     let mut sent = Vec::new();

@@ -56,11 +56,7 @@ fn site(templates: &[(&str, Option<&str>)]) -> Cluster {
     let mut cluster = Cluster::default();
     cluster.start_with(
         config,
-        templates
-            .iter()
-            .enumerate()
-            .map(|(at, (text, _))| (format!("/{at}.j2"), (*text).to_owned()))
-            .collect(),
+        templates.iter().enumerate().map(|(at, (text, _))| (format!("/{at}.j2"), (*text).into())).collect(),
     );
     for number in [1, 2] {
         let at = start(&mut cluster, server(number), Restored::default(), "first");
@@ -80,13 +76,13 @@ fn start(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) 
 /// Makes an agent that is about to start.
 fn settle(cluster: &mut Cluster, config: Config, restored: Restored, boot: &str) -> usize {
     let at = cluster.add(config, restored);
-    cluster.nodes[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
+    cluster.hosts[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
     cluster.give(at, Input::Surroundings(ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() }));
     at
 }
 
 fn tag(cluster: &Cluster, at: usize) -> String {
-    cluster.nodes[at]
+    cluster.hosts[at]
         .agent
         .node()
         .local_member()
@@ -97,7 +93,7 @@ fn tag(cluster: &Cluster, at: usize) -> String {
 }
 
 fn file(cluster: &Cluster, at: usize) -> &str {
-    cluster.nodes[0].files.get(&format!("/{at}")).map_or("", |text| text)
+    cluster.hosts[0].files.get(&format!("/{at}")).map_or("", |text| str::from_utf8(text).expect("it is text"))
 }
 
 fn drain(name: &str, off: bool, seconds: u64) -> Request {
@@ -145,7 +141,7 @@ fn a_service_goes_and_comes_by_itself() {
     );
     let targets = get(&mut cluster, "/v1/targets?service=web");
     assert!(targets.contains("127.0.0.2:80") && !targets.contains("villein_"), "{targets}");
-    cluster.nodes[1].ports.insert(80, ILL);
+    cluster.hosts[1].ports.insert(80, ILL);
     while tag(&cluster, 1).starts_with('+') {
         cluster.pass(SECOND / 20);
     }
@@ -160,14 +156,14 @@ fn a_service_goes_and_comes_by_itself() {
         get(&mut cluster, "/v1/targets?service=web").split_once('[').map(|(_, body)| body),
         targets.split_once('[').map(|(_, body)| body)
     );
-    cluster.nodes[2].ports.remove(&80);
+    cluster.hosts[2].ports.remove(&80);
     cluster.pass(SECOND * 3);
     assert_eq!(
         [0, 1].map(|at| file(&cluster, at)),
         ["|s1:5432 s2:5432 |", "s2:80=1.2/2 "],
         "at_least keeps the second one"
     );
-    cluster.nodes[1].ports.insert(80, OK);
+    cluster.hosts[1].ports.insert(80, OK);
     cluster.pass(SECOND * 5 / 2);
     assert_eq!(file(&cluster, 0), "s1:80 |s1:5432 s2:5432 |");
 }
@@ -178,9 +174,9 @@ fn a_template_that_fails_for_a_whole_service_writes_nothing() {
         ("{% for s in services.web %}{{ s.tags.nothing }}{% endfor %}", None),
         ("{% for s in services.web %}{{ 1 // (s.tags.version[-1] | int - 1) }}{% endfor %}", None),
     ]);
-    assert!(cluster.nodes[0].printed.contains("file /0 not written"), "{}", cluster.nodes[0].printed);
+    assert!(cluster.hosts[0].printed.contains("file /0 not written"), "{}", cluster.hosts[0].printed);
     assert!(
-        cluster.nodes[0].printed.contains("'s1' with its service web fails in") && file(&cluster, 1) == "1"
+        cluster.hosts[0].printed.contains("'s1' with its service web fails in") && file(&cluster, 1) == "1"
     );
 }
 
@@ -205,12 +201,12 @@ fn a_drain_returns_when_it_is_true() {
     assert!(!answer(&mut cluster, 1, &heed("web", false)).contains("What"));
     assert_eq!(file(&cluster, 0), "s2:80 |s1:5432 s2:5432 |");
     assert!(get(&mut cluster, "/v1/status").contains("\"verdict\":\"well\""));
-    cluster.nodes[1].ports.insert(80, ILL);
+    cluster.hosts[1].ports.insert(80, ILL);
     answer(&mut cluster, 1, &drain("web", true, 0));
     assert!(answer(&mut cluster, 1, &heed("web", true)).contains("service web fails"));
     // The end of a host's drain waits for the services that were not ill before it.
     answer(&mut cluster, 1, &Request::Drain(Drain::default()));
-    cluster.nodes[1].ports.remove(&5432);
+    cluster.hosts[1].ports.remove(&5432);
     answer(&mut cluster, 1, &Request::Drain(Drain { off: true, seconds: 0 }));
     let left = answer(&mut cluster, 1, &heed("", true));
     assert!(left.contains("service db fails") && !left.contains("web"), "{left}");
@@ -225,7 +221,7 @@ fn a_drain_returns_when_it_is_true() {
 fn a_restart_keeps_results_and_a_boot_only_drains() {
     let mut before = site(&[]);
     answer(&mut before, 1, &drain("db", false, 0));
-    before.nodes[2].ports.insert(80, ILL);
+    before.hosts[2].ports.insert(80, ILL);
     before.pass(SECOND * 2);
     for (at, boot, expected) in
         [(1, "first", "+-"), (1, "second", "?-"), (2, "first", "!+"), (2, "second", "??")]
@@ -234,7 +230,7 @@ fn a_restart_keeps_results_and_a_boot_only_drains() {
         settle(
             &mut cluster,
             server(at),
-            Restored::parse(&before.nodes[usize::from(at)].snapshot, false),
+            Restored::parse(before.hosts[usize::from(at)].snapshot.bytes(), false),
             boot,
         );
         let signs: String = tag(&cluster, 0).split(';').map(|entry| &entry[..1]).collect();
@@ -245,7 +241,7 @@ fn a_restart_keeps_results_and_a_boot_only_drains() {
 #[test]
 fn a_reload_takes_no_service_out_before_its_check_has_failed() {
     let mut cluster = site(&[]);
-    cluster.nodes[1].is_answered = false;
+    cluster.hosts[1].is_answered = false;
     let text = r#"{"services": [{"name": "web", "port": 80, "check": "new"}, {"name": "db", "port": 1, "check": "new"}, {"name": "x", "port": 2, "check": "new"}]}"#;
     cluster.give(
         1,
@@ -262,14 +258,14 @@ fn services_that_fill_the_tags_leave_room_for_a_drain() {
     start(&mut cluster, config, Restored::default(), "first");
     let offered = tag(&cluster, 0).split(';').count();
     assert!(
-        cluster.nodes[0].printed.contains(&format!("services are not offered: s{}, ", offered - 2))
+        cluster.hosts[0].printed.contains(&format!("services are not offered: s{}, ", offered - 2))
             && offered > 30
     );
     let tags =
         Request::Tags(TagChange { tags: [("some".into(), "thing".into())].into(), ..TagChange::default() });
     assert!(answer(&mut cluster, 0, &tags).contains("bytes too long together"));
     answer(&mut cluster, 0, &Request::Drain(Drain { off: false, seconds: 60 }));
-    assert!(cluster.nodes[0].agent.node().local_member().tags.contains_key(&b"villein_out"[..]));
+    assert!(cluster.hosts[0].agent.node().local_member().tags.contains_key(&b"villein_out"[..]));
     assert_eq!(tag(&cluster, 0).split(';').count(), offered);
 
     let mut config = config_of("full", 9);
@@ -281,11 +277,11 @@ fn services_that_fill_the_tags_leave_room_for_a_drain() {
 #[test]
 fn handlers_that_name_it_hear_of_each_change() {
     let mut cluster = site(&[]);
-    cluster.nodes[0].is_answered = false;
+    cluster.hosts[0].is_answered = false;
     let mut heard = |deed: &dyn Fn(&mut Cluster)| {
         deed(&mut cluster);
         cluster.pass(SECOND * 15);
-        let (id, spawn) = cluster.nodes[0].spawned.pop().expect("a handler runs");
+        let (id, spawn) = cluster.hosts[0].spawned.pop().expect("a handler runs");
         assert!(spawn.env.contains(&(b"SERF_EVENT".into(), b"service-change".into())));
         cluster.give(
             0,
@@ -298,9 +294,9 @@ fn handlers_that_name_it_hear_of_each_change() {
         );
         String::from_utf8_lossy(&spawn.stdin).replace('\t', " ")
     };
-    assert_eq!(heard(&|all| _ = all.nodes[1].ports.remove(&5432)), "s1 127.0.0.2 db 5432 ill\n");
+    assert_eq!(heard(&|all| _ = all.hosts[1].ports.remove(&5432)), "s1 127.0.0.2 db 5432 ill\n");
     assert_eq!(
-        heard(&|all| all.nodes[2].exit = Some(1)),
+        heard(&|all| all.hosts[2].exit = Some(1)),
         "s2 127.0.0.3 db 5432 failed\ns2 127.0.0.3 web 80 failed\n"
     );
     assert_eq!(

@@ -61,14 +61,14 @@ fn tell(cluster: &mut Cluster, at: usize, request: &Request) {
 
 fn kill(cluster: &mut Cluster, hosts: &[usize]) {
     for at in hosts {
-        cluster.nodes[*at].exit = Some(1);
+        cluster.hosts[*at].exit = Some(1);
     }
 }
 
 /// Ends an agent while systemd has this job.
 fn end(cluster: &mut Cluster, at: usize, job: &str) {
     cluster.give(at, Input::Signal(Signal::Interrupt));
-    let (id, _) = cluster.nodes[at].programs.pop().expect("systemd is asked");
+    let (id, _) = cluster.hosts[at].programs.pop().expect("systemd is asked");
     let (status, output) = (ChildStatus::Exited(0), Printed { last: job.as_bytes(), ..Printed::default() });
     cluster.give(at, Input::ProgramEnded { id, status, output, errors: Printed::default() });
 }
@@ -89,7 +89,7 @@ fn with_files(hosts: &'static [usize]) -> Cluster {
     };
     let cluster = cluster(|at, config| config.files.extend(hosts.contains(&at).then(|| file.clone())));
     after(cluster, 150, |cluster| {
-        cluster.failing.insert("reload".to_owned());
+        cluster.env.failing.insert("reload".to_owned());
         tell(
             cluster,
             0,
@@ -106,7 +106,7 @@ fn with_check() -> Cluster {
         ..CheckSpec::default()
     };
     let cluster = cluster(|at, config| config.checks.extend((at == 1).then(|| check.clone())));
-    after(cluster, 135, |cluster| cluster.failing.extend(["df".to_owned()]))
+    after(cluster, 135, |cluster| cluster.env.failing.extend(["df".to_owned()]))
 }
 
 fn with_handler() -> Cluster {
@@ -114,7 +114,7 @@ fn with_handler() -> Cluster {
         config.handlers = handlers(if at == 2 { &["user=TOKEN=x deploy now"] } else { &[] });
     });
     after(cluster, 150, |cluster| {
-        cluster.failing.insert("TOKEN=x deploy now".to_owned());
+        cluster.env.failing.insert("TOKEN=x deploy now".to_owned());
         tell(cluster, 0, &Request::Event(UserEvent { name: "deploy".into(), ..UserEvent::default() }));
     })
 }
@@ -157,9 +157,9 @@ fn with_new_key() -> Cluster {
 fn with_pauses(is_frozen: bool) -> Cluster {
     (0..3).fold(cluster(|_, _| ()), |cluster, _| {
         let cluster = after(cluster, 12, |cluster| {
-            (cluster.nodes[4].side, cluster.nodes[4].exit) = (1, is_frozen.then_some(0));
+            (cluster.hosts[4].side, cluster.hosts[4].exit) = (1, is_frozen.then_some(0));
         });
-        after(cluster, 45, |cluster| (cluster.nodes[4].side, cluster.nodes[4].exit) = (0, None))
+        after(cluster, 45, |cluster| (cluster.hosts[4].side, cluster.hosts[4].exit) = (0, None))
     })
 }
 
@@ -218,7 +218,7 @@ const WELL: &[Row] = &[
     ),
     (
         "a file is written again",
-        || after(with_files(&[1]), 400, |all| all.failing.clear()),
+        || after(with_files(&[1]), 400, |all| all.env.failing.clear()),
         "Nothing is wrong. All 6 hosts are alive.",
         &[],
     ),
@@ -267,7 +267,7 @@ const FAULTS: &[Row] = &[
     ),
     (
         "another is cut off",
-        || plain(30, |all| all.nodes[4].side = 1),
+        || plain(30, |all| all.hosts[4].side = 1),
         "1 fault. 5 of 6 hosts are alive.\nweb5 | failed … s ago: no answer to …",
         &["AgentCutOff"],
     ),
@@ -344,13 +344,13 @@ const FAULTS: &[Row] = &[
     ),
     (
         "a clock",
-        || plain(1, |all| all.nodes[3].clock_ahead = 300),
+        || plain(1, |all| all.hosts[3].clock_ahead = 300),
         "1 fault. All 6 hosts are alive.\nweb4 | its clock is 5 min ahead",
         &["ClockWrong"],
     ),
     (
         "the own clock",
-        || plain(1, |all| all.nodes[0].clock_ahead = -60),
+        || plain(1, |all| all.hosts[0].clock_ahead = -60),
         "1 fault. All 6 hosts are alive.\nweb1 | its clock is 60 s behind",
         &["ClockWrong"],
     ),
@@ -378,7 +378,7 @@ const FAULTS: &[Row] = &[
 const UNSURE: &[Row] = &[
     (
         "cut off",
-        || plain(30, |all| all.nodes[0].side = 1),
+        || plain(30, |all| all.hosts[0].side = 1),
         "This agent has been cut off for … s.\nweb1 | this agent seems to be cut off…",
         &["AgentCutOff"],
     ),
@@ -434,20 +434,20 @@ fn fits(text: &str, pattern: &str) -> bool {
 
 /// The series of Prometheus after ten minutes in this state, with the targets of `web2` or of the only host.
 fn series(cluster: &mut Cluster) -> Vec<Value> {
-    let node = cluster.nodes[cluster.nodes.len().min(2) - 1].agent.node();
+    let node = cluster.hosts[cluster.hosts.len().min(2) - 1].agent.node();
     let is_target = |name: &str| {
         node.member(name.as_bytes()).is_some_and(|member| ["alive", "failed"].contains(&member.status.name()))
     };
     // An agent that is restarted is back before an alarm is due.
     let is_back_soon =
         |name: &str| node.absence(name.as_bytes()) == Some(villein_core::member::Absence::Restarting);
-    let targets: Vec<(usize, String)> = (0..cluster.nodes.len())
+    let targets: Vec<(usize, String)> = (0..cluster.hosts.len())
         .map(|at| (at, format!("web{}", at + 1)))
         .filter(|(_, name)| is_target(name) && !is_back_soon(name))
         .collect();
     let mut series = Vec::new();
     for (at, name) in targets {
-        let (labels, is_up) = (format!("job=\"villein\",name=\"{name}\""), cluster.nodes[at].exit.is_none());
+        let (labels, is_up) = (format!("job=\"villein\",name=\"{name}\""), cluster.hosts[at].exit.is_none());
         series.push(
             json!({"series": format!("up{{{labels}}}"), "values": format!("{}+0x20", u8::from(is_up))}),
         );
@@ -458,7 +458,7 @@ fn series(cluster: &mut Cluster) -> Vec<Value> {
             .filter_map(|line| line.rsplit_once(' '))
         {
             let values = if metric == "villein_time_seconds" {
-                format!("{}+30x20", cluster.nodes[at].clock_ahead)
+                format!("{}+30x20", cluster.hosts[at].clock_ahead)
             } else {
                 format!("{value}+0x20")
             };
@@ -596,7 +596,7 @@ fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alarms_need() {
 #[test]
 fn others_are_asked_once_however_many_look() {
     let mut cluster = plain(1, |_| ());
-    let dialed = |cluster: &Cluster| cluster.dialed.values().sum::<usize>();
+    let dialed = |cluster: &Cluster| cluster.env.dialed.values().sum::<usize>();
     let before = dialed(&cluster);
     for _ in 0..40 {
         status(&mut cluster, "");
@@ -657,7 +657,7 @@ fn the_time_of_a_drain_outlives_the_agent() {
     });
     let mut cluster = Cluster::new([]);
     cluster.pass(Duration::from_hours(80));
-    cluster.add(config(), Restored::parse(&before.nodes[0].snapshot, false));
+    cluster.add(config(), Restored::parse(before.hosts[0].snapshot.bytes(), false));
     cluster.give(0, Input::Surroundings(villein_agent::io::ProcessEnv::default()));
     cluster.begin(0);
     assert!(

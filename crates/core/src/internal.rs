@@ -1,6 +1,20 @@
 //! What the other crates of this workspace use. It is outside the compatibility promise, and may change in any release.
 
 use crate::Node;
+use crate::config::Config;
+pub use crate::snapshot::owner::Owner;
+pub use crate::snapshot::whole::Snapshot;
+use crate::time::Instant;
+
+/// Does what [`Node::new`] does, with all that a snapshot says.
+pub fn new_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    Node::resume(config, seed, snapshot, now)
+}
+
+/// Whether the member list has a change that the node's events have not reported yet.
+pub fn holds_member_events(node: &Node) -> bool {
+    node.serf.holds_member_events()
+}
 
 /// Whether the last write of the node's snapshot has failed, so that the next node would not know what this one does.
 pub fn is_snapshot_behind(node: &Node) -> bool {

@@ -17,7 +17,7 @@ use crate::metric::{Metric, Metrics};
 use crate::note::Note;
 use crate::rng::Rng;
 use crate::serf::{Members, Rest, Serf};
-use crate::snapshot::Restored;
+use crate::snapshot::{Restored, Snapshot};
 use crate::swim::{Entry, Notice, Swim};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
@@ -92,7 +92,11 @@ pub struct Stats {
 impl Node {
     /// A node that knows itself and the contents of a snapshot. Its announcements and first events come with the first
     /// input.
-    pub fn new(mut config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Node {
+    pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Node {
+        Node::resume(config, seed, restored.into(), now)
+    }
+
+    pub(crate) fn resume(mut config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
         let now = now.min(END_OF_TIME);
         if config.label.len() > limits::LABEL {
             config.label = Text::from(&config.label[..limits::LABEL]);
@@ -109,7 +113,7 @@ impl Node {
             broadcasts: Broadcasts::new(config.profile.retransmit_mult),
             coordinates: if config.coordinates { Coordinates::new() } else { Coordinates::disabled() },
             metrics: Metrics::new(),
-            serf: Serf::new(&config, restored, now),
+            serf: Serf::new(&config, snapshot, now),
             swim: Swim::new(config),
             notices: Vec::new(),
             rest: None,

@@ -2,18 +2,25 @@
 //!
 //! This file decides what each line means and how it is written. The Serf layer decides when lines are written. Serf's
 //! agent has no line for members that failed or are away, their tags and times, join addresses, a drained node, its own
-//! tags, and names with a line break. These are written as comments, which Serf's agent skips. In such comments a line
+//! tags, its identity, single events, and names with a line break. These are written as comments, which Serf's agent skips. In such comments a line
 //! break is `\n`, a carriage return `\r`, a zero byte `\0` and a backslash `\\`. The invariant: any bytes are a valid
 //! snapshot. A line that cannot be understood is skipped and noted, and does not affect other lines.
 
+mod delivered;
+pub(crate) mod owner;
 mod record;
+pub(crate) mod whole;
 
+pub(crate) use self::delivered::Delivered;
+use self::owner::Owner;
 pub(crate) use self::record::Record;
+pub(crate) use self::whole::Snapshot;
 
 use crate::limits;
 use crate::note::Note;
 use crate::serf::Answers;
 use crate::text::Text;
+use crate::wire::message::Offer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -80,32 +87,12 @@ impl Restored {
     /// Reads a whole snapshot file. A `leave` in it makes the node forget all members, unless `rejoin_after_leave` is
     /// set.
     pub fn parse(bytes: &[u8], rejoin_after_leave: bool) -> Restored {
-        let mut known = Known::default();
-        let mut oddities = Anomalies::default();
-        let mut torn = false;
-        let mut left = false;
-        for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
-            torn |= !is_whole || !is_clean;
-            match Record::read(bytes, number) {
-                Ok(Some(Record::Leave)) if rejoin_after_leave => left = true,
-                Ok(Some(record)) if is_whole => {
-                    known.apply(record).unwrap_or_else(|note| oddities.push(note));
-                }
-                Ok(Some(record)) => known.apply_cut(record),
-                Err(note) if is_whole => oddities.push(note),
-                Ok(None) | Err(_) => {}
-            }
-        }
-        let mut oddities = oddities.into_notes();
-        if left {
-            oddities.push(Note::SnapshotLeaveIgnored);
-        }
-        Restored { length: bytes.len() as u64, torn, oddities, ..known.into() }
+        Snapshot::parse(bytes, rejoin_after_leave).restored
     }
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 20] = [
+const KEYS: [&[u8]; 23] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -126,6 +113,9 @@ const KEYS: [&[u8]; 20] = [
     b"# seed: ",
     b"# answered: ",
     b"# drained: ",
+    b"# owner: ",
+    b"# delivered: ",
+    b"# delivered-before: ",
 ];
 
 /// Whether a file may be a snapshot, possibly a damaged one. One of its lines must be a record or the beginning of one,
@@ -225,6 +215,8 @@ pub(crate) struct Known {
     members: BTreeMap<Text, Place>,
     seeds: Vec<Text>,
     answered: Answers,
+    pub(crate) owner: Option<Owner>,
+    pub(crate) delivered: Delivered,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -254,16 +246,29 @@ impl Known {
             Record::Answered(name, addr) => drop(self.answered.put(&name, addr)),
             Record::Seed(seed) => return self.put_seed(seed),
             Record::Clock(time) => self.clock = plausible("member", time)?,
-            Record::EventClock(time) => self.event_clock = plausible("event", time)?,
+            Record::EventClock(time) => self.set_event_clock(plausible("event", time)?),
+            Record::Delivered(event) => {
+                self.delivered.insert(Offer { ltime: plausible("event", event.ltime)?, ..event });
+            }
+            Record::DeliveredBefore(time) => self.delivered.include_before(plausible("event", time)?),
+            Record::Owner(owner) => self.owner = Some(owner),
             Record::QueryClock(time) => self.query_clock = plausible("query", time)?,
             Record::Drained(why) => self.drained = why,
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
-                let Known { drained, own_tags, .. } = std::mem::take(self);
-                *self = Known { drained, own_tags, ..Known::default() };
+                let Known { owner, drained, own_tags, .. } = std::mem::take(self);
+                *self = Known { owner, drained, own_tags, ..Known::default() };
             }
         }
         Ok(())
+    }
+
+    /// This release writes each event before its time. So another time means that another program has used the file.
+    fn set_event_clock(&mut self, time: u64) {
+        self.event_clock = time;
+        if time != self.delivered.last() {
+            self.delivered = Delivered::up_to(time);
+        }
     }
 
     /// Applies a record whose end is missing, as far as that can do no harm. An address or a time may lack its last
@@ -278,7 +283,9 @@ impl Known {
             }
             Record::Leave => return self.apply(record).unwrap_or_default(),
             Record::Clock(time) => (&mut self.clock, time),
-            Record::EventClock(time) => (&mut self.event_clock, time),
+            Record::EventClock(time) if time > self.event_clock.max(self.delivered.last()) => {
+                return self.apply(record).unwrap_or_default();
+            }
             Record::QueryClock(time) => (&mut self.query_clock, time),
             Record::Alive(..)
             | Record::Failed(..)
@@ -292,6 +299,10 @@ impl Known {
             | Record::NotAlive(_)
             | Record::Seed(_)
             | Record::Answered(..)
+            | Record::EventClock(_)
+            | Record::Delivered(_)
+            | Record::DeliveredBefore(_)
+            | Record::Owner(_)
             | Record::Drained(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
@@ -326,6 +337,9 @@ impl Known {
 
     /// Appends the lines of a new file with the same contents.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        if let Some(owner) = &self.owner {
+            Record::Owner(owner.clone()).write(out);
+        }
         for (name, Place { presence, addr, details }) in &self.members {
             let record = match presence {
                 Presence::Alive => Record::Alive,
@@ -354,6 +368,10 @@ impl Known {
         }
         if !self.own_tags.is_empty() {
             Record::OwnTags(self.own_tags.clone()).write(out);
+        }
+        // The event clock alone says that all events up to it were delivered.
+        if self.delivered != Delivered::up_to(self.event_clock) {
+            self.delivered.records().for_each(|record| record.write(out));
         }
         let clocks = [
             (self.clock, Record::Clock(self.clock)),
@@ -400,8 +418,8 @@ impl Known {
     }
 }
 
-impl From<&Restored> for Known {
-    fn from(restored: &Restored) -> Known {
+impl From<&Snapshot> for Known {
+    fn from(Snapshot { restored, owner, delivered, .. }: &Snapshot) -> Known {
         let Restored { alive, failed, away, details, .. } = restored;
         let places = [(alive, Presence::Alive), (failed, Presence::Failed), (away, Presence::Away)];
         let members = places.into_iter().flat_map(|(places, presence)| {
@@ -412,6 +430,8 @@ impl From<&Restored> for Known {
         });
         Known {
             members: members.collect(),
+            owner: owner.clone(),
+            delivered: delivered.clone(),
             seeds: restored.seeds.clone(),
             answered: restored.answered[..].into(),
             drained: restored.drained.clone(),
@@ -768,7 +788,7 @@ mod tests {
             known.write(&mut file);
             let restored = Restored::parse(&file, false);
             prop_assert!(restored.oddities.is_empty());
-            prop_assert_eq!(Known::from(&restored), known);
+            prop_assert_eq!(Known::from(&Snapshot::from(restored.clone())), known);
         }
 
         #[test]

@@ -10,14 +10,9 @@ use crate::request::{RequestHeader, StatusOf};
 use crate::response::{FromReply, Reply, Status};
 use crate::text::Text;
 
-pub mod drain {
-    use crate::client::{Client, RpcError};
-    pub use crate::drain::{DrainOrder, Target};
-
-    /// Puts an order in force, without waiting for the members.
-    pub fn change(client: &mut Client, order: &DrainOrder) -> Result<(), RpcError> {
-        client.call(&order.change(), None)
-    }
+/// Sends a request whose reply has no body, and waits for as long as that takes.
+pub fn perform(client: &mut Client, request: &crate::Request) -> Result<(), RpcError> {
+    client.call(request, None)
 }
 
 /// Declares the reply bodies that were added after release 0.3.0: `Variant(Body),`.

@@ -32,7 +32,6 @@ mod compat;
 mod decode;
 mod dial;
 mod doctor;
-mod drain;
 mod encode;
 mod exec;
 mod lease;

@@ -13,6 +13,11 @@ pub struct Disk {
 }
 
 impl Disk {
+    /// A disk whose file has this content, which is synced.
+    pub fn with(bytes: &[u8]) -> Disk {
+        Disk { bytes: bytes.to_vec(), synced: bytes.len(), is_full: false }
+    }
+
     /// Content of the file.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -37,6 +42,12 @@ impl Disk {
     /// Performs an operation, and returns whether it succeeded.
     pub(crate) fn perform(&mut self, op: StoreOp<'_>) -> bool {
         match op {
+            // Like the real driver, it does not continue a line that was cut.
+            StoreOp::Append(lines)
+                if self.bytes.last().is_some_and(|last| *last != b'\n') && !lines.starts_with(b"\n") =>
+            {
+                return false;
+            }
             StoreOp::Append(lines) => {
                 let room = if self.is_full { lines.len() / 2 } else { lines.len() };
                 self.bytes.extend_from_slice(&lines[..room]);

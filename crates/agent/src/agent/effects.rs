@@ -93,6 +93,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
+            self.catch_up.close(cx);
             self.http.close_all(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);

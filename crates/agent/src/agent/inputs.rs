@@ -80,6 +80,7 @@ impl Agent {
         self.send(cluster::Input::ProcessStarted, out);
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
+        with_cx!(self, out, |cx| self.catch_up.start(cx));
         self.send(cluster::Input::NodeStarted, out);
     }
 

@@ -26,6 +26,7 @@ use crate::io::extension::AnyInput;
 use crate::io::{Clock, Input, Outbox};
 use crate::model::records;
 use crate::model::service::changes::Changes;
+use crate::ops::catch_up::CatchUp;
 use crate::ops::doctor::Doctor;
 use crate::ops::drain::DrainBarrier;
 use crate::ops::status::{LocalState, StatusCollector};
@@ -34,6 +35,7 @@ use crate::ops::why::journal::Journal;
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
+use villein_core::internal::{Snapshot, new_node};
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -83,6 +85,7 @@ pub struct Agent {
     fan_outs: FanOuts,
     shared: Shared,
     service_changes: Changes,
+    catch_up: CatchUp,
     reloader: Reloader,
     overflow: Throttle,
     notifier: Option<Notifier>,
@@ -125,6 +128,7 @@ macro_rules! view {
 }
 
 // They use the macros above.
+mod claim;
 mod effects;
 mod inputs;
 mod node;
@@ -140,28 +144,36 @@ impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
     pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        Agent::create(config, None, seed, restored, now)
+        Agent::create(config, None, seed, restored.into(), now)
     }
 
     fn create(
         config: Config,
         extension: Option<SourcesExtension>,
         seed: [u8; 32],
-        restored: Restored,
+        mut snapshot: Snapshot,
         now: Instant,
     ) -> Agent {
         let notifier = config.service_manager.map(Notifier::new);
         let reloader = Reloader::new(config.sources.clone(), extension.clone());
-        let mut settings = Settings::parse(config, &extension.unwrap_or_default().merged);
+        let SourcesExtension { merged, machine_id, .. } = extension.unwrap_or_default();
+        let mut settings = Settings::parse(config, &merged);
+        if let Some(machine_id) = machine_id {
+            claim::claim(&mut snapshot, &mut settings, machine_id);
+        }
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed] =
             std::array::from_fn(|_| rng.seed());
-        let features =
-            Features::new(&mut settings, &restored, &Seeds { discovery, healing, events, leases }, now);
+        let features = Features::new(
+            &mut settings,
+            &snapshot.restored,
+            &Seeds { discovery, healing, events, leases },
+            now,
+        );
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
-            node: Node::new(settings.node.clone(), node_seed, restored, now),
+            node: new_node(settings.node.clone(), node_seed, snapshot, now),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
@@ -185,6 +197,7 @@ impl Agent {
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
             service_changes: Changes::default(),
+            catch_up: CatchUp::default(),
             reloader,
             overflow: Throttle::default(),
             notifier,
@@ -234,6 +247,7 @@ impl Agent {
         out.has_extensions = self.has_extensions;
         out.begin_part();
         self.deliver_events(out);
+        self.report_missed(out);
         self.tick_parts(out);
         self.apply_effects(out);
         if self.is_done() {
@@ -329,10 +343,10 @@ pub fn new_extended(
     config: Config,
     extension: SourcesExtension,
     seed: [u8; 32],
-    restored: Restored,
+    snapshot: Snapshot,
     now: Instant,
 ) -> Agent {
-    Agent::create(config, Some(extension), seed, restored, now)
+    Agent::create(config, Some(extension), seed, snapshot, now)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::Agent;
 use crate::api::http::records;
 use crate::features::{cluster, duties, handlers};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
+use crate::model::service::instance::Instance;
 use crate::text::escape;
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::Event;
@@ -119,11 +120,34 @@ impl Agent {
             self.http.on_event(event, view!(self), cx);
         });
         if let Event::Members { kind, members } = event
-            && let changes @ [_, ..] = &self.service_changes.on_members(*kind, members)[..]
             && !self.is_done()
         {
+            let changes = self.service_changes.on_members(*kind, members);
+            self.catch_up.on_reported(*kind, members, !changes.is_empty());
+            self.report_services(&changes, true, out);
+        }
+    }
+
+    fn report_services(&mut self, changes: &[Instance], is_for_handlers: bool, out: &mut Outbox) {
+        if changes.is_empty() {
+            return;
+        }
+        if is_for_handlers {
             self.send(handlers::Input::Services(changes), out);
-            with_cx!(self, out, |cx| self.http.publish(|cx| Some(records::services(changes, cx.clock)), cx));
+        }
+        with_cx!(self, out, |cx| self.http.publish(|cx| Some(records::services(changes, cx.clock)), cx));
+    }
+
+    /// Reports what listeners have missed while no agent was running.
+    pub(super) fn report_missed(&mut self, out: &mut Outbox) {
+        for missed in with_cx!(self, out, |cx| self.catch_up.on_tick(&mut self.service_changes, cx)) {
+            for event in &missed.members {
+                if missed.is_for_handlers {
+                    self.send(handlers::Input::Event(event), out);
+                }
+                with_cx!(self, out, |cx| self.http.on_event(event, view!(self), cx));
+            }
+            self.report_services(&missed.services, missed.is_for_handlers, out);
         }
     }
 }

@@ -48,6 +48,7 @@ impl Agent {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::CatchUp => self.catch_up.on_file(id, &result),
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
     }
@@ -121,7 +122,9 @@ impl Agent {
             ReplyTo::FanOut(number, name) => {
                 with_cx!(self, out, |cx| self.fan_outs.on_calling(number, name, reply, cx));
             }
-            ReplyTo::Drain(member) => with_cx!(self, out, |cx| self.drain.on_calling(&member, reply, cx)),
+            ReplyTo::Drain { service, member } => {
+                with_cx!(self, out, |cx| self.drain.on_calling(&service, &member, reply, cx));
+            }
         }
     }
 }

@@ -33,6 +33,8 @@ pub struct SourcesExtension {
     pub flags: NewKeys,
     /// From all sources, as they were at the start.
     pub merged: Extension,
+    /// Fingerprint of the machine's ID, or 0 if it has none. Without this, the agent takes any snapshot for its own.
+    pub machine_id: Option<u64>,
 }
 
 /// All top-level settings, released and new, in the order in which they are listed.
@@ -164,7 +166,7 @@ impl SourcesExtension {
     /// Records a configuration with these values, as [`RecordedConfig::new`] does.
     pub fn record(&self, sources: &Sources, facts: HostFacts) -> RecordedConfig {
         let flags = Extension { keys: self.flags.clone(), ..Extension::default() };
-        RecordedConfig::new(sources, facts).extended(&flags, &self.merged)
+        RecordedConfig::new(sources, facts).extended(&flags, &self.merged).with_machine_id(self.machine_id)
     }
 }
 
@@ -204,7 +206,10 @@ pub(crate) mod tests {
 
     fn read(texts: &[&str], flags: NewKeys) -> (Sources, SourcesExtension) {
         let (released, merged) = merge(&files(texts), &File::default(), &flags).expect("the files are valid");
-        (Sources { merged: released.file, ..Sources::default() }, SourcesExtension { flags, merged })
+        (
+            Sources { merged: released.file, ..Sources::default() },
+            SourcesExtension { flags, merged, machine_id: None },
+        )
     }
 
     fn facts() -> HostFacts {

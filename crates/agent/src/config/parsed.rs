@@ -62,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) lease_time: Duration,
 
     pub(crate) snapshot_path: Option<PathBuf>,
+    /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
+    pub(crate) is_state_copied: bool,
     pub(crate) tags_file: Option<PathBuf>,
     pub(crate) keyring_file: Option<PathBuf>,
 
@@ -90,6 +92,12 @@ pub(crate) struct Dynamic {
 }
 
 impl Settings {
+    /// Path of a file beside the snapshot; `None` if the agent keeps no state.
+    pub(crate) fn state_file(&self, extension: &str) -> Option<PathBuf> {
+        let snapshot = self.snapshot_path.as_ref().filter(|path| path.as_os_str() != "/dev/null")?;
+        Some(snapshot.with_added_extension(extension))
+    }
+
     /// Parses a configuration. An embedder may have built it by hand, so invalid entries are skipped, not refused.
     pub(crate) fn parse(config: Config, extension: &Extension) -> Settings {
         let merged = config.sources.merged;
@@ -142,6 +150,7 @@ impl Settings {
             lease_voters: config.lease_voters,
             lease_time: config.lease_time,
             snapshot_path: merged.snapshot_path,
+            is_state_copied: false,
             tags_file: config.tags_file,
             keyring_file: config.keyring_file,
             log_format: config.log_format,

@@ -20,6 +20,9 @@ use villein_core::member::{Tags, WireAddr};
 use villein_core::note::Level;
 use villein_core::text::{Secret, Text};
 
+/// [`HostFacts`] is frozen, so this fact is recorded as the last flag. No setting has such a name.
+const MACHINE_ID: &str = "machine ID";
+
 /// Facts that the host found out for an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HostFacts {
@@ -159,14 +162,23 @@ impl RecordedConfig {
         self
     }
 
+    pub(super) fn with_machine_id(mut self, id: Option<u64>) -> RecordedConfig {
+        self.flags.extend(id.map(|id| (MACHINE_ID.to_owned(), Value::Number(id.cast_signed()))));
+        self
+    }
+
     /// Makes the configuration, with the values of new keys.
-    pub(crate) fn into_parts(self) -> Result<(Config, SourcesExtension), String> {
+    pub(crate) fn into_parts(mut self) -> Result<(Config, SourcesExtension), String> {
+        let machine_id = match self.flags.pop_if(|(key, _)| key == MACHINE_ID) {
+            Some((_, Value::Number(id))) => Some(id.cast_unsigned()),
+            _ => None,
+        };
         let path = |text: Text| OsString::from_vec(text.into()).into();
         let ((flags, new_flags), (merged, extension)) =
             (Value::source(self.flags)?, Value::source(self.merged)?);
         let sources = Sources { paths: self.paths.into_iter().map(path).collect(), flags, merged };
         let config = Config::extended(sources, &extension, self.found)?;
-        Ok((config, SourcesExtension { flags: new_flags.keys, merged: extension }))
+        Ok((config, SourcesExtension { flags: new_flags.keys, merged: extension, machine_id }))
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) enum ReplyTo {
     /// The fan-out with this number, which calls this member.
     FanOut(u64, Text),
     /// The drain barrier, which calls this member.
-    Drain(Text),
+    Drain { service: Text, member: Text },
 }
 
 impl ReplyTo {
@@ -108,7 +108,7 @@ impl ReplyTo {
             ReplyTo::Exec(_) => Some(CallOwner::Exec),
             ReplyTo::Doctor(_) => Some(CallOwner::Doctor),
             ReplyTo::FanOut(..) => Some(CallOwner::FanOut),
-            ReplyTo::Drain(_) => Some(CallOwner::Drain),
+            ReplyTo::Drain { .. } => Some(CallOwner::Drain),
             _ => None,
         }
     }

@@ -25,6 +25,7 @@ pub(crate) enum FileOwner {
     Voter,
     Guards,
     Http,
+    CatchUp,
 }
 
 /// Part that talks in calls.
@@ -86,7 +87,8 @@ impl FileOwner {
     }
 
     pub(crate) fn of(id: FileId) -> Option<FileOwner> {
-        let all = [FileOwner::Files, FileOwner::Voter, FileOwner::Guards, FileOwner::Http];
+        let all =
+            [FileOwner::Files, FileOwner::Voter, FileOwner::Guards, FileOwner::Http, FileOwner::CatchUp];
         all.get((id.0 >> 56) as usize).copied()
     }
 }

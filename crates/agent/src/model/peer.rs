@@ -61,7 +61,8 @@ pub(crate) enum PeerMessage<'a> {
     /// The answer to such a question.
     Recalled(Recalled),
     /// Say when your files and your names have followed what this node says of its work. Only for members that
-    /// [can](villein_core::member::Versions::can_heed).
+    /// [can](villein_core::member::Versions::can_heed). If only one service is meant, its name is the
+    /// [trailer](PeerMessage::trailer).
     AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
@@ -281,6 +282,11 @@ impl PeerMessage<'_> {
     /// Decodes a message; `None` if it is none that this release knows.
     pub(crate) fn decode(bytes: &[u8]) -> Option<PeerMessage<'_>> {
         postcard::from_bytes(bytes).ok()
+    }
+
+    /// The bytes that follow the message. Releases before 0.4 ignore them, so they can only hold what is safe to ignore.
+    pub(crate) fn trailer(bytes: &[u8]) -> &[u8] {
+        postcard::take_from_bytes::<PeerMessage<'_>>(bytes).map_or(&[], |(_, rest)| rest)
     }
 }
 

@@ -173,7 +173,7 @@ pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
 }
 
 /// `a`, `a and b`, `a, b and c`; of a long list the first names and the number of the others.
-pub(crate) fn listed(names: &[Text]) -> String {
+pub fn listed(names: &[Text]) -> String {
     let shown: Vec<String> = names.iter().take(PROBLEM_NAMES).map(ToString::to_string).collect();
     match shown.split_last() {
         _ if names.len() > shown.len() => {

@@ -8,7 +8,7 @@ use crate::io::extension::AnyInput;
 use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Input, Outbox};
 use crate::recording::extension::{AnyEntry, AnyStep, next_entry};
 use crate::recording::{Ending, Header, Reader, Scribe};
-use villein_core::snapshot::Restored;
+use villein_core::internal::Snapshot;
 
 /// An agent between two inputs of its recording.
 #[derive(Debug)]
@@ -44,8 +44,8 @@ impl<'a> Replay<'a> {
         let (mut config, extension) = header.recipe.into_parts()?;
         // The other nodes in the recording have an agent of that release before them.
         config.node.takes_calls = !header.build.version.starts_with("0.1.");
-        let restored = Restored::parse(header.snapshot, config.node.rejoin_after_leave);
-        let agent = crate::agent::new_extended(config, extension, header.seed, restored, header.clock.now);
+        let snapshot = Snapshot::parse(header.snapshot, config.node.rejoin_after_leave);
+        let agent = crate::agent::new_extended(config, extension, header.seed, snapshot, header.clock.now);
         let next = next_entry(&mut reader);
         Ok(Replay {
             agent,

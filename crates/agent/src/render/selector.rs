@@ -41,6 +41,11 @@ impl Choice {
         }
     }
 
+    /// The service whose hosts are chosen.
+    pub(crate) fn service(&self) -> Option<&Text> {
+        self.service.as_ref()
+    }
+
     /// The member as it is chosen; `None` if it is not.
     pub fn member(&self, member: &Member) -> Option<Member> {
         match &self.service {

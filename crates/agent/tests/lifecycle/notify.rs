@@ -67,8 +67,8 @@ fn the_start_is_over_when_the_start_join_has_worked() {
     let mut cluster = Cluster::new([config_of("beta", 2)]);
     let start_join = Config { start_join: join, ..config_of("alpha", 1) };
     let alpha = cluster.start(supervised(start_join), Restored::default());
-    assert!(cluster.nodes[alpha].printed.contains("Join completed. Synced with 1 initial agents"));
-    let states: Vec<_> = cluster.nodes[alpha].notified.iter().map(|(_, states)| states.clone()).collect();
+    assert!(cluster.hosts[alpha].printed.contains("Join completed. Synced with 1 initial agents"));
+    let states: Vec<_> = cluster.hosts[alpha].notified.iter().map(|(_, states)| states.clone()).collect();
     assert_eq!(states, [[ServiceState::Ready, members(2, 0)]]);
 }
 
@@ -96,11 +96,11 @@ fn members_are_told_when_their_numbers_change_and_not_too_often() {
     }
     cluster.pass(Duration::from_secs(30));
     assert_eq!(cluster.alive(), [9; 9]);
-    for node in &mut cluster.nodes[1..5] {
+    for node in &mut cluster.hosts[1..5] {
         node.side = 1;
     }
     cluster.pass(Duration::from_mins(5));
-    let notified = &cluster.nodes[0].notified;
+    let notified = &cluster.hosts[0].notified;
     let numbers: Vec<_> = notified.iter().flat_map(|(_, states)| states).copied().collect();
     // The other nodes join within the second after the first report.
     assert_eq!(numbers[..3], [ServiceState::Ready, members(1, 0), members(9, 0)]);
@@ -184,13 +184,13 @@ fn a_leave_stops_the_agent_and_says_how_long_that_takes() {
     let mut cluster = Cluster::new([watched(config_of("alpha", 1)), config_of("beta", 2)]);
     cluster.join(0, 1);
     cluster.pass(Duration::from_secs(5));
-    cluster.nodes[0].notified.clear();
+    cluster.hosts[0].notified.clear();
     cluster.give(0, Input::Signal(Signal::Interrupt));
     // Neither a reload nor any later input changes the last report.
     cluster.give(0, Input::Signal(Signal::Hangup));
     cluster.pass(Duration::from_secs(10));
-    assert_eq!(cluster.nodes[0].exit, Some(0));
-    let states = cluster.nodes[0].notified.iter().flat_map(|(_, states)| states).copied();
+    assert_eq!(cluster.hosts[0].exit, Some(0));
+    let states = cluster.hosts[0].notified.iter().flat_map(|(_, states)| states).copied();
     let states: Vec<_> = states.filter(|state| *state != ServiceState::Watchdog).collect();
     assert_eq!(states, [ServiceState::Stopping { leaves: true }, patience]);
 }

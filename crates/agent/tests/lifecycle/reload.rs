@@ -278,10 +278,10 @@ fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_chang
     assert_eq!(tags(&first), changed);
 
     // The agent was killed, or has left.
-    let killed = first.snapshot.clone();
+    let killed = first.snapshot.bytes().to_vec();
     first.signal(Signal::Interrupt);
     first.pass(Duration::from_secs(5));
-    for snapshot in [&killed, &first.snapshot] {
+    for snapshot in [&killed, first.snapshot.bytes()] {
         let next = start(configured, snapshot);
         assert_eq!(tags(&next), changed);
         assert!(
@@ -294,7 +294,7 @@ fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_chang
     let other = start(r#"{"tags": {"role": "cache", "rack": "4", "zone": "b"}}"#, &killed);
     assert_eq!(tags(&other), "dc=east,owner=two words\n,role=cache,zone=b");
     assert_eq!(
-        tags(&start(configured, &other.snapshot)),
+        tags(&start(configured, other.snapshot.bytes())),
         "dc=east,owner=two words\n,role=web,zone=a",
         "it is over for good"
     );
@@ -302,7 +302,7 @@ fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_chang
     let mut reloaded = start(configured, &killed);
     reload(&mut reloaded, configured);
     let anew = "dc=east,owner=two words\n,rack=4,role=web,zone=a";
-    assert_eq!([tags(&reloaded), tags(&start(configured, &reloaded.snapshot))], [anew, anew]);
+    assert_eq!([tags(&reloaded), tags(&start(configured, reloaded.snapshot.bytes()))], [anew, anew]);
 
     let long = format!(r#"{{"tags": {{"role": "web", "rack": "4", "zone": "{}"}}}}"#, "z".repeat(475));
     let crowded = start(&long, &killed);

@@ -6,15 +6,15 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
+use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_core::time::Duration as Time;
-use villein_rpc::internal::drain::{self, DrainOrder, Target};
-use villein_rpc::request::Heed;
-use villein_rpc::response::{Finding, refusal};
+use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError};
 
-use super::{Failure, Outcome, connect, failed};
+use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::DrainArgs;
 
 /// Time for members to follow if the agent is of an older release, and cannot ask them: its program was replaced, and it
@@ -34,14 +34,28 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         None if args.shutdown => (Target::Shutdown, "Error draining this host"),
         None => (Target::Host, "Error draining this host"),
     };
-    let order = DrainOrder { target, off: args.off, seconds, timeout_ns: timeout };
-    let mut client = connect(&args.rpc)?;
-    drain::change(&mut client, &order).map_err(failed(context))?;
+    let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
+    let left = match perform(&mut connect(&args.rpc)?, order, context)? {
+        drain::Outcome::Confirmed { passed_over } => {
+            if !passed_over.is_empty() && !args.off {
+                warn(&format!(
+                    "Not asked, because they are marked as failed: {}. A load balancer there may still send traffic.",
+                    listed(&passed_over)
+                ));
+            }
+            Vec::new()
+        }
+        drain::Outcome::Unconfirmed(blockers) => blockers,
+        drain::Outcome::Unasked => {
+            thread::sleep(UNASKED);
+            Vec::new()
+        }
+        drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
+    };
     let who = args
         .service
         .as_ref()
         .map_or_else(|| "This host".to_owned(), |name| format!("The service {name} of this host"));
-    let left = await_members(&mut client, order.barrier())?;
     let told = if args.off { "takes work again" } else { "takes no more work" };
     if left.is_empty() {
         writeln!(out, "{who} {told}, and every live member knows.")?;
@@ -80,14 +94,28 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     Ok(nanos.div_ceil(1_000_000_000))
 }
 
-/// Waits until all have followed. Returns what is still waited for when the time is over.
-fn await_members(client: &mut Client, heed: Heed) -> Result<Vec<Finding>, Failure> {
-    match client.heed(heed) {
-        Err(RpcError::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
-            thread::sleep(UNASKED);
-            Ok(Vec::new())
-        }
-        heard => heard.map_err(failed("Error waiting for the members")),
+/// Drives the client to its outcome. `Err` means that the connection has broken.
+fn perform(client: &mut Client, order: Order, context: &'static str) -> Result<drain::Outcome, Failure> {
+    let (mut drain, mut step) = DrainClient::start(order);
+    loop {
+        let (reply, context) = match step {
+            Step::Change(request) => {
+                (villein_rpc::internal::perform(client, &request).map(|()| Answer::Done), context)
+            }
+            Step::Await(barrier) => {
+                (client.heed(barrier).map(Answer::Blockers), "Error waiting for the members")
+            }
+            // The drain is confirmed, even if the agent exits now.
+            Step::List(filter) => {
+                let members = client.members_filtered(filter).map(|listing| listing.members);
+                (Ok(Answer::Members(members.unwrap_or_default())), context)
+            }
+            Step::End(outcome) => return Ok(outcome),
+        };
+        step = drain.handle(match reply {
+            Err(RpcError::Refused(why)) => Answer::Refused(why),
+            reply => reply.map_err(failed(context))?,
+        });
     }
 }
 

@@ -1,32 +1,29 @@
 //! `exec`: runs a command on other hosts, all at once or a few at a time, and prints what came of it.
 //!
-//! The agent of this host passes each command on to the agent of another one. This program leads (`lead`): it decides
-//! which hosts are asked (`who`) and when (`rollout`, `spare`). If it dies, nothing more is started, and what runs goes on.
+//! The agent of this host passes each command on to the agent of another one. This process decides which hosts are asked
+//! and when, through the dispatcher of the `agent` crate. If it dies, nothing more is started, and what runs goes on.
 //! `results` folds equal results and prints them. Invariant: each host that matched is in the output once.
 
-mod dispatcher;
-mod reserve;
+mod driver;
+mod pace;
 mod results;
-mod rollout;
 mod targets;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use signal_hook::consts::SIGINT;
+use villein_agent::internal::client::exec::Dispatcher;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::name;
+use villein_core::time::Instant;
 use villein_rpc::Text;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 
-use self::dispatcher::Dispatcher;
-use self::reserve::Reserve;
+use self::driver::Driver;
 use self::results::Printer;
-use self::rollout::Rollout;
-use self::targets::Targets;
 use super::{Failure, Outcome, connect, failed, format_named, members, warn};
 use crate::args::ExecArgs;
 use crate::extra_args;
@@ -69,26 +66,19 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
         warn(text);
     }
     let members = targets::with_service(members, args)?;
-    let who = Targets::new(args, members.clone())?;
-    let rollout = Rollout::new(who.asked.clone(), args, most.min(AT_ONCE))?;
-    let mut lead = Dispatcher {
-        request: Exec { command: args.words.clone(), input, user: user(), ..Exec::default() },
-        time_limit: (time_limit > 0).then(|| Duration::from_nanos(time_limit)),
-        rollout,
-        running: std::collections::BTreeMap::new(),
-        spare: Reserve::new(args.keep, &who, &members)?,
-        printer: Printer::new(format, args.each, terminal, who.asked.len()),
-        who,
-        looked: Some(std::time::Instant::now()),
-        hindrance: None,
-        has_run: false,
-    };
-    let lost = lead.go(&mut client, &interrupted, out);
-    if lead.printer.is_idle() && lead.running.is_empty() && lost.is_err() {
+    let targets = targets::select(args, members.clone())?;
+    let pace = pace::of(args, time_limit, targets.asked.len(), most.min(AT_ONCE))?;
+    let printer = Printer::new(format, args.each, terminal, targets.asked.len());
+    let dispatcher = Dispatcher::new(targets, &pace, &members, Instant::ORIGIN)
+        .map_err(|why| Failure::Message(why.into()))?;
+    let request = Exec { command: args.words.clone(), input, user: user(), ..Exec::default() };
+    let mut driver = Driver::new(dispatcher, printer, client, request);
+    let lost = driver.run(&interrupted, out);
+    if driver.printer.is_idle() && lost.is_err() {
         return lost;
     }
-    let status = lead.finish(lost.is_ok(), out)?;
-    if let Some(text) = no_program(&args.words[0], &members).filter(|_| !lead.has_run) {
+    let status = driver.printer.finish(driver.dispatcher.targets(), &driver.dispatcher.not_started(), out)?;
+    if let Some(text) = no_program(&args.words[0], &members).filter(|_| !driver.has_run) {
         warn(&text);
     }
     match lost {

@@ -115,3 +115,24 @@ fn snapshots_are_understood_both_ways() {
         }
     });
 }
+
+#[test]
+fn a_copy_of_the_state_directory_starts_as_a_new_member() {
+    let (ours, folder) = (Kind::Ours(Runtime::Smol), Folder::new("copied"));
+    let snapshot = |name: &str| format!("-snapshot={}", folder.path(name).display());
+    let staging = Agent::on_loopback(ours, "127.63.90.1", "staging", &[]);
+    let live = Agent::on_loopback(ours, "127.63.90.2", "live", &[]);
+    let original =
+        Agent::on_loopback(ours, "127.63.90.3", "original", &[&snapshot("original"), "-join=127.63.90.2"]);
+    for command in [&["tags", "-set", "primary=yes"][..], &["drain"]] {
+        assert_eq!(client(Program::Villein, &original, command).status, Some(0));
+    }
+    std::fs::copy(folder.path("original"), folder.path("copy")).expect("the directory can be written");
+    let _copy = Agent::on_loopback(ours, "127.63.90.4", "copy", &[&snapshot("copy"), "-join=127.63.90.1"]);
+    let stored = || folder.read("copy");
+    wait_until("the copy has joined", || stored().contains("alive: staging"), stored);
+    assert!(stored().starts_with("# owner: copy ") && !stored().contains("original"), "{}", stored());
+    let [staging, live] = [&staging, &live].map(|agent| client(Program::Villein, agent, &["members"]).stdout);
+    assert_eq!((staging.lines().count(), live.lines().count()), (2, 2), "{staging}{live}");
+    assert!(!staging.contains("primary") && !staging.contains("drained"), "{staging}");
+}

@@ -80,6 +80,16 @@ impl Delivery {
         earlier(self.member_window.deadline, self.user_window.deadline)
     }
 
+    /// Lamport time of the oldest user event that is held.
+    pub(super) fn first_held(&self) -> Option<u64> {
+        self.users.latest.values().map(|(ltime, _)| *ltime).min()
+    }
+
+    /// Whether the application has not been told the last change of a member yet.
+    pub(super) fn holds_members(&self) -> bool {
+        self.member_window.deadline.is_some()
+    }
+
     /// Delivers what is due.
     pub(super) fn on_tick(&mut self, members: &Members, now: Instant, out: &mut Outbox) {
         if self.user_window.deadline.is_some_and(|at| at <= now) {

@@ -70,11 +70,13 @@ impl Serf {
             Command::HangUp(call) => done(swim.hang_up(call, cx)),
             Command::Move(ip) => {
                 self.home.addr = self.home.addr.with_ip(ip);
+                self.snapshot.on_moved(ip, cx.now);
                 done(swim.relocate(ip, cx))
             }
             Command::Stop => {
-                // Events that are held for merging count as heard, and nobody would tell them after a restart.
+                // Without a snapshot, nobody would deliver the events that are held for merging.
                 self.delivery.flush(&self.members, cx.out);
+                self.record_delivered(cx.now);
                 done(self.snapshot.on_stop(cx.now, cx.out))
             }
         })

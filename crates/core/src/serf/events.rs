@@ -11,6 +11,7 @@ use crate::limits;
 use crate::member::Event;
 use crate::metric::Metric;
 use crate::note::Note;
+use crate::snapshot::Delivered;
 use crate::swim::{Extent, Swim};
 use crate::text::Text;
 use crate::wire::message::{EventSums, Offer, SerfMessage, UserEvent, View};
@@ -44,8 +45,8 @@ enum News {
 #[derive(Clone, Debug)]
 pub(super) struct Events {
     pub(super) clock: Clock,
-    /// Events of earlier times were delivered before this node was restarted.
-    resumed: u64,
+    /// The events that were delivered before this node was restarted.
+    resumed: Delivered,
     /// Events of earlier times are from before this node's time if they come from a state. They are remembered, and not
     /// delivered.
     began: u64,
@@ -80,19 +81,17 @@ impl Events {
     pub(super) fn new() -> Events {
         Events {
             clock: Clock::new("event"),
-            resumed: 0,
+            resumed: Delivered::default(),
             began: 0,
             ring: Ring::new(),
             recent: View::default(),
         }
     }
 
-    /// Records that the events up to `ltime` were delivered before this node was restarted; 0 for none.
-    pub(super) fn resume_after(&mut self, ltime: u64) -> Result<(), Note> {
-        self.clock.follow(ltime)?;
-        if ltime > 0 {
-            self.resumed = ltime + 1;
-        }
+    /// Records which events were delivered before this node was restarted.
+    pub(super) fn resume_after(&mut self, delivered: Delivered) -> Result<(), Note> {
+        self.clock.follow(delivered.last())?;
+        self.resumed = delivered;
         Ok(())
     }
 
@@ -186,7 +185,7 @@ impl Events {
     /// Whether this event would be new.
     pub(super) fn lacks(&self, offer: Offer) -> bool {
         let oldest = self.clock.time().saturating_sub(limits::EVENT_BUFFER as u64);
-        offer.ltime >= self.resumed.max(oldest) && self.find(offer).is_none()
+        offer.ltime >= oldest && !self.resumed.contains(offer) && self.find(offer).is_none()
     }
 
     /// Remembers the event. The error says why the event must be dropped.
@@ -197,7 +196,8 @@ impl Events {
             return Err(Note::SerfMalformed { why: "an event longer than any may be".to_owned() });
         }
         self.clock.witness(ltime)?;
-        let is_of_before = ltime < self.resumed || (matches!(source, Source::State) && ltime < self.began);
+        let was_delivered = ltime <= self.resumed.last() && self.resumed.contains(Offer::of(event));
+        let is_of_before = was_delivered || (matches!(source, Source::State) && ltime < self.began);
         let now = self.clock.time();
         let bytes = event.payload.unwrap_or_default();
         let is_same = |known: &Custom| {
@@ -462,7 +462,7 @@ mod tests {
         // Gossip does not carry old events, so this one is new.
         assert_eq!(events.hear(&event(5, "x", None), Source::Message), Ok(News::Now));
         let mut events = Events::new();
-        events.resume_after(6).unwrap();
+        events.resume_after(Delivered::up_to(6)).unwrap();
         assert_eq!(events.hear(&event(6, "x", None), Source::Message), Ok(News::OfBefore));
         assert_eq!(events.hear(&event(7, "x", None), Source::Message), Ok(News::Now));
     }

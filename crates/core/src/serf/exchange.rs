@@ -159,7 +159,7 @@ mod tests {
     /// Node `a`, with the members `a` and `b`. It has been in their cluster for long.
     fn serf() -> Serf {
         let config = Config::new("a".into(), WireAddr::from_ip([127, 0, 0, 1].into()), 7946);
-        let mut serf = Serf::new(&config, crate::snapshot::Restored::default(), Instant::ORIGIN);
+        let mut serf = Serf::new(&config, crate::snapshot::Snapshot::default(), Instant::ORIGIN);
         for name in ["a", "b"] {
             let identity =
                 Identity::new(name.as_bytes(), config.addr, config.port, Versions::ours(5), &[0xff, 0x80]);
@@ -233,7 +233,7 @@ mod tests {
         let file = format!("event-clock: {}\n", one.events.clock.time() - 1);
         let restored = crate::snapshot::Restored::parse(file.as_bytes(), false);
         let config = Config::new("a".into(), WireAddr::from_ip([127, 0, 0, 1].into()), 7946);
-        let again = Serf::new(&config, restored, Instant::ORIGIN);
+        let again = Serf::new(&config, restored.into(), Instant::ORIGIN);
         assert_eq!(again.events.clock.time(), one.events.clock.time());
     }
 

@@ -14,7 +14,7 @@ use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::limits;
 use crate::member::Status;
-use crate::snapshot::Restored;
+use crate::snapshot::Snapshot;
 use crate::swim::send_to_native;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Message, Offer, SerfMessage, SerfState};
@@ -40,11 +40,11 @@ pub(super) struct Beginning {
 }
 
 impl Beginning {
-    pub(super) fn new(replay: bool, restored: &Restored) -> Beginning {
+    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, .. }: &Snapshot) -> Beginning {
         let knows_nobody =
             [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
         Beginning {
-            is_new: knows_nobody && restored.event_clock == 0,
+            is_new: *is_copy || knows_nobody && restored.event_clock == 0,
             replay,
             strangers: VecDeque::new(),
             former: BTreeSet::new(),
@@ -111,7 +111,7 @@ impl Serf {
     pub(super) fn begin_at(&mut self, ltime: u64, now: Instant) {
         self.events.ignore_gossip_before(ltime);
         // Then a restarted node does not deliver them either.
-        self.snapshot.on_event(ltime.saturating_sub(1), now);
+        self.snapshot.on_events_skipped(ltime, now);
     }
 
     /// Tells the nodes that were with this one before it found a cluster whose event clock shows `ltime`. That cluster

@@ -56,7 +56,7 @@ use crate::io::Outbox;
 use crate::member::{Member, MemberEventKind, Status};
 use crate::metric::Metric;
 use crate::note::Note;
-use crate::snapshot::Restored;
+use crate::snapshot::{Restored, Snapshot};
 use crate::swim::{Notice, Purpose, Swim, USER_KIND};
 use crate::time::{Duration, Instant, earlier};
 use crate::timers::Timers;
@@ -193,7 +193,10 @@ pub(crate) struct Serf {
 
 impl Serf {
     /// A node that knows no members. The membership layer's first notice makes the node itself a member.
-    pub(crate) fn new(config: &Config, restored: Restored, now: Instant) -> Serf {
+    pub(crate) fn new(config: &Config, snapshot: Snapshot, now: Instant) -> Serf {
+        let (beginning, writer) =
+            (Beginning::new(config.replay, &snapshot), SnapshotWriter::new(config, &snapshot, now));
+        let Snapshot { restored, delivered, .. } = snapshot;
         let home_addr = SocketAddr::new(config.addr.ip(), config.port);
         let mut serf = Serf {
             settings: Settings::new(config),
@@ -215,7 +218,7 @@ impl Serf {
             asking: OutgoingQueries::new(),
             rotation: Rotation::default(),
             unkept: UnsavedKeyrings::default(),
-            beginning: Beginning::new(config.replay, &restored),
+            beginning,
             joining: Joining::new(),
             answered: restored.answered[..].into(),
             strangers: Answers::default(),
@@ -227,7 +230,7 @@ impl Serf {
             pruning: Pruning::new(),
             sequence: Sequence::default(),
             delivery: Delivery::new(config.coalesce),
-            snapshot: SnapshotWriter::new(config, &restored, now),
+            snapshot: writer,
             rejoining: Rejoining::new(&restored, &config.name, home_addr),
             sweep: Sweep::default(),
             witness: FailureReporter::default(),
@@ -240,7 +243,7 @@ impl Serf {
         };
         let clocks = [
             serf.members.clock.follow(restored.clock),
-            serf.events.resume_after(restored.event_clock),
+            serf.events.resume_after(delivered),
             serf.answering.resume_after(restored.query_clock),
         ];
         if restored.event_clock > 0 {
@@ -385,6 +388,7 @@ impl Serf {
             self.deliver_ready(cx);
         }
         self.delivery.on_tick(&self.members, cx.now, cx.out);
+        self.record_delivered(cx.now);
         self.snapshot.on_member_time(self.members.clock.time(), cx.now);
         self.snapshot.on_tick(cx.now, cx.out);
         self.measure_queues(cx);
@@ -400,6 +404,10 @@ impl Serf {
     pub(crate) fn settle(&mut self) {
         self.sequence = Sequence::default();
         self.delivery.flush(&self.members, &mut Outbox::new());
+    }
+
+    pub(crate) fn holds_member_events(&self) -> bool {
+        self.delivery.holds_members()
     }
 
     /// Fingerprint of what is known about live members.

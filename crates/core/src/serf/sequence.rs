@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::limits;
 use crate::member::Event;
 use crate::time::{Duration, Instant};
+use crate::wire::message::{Offer, UserEvent};
 use std::collections::BTreeMap;
 
 /// Longest wait for a gap: as long as two nodes take to find what gossip has lost.
@@ -113,7 +114,11 @@ impl Serf {
     }
 
     fn deliver_event(&mut self, ltime: u64, event: Event, cx: &mut Cx<'_>) {
-        self.snapshot.on_event(ltime, cx.now);
+        if let Event::User { name, payload, coalesce, .. } = &event {
+            self.snapshot.on_event(|| {
+                Offer::of(&UserEvent { ltime, name, payload: payload.as_deref(), coalesce: *coalesce })
+            });
+        }
         self.delivery.deliver(event, cx.now, cx.out);
     }
 }

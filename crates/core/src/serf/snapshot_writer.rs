@@ -14,13 +14,19 @@ use crate::io::{Outbox, StoreOp};
 use crate::limits;
 use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
-use crate::snapshot::{Details, Known, Record, Restored};
+use crate::snapshot::owner::Owner;
+use crate::snapshot::{Details, Known, Record, Snapshot};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
-use std::net::SocketAddr;
+use crate::wire::message::Offer;
+use std::net::{IpAddr, SocketAddr};
 
 /// Time for which lines are gathered. Serf's agent takes as long, but forgets to write the last ones.
 const FLUSH_DELAY: Duration = Duration::from_millis(500);
+
+/// The same after a user event. An agent that is killed before this write runs the event again. Without any delay the write
+/// would race with that of the handlers' queue, and a kill between the two would lose the event.
+const EVENT_FLUSH_DELAY: Duration = Duration::from_millis(10);
 
 /// Time between two syncs. A crash of the agent loses nothing that was written; only a loss of power does. A hard disk
 /// can bear one sync in five seconds, and the loss of so much data only causes some events to be delivered twice.
@@ -45,6 +51,8 @@ pub(super) struct SnapshotWriter {
     clock: u64,
     event_clock: u64,
     query_clock: u64,
+    /// User events that the application has not had yet, because they may be merged with later ones.
+    held: Vec<Offer>,
     /// Lines that wait to be written.
     pending: Vec<u8>,
     /// Length of the file in bytes. `least_length` is its length after the last rewrite.
@@ -60,8 +68,8 @@ pub(super) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    pub(super) fn new(config: &Config, restored: &Restored, now: Instant) -> SnapshotWriter {
-        let known = Known::from(restored);
+    pub(super) fn new(config: &Config, snapshot: &Snapshot, now: Instant) -> SnapshotWriter {
+        let (known, restored) = (Known::from(snapshot), &snapshot.restored);
         let mut writer = SnapshotWriter {
             on: config.snapshot,
             rejoin_after_leave: config.rejoin_after_leave,
@@ -71,6 +79,7 @@ impl SnapshotWriter {
             event_clock: known.event_clock,
             query_clock: known.query_clock,
             known,
+            held: Vec::new(),
             pending: Vec::new(),
             length: restored.length,
             least_length: 0,
@@ -85,7 +94,25 @@ impl SnapshotWriter {
             writer.rewrite = true;
             writer.flush_at = Some(now);
         }
+        if let Some(owner) = &snapshot.claimant {
+            writer.on_owner(owner.clone(), now);
+        }
         writer
+    }
+
+    fn on_owner(&mut self, owner: Owner, now: Instant) {
+        if self.on && self.known.owner.as_ref() != Some(&owner) {
+            self.put(Record::Owner(owner)).expect("an owner is always possible");
+            self.flush_at.get_or_insert(now);
+        }
+    }
+
+    /// Records that this node has another address, so that a later rename does not make it look like a copy.
+    pub(super) fn on_moved(&mut self, ip: IpAddr, now: Instant) {
+        if let Some(mut owner) = self.known.owner.clone() {
+            owner.addr.set_ip(ip);
+            self.on_owner(owner, now);
+        }
     }
 
     /// Time of the next write.
@@ -157,11 +184,40 @@ impl SnapshotWriter {
         }
     }
 
-    /// Records the time of a user event that is delivered.
-    pub(super) fn on_event(&mut self, ltime: u64, now: Instant) {
-        if self.keeps_clocks() && ltime > self.event_clock {
-            self.event_clock = ltime;
+    /// Takes note of a user event on its way to the application.
+    pub(super) fn on_event(&mut self, event: impl FnOnce() -> Offer) {
+        if self.keeps_clocks() {
+            self.held.push(event());
+        }
+    }
+
+    /// Records the events that the application has had: all before the first one that still waits to be merged.
+    pub(super) fn on_delivered(&mut self, first_held: impl FnOnce() -> Option<u64>, now: Instant) {
+        if self.held.is_empty() {
+            return;
+        }
+        let first_held = first_held().unwrap_or(u64::MAX);
+        let mut held = std::mem::take(&mut self.held);
+        for event in held.extract_if(.., |event| event.ltime < first_held) {
+            self.record_events(Record::Delivered(event), now);
+        }
+        self.held = held;
+    }
+
+    /// Records that the events before this time are older than this node's membership.
+    pub(super) fn on_events_skipped(&mut self, ltime: u64, now: Instant) {
+        if ltime > 1 {
+            self.record_events(Record::DeliveredBefore(ltime), now);
+        }
+    }
+
+    fn record_events(&mut self, record: Record, now: Instant) {
+        if self.keeps_clocks() && self.put(record).is_ok() {
+            self.event_clock = self.known.delivered.last();
             self.await_flush(now);
+            // After a failure, the next attempt is not earlier.
+            self.flush_at =
+                self.flush_at.map(|at| if self.rewrite { at } else { at.min(now + EVENT_FLUSH_DELAY) });
         }
     }
 
@@ -270,18 +326,22 @@ impl SnapshotWriter {
         if !self.on || self.left {
             return;
         }
-        let gathered = self.pending.len();
-        if !self.rewrite {
-            record.write(&mut self.pending);
-        }
-        if let Err(note) = self.known.apply(record) {
-            self.pending.truncate(gathered);
+        if let Err(note) = self.put(record) {
             return cx.note(note);
         }
         if self.pending.len() > limits::SNAPSHOT_PENDING {
             self.flush_at = Some(cx.now);
         }
         self.await_flush(cx.now);
+    }
+
+    /// Applies a record, and has its line wait for the next flush.
+    fn put(&mut self, record: Record) -> Result<(), Note> {
+        let gathered = self.pending.len();
+        if !self.rewrite {
+            record.write(&mut self.pending);
+        }
+        self.known.apply(record).inspect_err(|_| self.pending.truncate(gathered))
     }
 
     fn await_flush(&mut self, now: Instant) {
@@ -352,6 +412,10 @@ impl SnapshotWriter {
 impl Serf {
     pub(crate) fn is_snapshot_behind(&self) -> bool {
         self.snapshot.rewrite
+    }
+
+    pub(super) fn record_delivered(&mut self, now: Instant) {
+        self.snapshot.on_delivered(|| self.delivery.first_held(), now);
     }
 
     /// Handles a failed write to the snapshot.

@@ -9,7 +9,7 @@ use crate::io::Outbox;
 use crate::member::WireAddr;
 use crate::metric::Metrics;
 use crate::rng::Rng;
-use crate::snapshot::Restored;
+use crate::snapshot::Snapshot;
 use crate::time::Instant;
 use crate::wire::message::View;
 use crate::wire::serf::{Codec, Settings};
@@ -29,5 +29,5 @@ pub(super) fn alone<T>(act: impl FnOnce(&mut Serf, &mut Cx<'_>) -> T) -> T {
         metrics: &mut Metrics::new(),
         notices: &mut Vec::new(),
     };
-    act(&mut Serf::new(&config, Restored::default(), Instant::ORIGIN), &mut cx)
+    act(&mut Serf::new(&config, Snapshot::default(), Instant::ORIGIN), &mut cx)
 }

@@ -2,11 +2,13 @@
 //!
 //! The invariant: what is written is read as the same record.
 
+use super::owner::Owner;
 use super::shown;
 use crate::gotext;
 use crate::limits;
 use crate::note::Note;
 use crate::text::Text;
+use crate::wire::message::Offer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use std::io::Write as _;
@@ -41,6 +43,12 @@ pub(crate) enum Record {
     Answered(Text, SocketAddr),
     /// Why this node takes no work; empty if it does.
     Drained(Text),
+    /// The node that writes the file.
+    Owner(Owner),
+    /// This user event was delivered.
+    Delivered(Offer),
+    /// All user events before this time count as delivered.
+    DeliveredBefore(u64),
     /// Last member time that was seen.
     Clock(u64),
     /// Time of the last user event that was delivered.
@@ -112,6 +120,17 @@ impl Record {
             b"answered: " => escaped_member().map(|(name, addr)| Record::Answered(name, addr))?,
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
+            b"owner: " => {
+                let (rest, machine) = value.split_at(value.iter().rposition(|byte| *byte == b' ')?);
+                let machine = u64::from_str_radix(std::str::from_utf8(&machine[1..]).ok()?, 16).ok()?;
+                let (name, addr) = member(rest)?;
+                Record::Owner(Owner { name: checked_name(unescaped(&name))?, addr, machine })
+            }
+            b"delivered: " => {
+                let (ltime, print) = std::str::from_utf8(value).ok()?.split_once(' ')?;
+                Record::Delivered(Offer { ltime: ltime.parse().ok()?, print: print.parse().ok()? })
+            }
+            b"delivered-before: " => Record::DeliveredBefore(std::str::from_utf8(value).ok()?.parse().ok()?),
             _ => return None,
         })
     }
@@ -150,6 +169,12 @@ impl Record {
             Record::OwnTags(tags) => write_text("own-tags", tags, out),
             Record::Seed(seed) => write_text("seed", seed, out),
             Record::Drained(why) => write_text("drained", why, out),
+            Record::Owner(Owner { name, addr, machine }) => {
+                write_comment("owner", name, out);
+                writeln!(out, " {addr} {machine:x}")
+            }
+            Record::Delivered(Offer { ltime, print }) => writeln!(out, "# delivered: {ltime} {print}"),
+            Record::DeliveredBefore(time) => writeln!(out, "# delivered-before: {time}"),
             Record::Clock(time) => writeln!(out, "clock: {time}"),
             Record::EventClock(time) => writeln!(out, "event-clock: {time}"),
             Record::QueryClock(time) => writeln!(out, "query-clock: {time}"),

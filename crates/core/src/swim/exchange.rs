@@ -190,8 +190,13 @@ impl Swim {
                 Ok(StreamMessage::PushPull(theirs)) => {
                     let key = stream.reader.other_key();
                     self.write_state(id, key, theirs.join, user_state, cx);
-                    let newcomers =
-                        key.filter(|_| theirs.join).map(|key| self.of_old_key(key, stream.peer, &theirs));
+                    let newcomers = key.map(|key| {
+                        if theirs.join {
+                            self.of_old_key(key, stream.peer, &theirs)
+                        } else {
+                            self.at_work_with_old_key(key, stream.peer)
+                        }
+                    });
                     over = Some(self.take_state(&theirs, Origin::Peer, cx));
                     cx.notices.extend(newcomers.flatten());
                 }

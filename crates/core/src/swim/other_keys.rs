@@ -89,8 +89,8 @@ impl Swim {
         (!to.is_empty()).then(|| Notice::OldKey { key: key.clone(), to })
     }
 
-    /// Notice about a peer that compares with another installed key: it was cut off or frozen while the key was changed,
-    /// and never restarted. It is one of the known nodes at the address from which it connected.
+    /// Notice about a peer whose periodic exchange, in either dialect, uses another installed key: it has missed the
+    /// change of the key, and was not restarted. It is one of the known nodes at the address from which it connected.
     pub(super) fn at_work_with_old_key(&self, key: &Key, from: SocketAddr) -> Option<Notice> {
         let places = self.table.iter().map(|(_, entry)| entry.identity.socket_addr());
         let is_there = |place: &SocketAddr| place.ip().to_canonical() == from.ip().to_canonical();

@@ -77,6 +77,21 @@ fn while_the_old_one_is_installed() {
 }
 
 /// A member whose network was gone for a while, and that never restarted.
+/// In Serf's dialect no exchange is a comparison, and a member that nobody took for failed never joins again.
+#[test]
+fn also_in_the_dialect_of_serf_if_it_has_missed_only_the_last_step() {
+    let mut lab = Lab::cluster_with(3, |_, config| {
+        (config.native, config.keyring) = (false, Keyring::new(old(), [new()]).ok());
+    });
+    lab.unplug(2);
+    lab.start(0, Command::Keys(KeyRequest::Use(new().as_bytes().to_vec().into())));
+    lab.run_for(Duration::from_secs(2));
+    lab.plug_in(2);
+    lab.run_for(Duration::from_secs(1));
+    assert_eq!([&ring(&lab, 0)[0], &ring(&lab, 2)[0]], [&new(), &old()]);
+    lab.run_until("it uses the new key", WHOLE, |lab| ring(lab, 2)[0] == new());
+}
+
 #[test]
 fn also_if_it_went_on_running() {
     let mut lab = cluster(4);

@@ -31,7 +31,7 @@ fn its_file_is_that_of_the_reference() {
     let file =
         "alive: node1 10.0.0.2:7946\nalive: node0 10.0.0.1:7946\nclock: 1\nevent-clock: 1\nleave\nclock: 2\n";
     let text = lab.disk(1).text();
-    assert_eq!(text.replace("# answered: node0 10.0.0.1:7946\n", ""), file, "Serf's agent skips comments");
+    assert_eq!(lab.disk(1).for_serf(), file, "Serf's agent skips comments");
     assert_eq!(lab.disk(1).synced, text.len());
 }
 

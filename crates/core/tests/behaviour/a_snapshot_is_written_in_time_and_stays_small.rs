@@ -24,7 +24,7 @@ fn the_file_is_that_of_the_reference() {
     lab.run_for(Duration::from_secs(1));
     lab.query(0, villein_core::command::QueryParams { name: "q1".into(), ..Default::default() });
     lab.run_for(Duration::from_secs(1));
-    assert_eq!(lab.disk(0).text(), format!("{members}event-clock: 1\nquery-clock: 1\n"));
+    assert_eq!(lab.disk(0).for_serf(), format!("{members}event-clock: 1\nquery-clock: 1\n"));
 }
 
 #[test]
@@ -68,11 +68,11 @@ fn many_changes_are_few_writes() {
     let mut lab = lab();
     let before = lab.disk(0).clone();
     for _ in 0..200 {
-        lab.event(0, "deploy", b"");
+        (0..5).for_each(|_| lab.event(0, "deploy", b""));
         lab.run_for(Duration::from_millis(100));
     }
     let disk = lab.disk(0).clone();
-    assert!((30..=41).contains(&(disk.appends - before.appends)), "{} writes in 20 s", disk.appends);
+    assert_eq!(disk.appends - before.appends, 200, "one write for the events of a moment");
     assert!((3..=5).contains(&(disk.syncs - before.syncs)), "{} syncs in 20 s", disk.syncs);
     assert_eq!(disk.replaces, 0);
     lab.run_for(Duration::from_secs(6));
@@ -110,7 +110,10 @@ fn a_long_file_is_written_anew() {
         disk = lab.disk(0).clone();
         assert!(disk.bytes.len() <= 131_072);
         if disk.replaces > 0 {
-            let text = disk.text().split_inclusive('\n').filter(|line| !line.starts_with("# since: "));
+            let text = disk
+                .text()
+                .split_inclusive('\n')
+                .filter(|line| !line.starts_with("# since: ") && !line.starts_with("# delivered"));
             let expected =
                 format!("# failed: here 10.0.8.8:7946\nalive: node0 10.0.0.1:7946\nevent-clock: {number}\n");
             assert_eq!(text.collect::<String>(), expected);

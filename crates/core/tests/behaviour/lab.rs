@@ -44,6 +44,11 @@ impl Disk {
         Disk { bytes: bytes.to_vec(), synced: bytes.len(), ..Disk::default() }
     }
 
+    /// The lines that Serf's agent reads.
+    pub(crate) fn for_serf(&self) -> String {
+        self.text().split_inclusive('\n').filter(|line| !line.starts_with('#')).collect()
+    }
+
     /// The file as text.
     pub(crate) fn text(&self) -> &str {
         std::str::from_utf8(&self.bytes).expect("the names of the lab are text")

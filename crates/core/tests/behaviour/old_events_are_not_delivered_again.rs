@@ -43,11 +43,11 @@ fn only_what_happened_meanwhile_is_delivered() {
 }
 
 #[test]
-fn what_was_delivered_half_a_second_ago_is_known_after_a_crash() {
+fn what_was_delivered_10_ms_ago_is_known_after_a_crash() {
     let mut lab = Lab::cluster_with(3, |index, config| config.snapshot = index == 2);
     lab.event(2, "e1", b"");
     let before = lab.disk(2).clone();
-    lab.run_for(Duration::from_millis(499));
+    lab.run_for(Duration::from_millis(9));
     assert_eq!(lab.disk(2).bytes, before.bytes);
     lab.run_for(Duration::from_millis(1));
     assert!(lab.disk(2).text().ends_with("event-clock: 1\n"));

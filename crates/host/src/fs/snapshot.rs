@@ -149,6 +149,15 @@ impl Snapshot {
         self.append_by(|mut file| file.write_all(lines))
     }
 
+    /// Whether the file, as it was opened, ends within a line.
+    fn ends_within_line(&self) -> bool {
+        let Hold::Fit(file) = &self.hold else { return false };
+        let (end, mut last) = (file.metadata().ok().and_then(|metadata| metadata.len().checked_sub(1)), [0]);
+        end.is_some_and(|end| {
+            std::os::unix::fs::FileExt::read_exact_at(file, &mut last, end).is_ok() && last != [b'\n']
+        })
+    }
+
     /// Appends the bytes that `write` writes, or nothing if it fails.
     fn append_by(&mut self, write: impl FnOnce(&File) -> io::Result<()>) -> Result<(), String> {
         let file = match &self.hold {
@@ -344,15 +353,19 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
         // This fails only when the driver is gone. Everything queued is still written.
         let _ = inbox.put_blocking(Arrival::StoreFailed(why));
     };
-    let mut told = false;
+    let (mut told, mut is_cut) = (false, snapshot.ends_within_line());
     if let Hold::Unfit(_, why) = &snapshot.hold {
         told = true;
         tell(why.clone());
     }
     while let Some(job) = jobs.next() {
         let (result, is_whole) = match job {
-            Job::Append(lines) => (snapshot.append(&lines), false),
-            Job::Replace(lines) => (snapshot.replace(&lines), true),
+            // The core replaces such a file first, but that may have failed.
+            Job::Append(lines) if is_cut && !lines.starts_with(b"\n") => {
+                (Err(format!("write {}: its last line is incomplete", snapshot.shown.display())), false)
+            }
+            Job::Append(lines) => (snapshot.append(&lines).inspect(|()| is_cut = false), false),
+            Job::Replace(lines) => (snapshot.replace(&lines).inspect(|()| is_cut = false), true),
             Job::Sync => (snapshot.sync(), false),
         };
         let failed = result.is_err();
@@ -413,6 +426,20 @@ mod tests {
 
     fn arrivals(inbox: &mut Inbox) -> Vec<Arrival> {
         std::iter::from_fn(|| inbox.take()).collect()
+    }
+
+    #[test]
+    fn no_line_continues_one_that_was_cut() {
+        let folder = Folder::new();
+        let path = folder.at("snapshot");
+        fs::write(&path, "alive: a 10.0.0.1:79").expect("the directory can be written");
+        let (snapshot, _) = Snapshot::open(&path).expect("it can be opened");
+        let appends = [&b"alive: b 10.0.0.2:7946\n"[..], b"\nleave\n", b"clock: 2\n"].map(StoreOp::Append);
+        assert!(matches!(&written(snapshot, &appends)[..], [Arrival::StoreFailed(_)]));
+        assert_eq!(
+            fs::read_to_string(&path).expect("it is there"),
+            "alive: a 10.0.0.1:79\nleave\nclock: 2\n"
+        );
     }
 
     #[test]

@@ -16,6 +16,13 @@ pub fn host_name() -> String {
     if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
+/// Fingerprint of `/etc/machine-id`, which is confidential itself; 0 if the machine has no ID.
+pub(crate) fn fingerprint() -> u64 {
+    let id = fs::read("/etc/machine-id").unwrap_or_default();
+    // An image has an empty file, or the word `uninitialized`.
+    Some(id.trim_ascii()).filter(|id| id.len() == 32).map_or(0, |id| xxhash_rust::xxh64::xxh64(id, 0))
+}
+
 /// Operating system, architecture and number of processors, for `stats`.
 pub fn machine() -> Machine {
     Machine {

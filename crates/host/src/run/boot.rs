@@ -23,7 +23,7 @@ use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::extension::SourcesExtension;
 use villein_agent::io::Socket;
 use villein_agent::recording::Header;
-use villein_core::snapshot::Restored;
+use villein_core::internal::Snapshot as SnapshotContents;
 use villein_rpc::system::os_words;
 
 /// An agent that has had no input yet, with its bound, non-blocking sockets.
@@ -93,7 +93,7 @@ impl Boot {
         kept: Kept,
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
-        let restored = Restored::parse(&kept.known, config.node.rejoin_after_leave);
+        let restored = SnapshotContents::parse(&kept.known, config.node.rejoin_after_leave);
         Boot::restored(config, SourcesExtension::default(), sockets, (kept, restored), out)
     }
 
@@ -102,7 +102,7 @@ impl Boot {
         config: Config,
         extension: SourcesExtension,
         sockets: Sockets,
-        (kept, restored): (Kept, Restored),
+        (kept, restored): (Kept, SnapshotContents),
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
         machine::allow_open_files();

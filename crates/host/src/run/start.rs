@@ -41,8 +41,8 @@ use villein_agent::internal::config::extension::{self, NewKeys, SourcesExtension
 use villein_agent::internal::text::escape;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::Keyring;
+use villein_core::internal::Snapshot as SnapshotContents;
 use villein_core::note::Level;
-use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_rpc::system::os_words;
 
@@ -154,7 +154,11 @@ pub(crate) mod extended {
         console: &mut Console,
         choose: impl FnOnce(Runtime) -> Chosen<L>,
     ) -> Result<(L, Boot), String> {
-        let mut extension = SourcesExtension { flags: new_flags, ..SourcesExtension::default() };
+        let mut extension = SourcesExtension {
+            flags: new_flags,
+            machine_id: Some(super::machine::fingerprint()),
+            ..SourcesExtension::default()
+        };
         let (warnings, lints) = read(&mut sources, &mut extension, console)?;
         match start_with(sources, extension, [warnings, lints.clone()].concat(), console, choose) {
             Ok((event_loop, mut boot)) => {
@@ -286,13 +290,13 @@ fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
 
 /// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
 /// them but give up one that is silent.
-fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, Restored), String> {
-    let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), Restored::default())) };
+fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
+    let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), SnapshotContents::default())) };
     let opened = Snapshot::open(path)
         .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));
     let (snapshot, known) =
         opened.map_err(|why| format!("Failed to setup snapshot: failed to open snapshot: {why}"))?;
-    let restored = Restored::parse(&known, file.rejoin_after_leave == Some(true));
+    let restored = SnapshotContents::parse(&known, file.rejoin_after_leave == Some(true));
     Ok((Some(snapshot), known, restored))
 }
 

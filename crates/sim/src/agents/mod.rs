@@ -1,20 +1,20 @@
 //! Worlds of whole agents, under operations that overlap.
 //!
-//! A seed gives a [`plan`]: a few [hosts](host) and the operations on them. The [`world`] runs a production agent on each
-//! host, [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk to
-//! the operations that it needs.
+//! A seed gives a [`plan`]: a few hosts and the operations on them. The [`world`] runs a production agent on each host of
+//! a [`site`], [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk
+//! to the operations that it needs.
 
-mod client;
-mod host;
-mod operations;
 mod plan;
+mod planted;
+mod rollout;
 mod rules;
 mod run;
-mod streams;
+mod site;
 mod truth;
-mod world;
+pub(crate) mod world;
 
 use self::plan::{Kind, Plan};
+use self::planted::Fault;
 use self::rules::Rule;
 use self::run::{Coverage, Outcome};
 use crate::report::numbers::count;
@@ -34,6 +34,9 @@ const FULL_CAMPAIGN: u64 = 200;
 /// Number of failures that a campaign shrinks and prints.
 const FAILURES_SHOWN: u64 = 10;
 
+/// Number of worlds in which a planted fault must be found.
+const SEARCH: u64 = 5000;
+
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Of agents")]
@@ -44,6 +47,15 @@ pub struct Options {
     /// Run only the operations with these numbers, as a failure prints them
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
+    /// Plant one known fault after the other, and fail unless the random worlds find each
+    #[arg(long)]
+    planted: bool,
+    /// Instead of random worlds, run a rolling deployment in a cluster of so many agents
+    #[arg(long, value_name = "AGENTS")]
+    rollout: Option<usize>,
+    /// Number of web servers among the agents of that deployment
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    servers: usize,
 }
 
 #[derive(Default)]
@@ -54,8 +66,38 @@ struct Tally {
     coverage: Coverage,
 }
 
-/// Runs so many worlds, and returns whether every rule held in each.
+/// Does what the options ask for, and returns whether that has passed.
 pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
+    if let Some(hosts) = options.rollout {
+        let result = rollout::run(seed, hosts, options.servers, is_traced);
+        say::line(result.as_ref().unwrap_or_else(|what| what));
+        result.is_ok()
+    } else if options.planted {
+        Fault::ALL.map(|(fault, rule)| find(seed, fault, rule)).iter().all(|is_found| *is_found)
+    } else {
+        campaign(seed, worlds, options, is_traced)
+    }
+}
+
+/// Runs random worlds with a planted fault until its rule breaks, and returns whether it did.
+fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
+    let breaks = |number: &u64| {
+        let plan = Plan {
+            planted: Some(fault),
+            ..Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations())
+        };
+        run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
+    };
+    let found = (1..=SEARCH).find(breaks);
+    match found {
+        Some(number) => say::line(format_args!("{fault:?}: breaks {rule:?} in world {number}")),
+        None => say::line(format_args!("{fault:?}: NOT FOUND in {} worlds", count(SEARCH))),
+    }
+    found.is_some()
+}
+
+/// Runs so many worlds, and returns whether every rule held in each.
+fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
     let (next, tally) = (AtomicU64::new(0), Mutex::new(Tally::default()));
     let bar = progress::bar("worlds", worlds);
     let work = || {

@@ -2,6 +2,7 @@
 //!
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
+use super::planted::Fault;
 use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
@@ -12,15 +13,20 @@ use villein_core::time::{Duration, Instant};
 /// Time of the first operation. The cluster has formed by then.
 pub(super) const FIRST_STEP: Instant = Instant::from_nanos(8_000_000_000);
 
+/// The first hosts vote, offer the duty, and are the addresses that all join.
+pub(super) const VOTERS: u32 = 3;
+
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) seed: Seed,
     pub(super) roles: Vec<Role>,
     /// `at_least` of the generated files.
     pub(super) at_least: usize,
+    pub(super) has_duty: bool,
+    /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
+    pub(super) deploy_drains: bool,
     pub(super) steps: Vec<Step>,
-    #[cfg(test)]
-    pub(super) defect: Option<Defect>,
+    pub(super) planted: Option<Fault>,
 }
 
 /// What a host is configured for.
@@ -30,6 +36,8 @@ pub(super) struct Role {
     pub(super) services: Vec<Service>,
     pub(super) has_check: bool,
     pub(super) has_tags_file: bool,
+    /// Whether it has handlers, a client of `/v1/events`, and DNS.
+    pub(super) has_listeners: bool,
     /// Such a host is only a member: it is never drained.
     pub(super) speaks_serf: bool,
 }
@@ -54,22 +62,6 @@ pub(super) struct Step {
     pub(super) at: Instant,
     pub(super) host: HostId,
     pub(super) operation: Operation,
-}
-
-/// A misbehaving host, with which a test shows that a rule can fail.
-#[cfg(test)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Defect {
-    /// The reload command succeeds without loading anything, after the first operation.
-    FakeReload,
-    /// The snapshot is gone at every start.
-    ForgetfulDisk,
-    /// Probes find a listener at every port.
-    BlindProbe,
-    /// Children ignore all signals.
-    DeafChildren,
-    /// Agents are signalled without an operation.
-    StraySignal,
 }
 
 /// Declares each operation with its kind.
@@ -103,6 +95,10 @@ operations! {
     Undrain(Scope),
     /// `villein tags -set`
     Tag(u8),
+    /// `villein event`, which may be coalesced or not
+    Event(bool),
+    /// `villein exec -service=web -keep=1`, on so many hosts at once
+    Exec(usize),
     /// `systemctl restart villein`
     Restart(Duration),
     /// `systemctl stop villein`, and a start
@@ -115,6 +111,14 @@ operations! {
     PowerLoss(Duration),
     /// A power failure, after which the disk is empty
     Wipe(Duration),
+    /// A copy of the disk is made
+    Backup,
+    /// A power failure, after which the disk is its last copy
+    Restore(Duration),
+    /// A power failure, after which the disk is a copy of another host's
+    Clone(HostId, Duration),
+    /// The host leaves, or dies, for good
+    Retire(bool),
     /// The agent is suspended
     Freeze(Duration),
     /// The host reaches no other
@@ -175,37 +179,44 @@ impl Scope {
 
 impl Plan {
     pub(super) fn draw(seed: Seed) -> Plan {
+        Plan::draw_from(seed, &[])
+    }
+
+    /// Draws a plan with these kinds of operations, or with a random choice if there are none.
+    pub(super) fn draw_from(seed: Seed, only: &[Kind]) -> Plan {
         let rng = &mut seed.rng("plan");
         let (hosts, balancers) = (3 + rng.below(4), 1 + rng.below(2));
         let mut roles: Vec<Role> = (0..hosts).map(|at| Role::draw(at < balancers, rng)).collect();
         if hosts > 4 && rng.below(2) == 0 {
-            roles[hosts - 1] = Role { speaks_serf: true, ..Role::default() };
+            roles[hosts - 1] = Role { speaks_serf: true, has_listeners: true, ..Role::default() };
         }
         let mut kinds: Vec<Kind> =
             Kind::value_variants().iter().copied().filter(|_| rng.below(2) == 0).collect();
         // Most promises are about drains.
         kinds.extend([Kind::Drain, Kind::Drain, Kind::Undrain]);
-        let (at_least, mut at) = (rng.below(2), FIRST_STEP);
+        if kinds.contains(&Kind::Event) {
+            kinds.extend([Kind::Event, Kind::Event]);
+        }
+        if !only.is_empty() {
+            kinds = only.to_vec();
+        }
+        let (at_least, has_duty) = (rng.below(2), rng.below(2) == 0);
+        let mut at = FIRST_STEP;
         let step = |number| {
             let longest_pause = [50, 1000, 1000, 5000][rng.below(4)];
             at = at + rng.duration_below(Duration::from_millis(longest_pause));
             let kind = kinds[rng.below(kinds.len())];
             let host = match kind {
                 Kind::BadReload | Kind::ChangeReload => rng.below(balancers),
+                Kind::Retire => hosts - 1,
+                Kind::Event => rng.below(hosts),
                 _ if rng.below(5) == 0 => rng.below(hosts),
                 _ => rng.below(balancers + 1),
             };
             Step { number, at, host: HostId(host as u32), operation: Operation::draw(kind, hosts, rng) }
         };
         let steps = (1..=24).map(step).collect();
-        Plan {
-            seed,
-            roles,
-            at_least,
-            steps,
-            #[cfg(test)]
-            defect: None,
-        }
+        Plan { seed, roles, at_least, has_duty, deploy_drains: false, steps, planted: None }
     }
 }
 
@@ -218,6 +229,7 @@ impl Role {
             services: services.into_iter().flatten().collect(),
             has_check: rng.below(2) == 0,
             has_tags_file: rng.below(3) == 0,
+            has_listeners: rng.below(2) == 0,
             speaks_serf: false,
         }
     }
@@ -233,12 +245,18 @@ impl Operation {
             Kind::Drain => Operation::Drain(scope, [0, 0, 3, 8][rng.below(4)]),
             Kind::Undrain => Operation::Undrain(scope),
             Kind::Tag => Operation::Tag(rng.below(100) as u8),
+            Kind::Event => Operation::Event(rng.below(2) == 0),
+            Kind::Exec => Operation::Exec(1 + rng.below(2)),
             Kind::Restart => Operation::Restart(time / 8),
             Kind::Stop => Operation::Stop(time),
             Kind::Kill => Operation::Kill(time),
             Kind::Reboot => Operation::Reboot(time),
             Kind::PowerLoss => Operation::PowerLoss(time),
             Kind::Wipe => Operation::Wipe(time),
+            Kind::Backup => Operation::Backup,
+            Kind::Restore => Operation::Restore(time),
+            Kind::Clone => Operation::Clone(HostId(rng.below(hosts) as u32), time),
+            Kind::Retire => Operation::Retire(rng.below(2) == 0),
             Kind::Freeze => Operation::Freeze(time / 2),
             Kind::Isolate => Operation::Isolate(time),
             Kind::Cut => Operation::Cut(HostId(rng.below(hosts) as u32), time),

@@ -1,10 +1,10 @@
 //! The life of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::client::DRAIN_TIMEOUT;
 use super::plan::{FIRST_STEP, Plan, Scope};
-use super::rules::{self, Judge, Rule, Violation};
-use super::truth;
-use super::world::World;
+use super::rules::{Judge, Rule, Violation, rest};
+use super::site::SiteWorld;
+use super::site::clients::DRAIN_TIMEOUT;
+use super::truth::State;
 use crate::network::HostId;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,6 +19,9 @@ const LONGEST_FAULT: Duration = Duration::from_secs(80);
 /// Time for the recovery. The pauses after a failed reload grow to 5 minutes.
 const RECOVERY: Duration = Duration::from_secs(330);
 
+/// Time for the last events to reach handlers and streams, and for `status` to answer.
+const DELIVERY: Duration = Duration::from_secs(90);
+
 /// How often each thing came up, by name.
 pub(super) type Coverage = BTreeMap<String, u64>;
 
@@ -29,7 +32,7 @@ pub(super) struct Outcome {
 }
 
 pub(super) fn run(plan: &Plan, is_traced: bool) -> Outcome {
-    let mut run = Run { world: World::new(plan, is_traced), judge: Judge::default() };
+    let mut run = Run { world: SiteWorld::of(plan, is_traced), judge: Judge::default() };
     let result = catch_unwind(AssertUnwindSafe(|| run.live())).unwrap_or_else(|panic| {
         let text =
             panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -39,31 +42,41 @@ pub(super) fn run(plan: &Plan, is_traced: bool) -> Outcome {
     for rule in judge.applied {
         world.count(rule.counter());
     }
-    Outcome { violation: result.err(), coverage: world.coverage, inputs: world.inputs }
+    Outcome { violation: result.err(), coverage: world.env.coverage, inputs: world.inputs }
 }
 
 struct Run<'a> {
-    world: World<'a>,
+    world: SiteWorld<'a>,
     judge: Judge,
 }
 
 impl Run<'_> {
     fn live(&mut self) -> Result<(), Violation> {
-        let last = self.world.plan.steps.last().map_or(FIRST_STEP, |step| step.at);
+        let last = self.world.env.plan.steps.last().map_or(FIRST_STEP, |step| step.at);
         self.wait(last.since(self.world.now) + LONGEST_FAULT, |_| false)?;
-        self.converge()?;
+        // It may wait for a host that stays drained.
+        self.world.interrupt_deployment();
+        self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
+        self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;
+        self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
+        let found = rest::dns(&mut self.world);
+        self.conclude(Rule::DnsIsTrue, found)?;
+        for host in rest::present(&self.world).map(|host| host.id).collect::<Vec<_>>() {
+            self.world.ask_status(host);
+        }
+        self.require(Rule::StatusIsTrue, DELIVERY, rest::status)?;
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
-        if self.world.plan.at_least == 0 {
+        if self.world.env.plan.at_least == 0 {
             for seconds in [Some(0), None] {
                 self.drain(seconds)?;
             }
-            self.converge()?;
+            self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         }
         Ok(())
     }
 
     /// Runs the world under the rules until `is_done`, or for so long.
-    fn wait(&mut self, longest: Duration, is_done: impl Fn(&World<'_>) -> bool) -> Result<(), Violation> {
+    fn wait(&mut self, longest: Duration, is_done: impl Fn(&SiteWorld<'_>) -> bool) -> Result<(), Violation> {
         let end = self.world.now + longest;
         while self.world.now < end && !is_done(&self.world) {
             self.world.run_until(self.world.now + LOOK);
@@ -72,23 +85,30 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn converge(&mut self) -> Result<(), Violation> {
-        self.wait(RECOVERY, |world| rules::disagreement(world).is_none())?;
-        self.judge.apply(Rule::Converges);
-        rules::disagreement(&self.world).map_or(Ok(()), |what| Err(self.violation(Rule::Converges, what)))
+    /// Gives a rule of the rest so much time to come true.
+    fn require(
+        &mut self,
+        rule: Rule,
+        time: Duration,
+        differs: fn(&SiteWorld<'_>) -> Option<String>,
+    ) -> Result<(), Violation> {
+        self.wait(time, |world| differs(world).is_none())?;
+        self.conclude(rule, differs(&self.world))
+    }
+
+    fn conclude(&mut self, rule: Rule, difference: Option<String>) -> Result<(), Violation> {
+        self.judge.apply(rule);
+        difference.map_or(Ok(()), |what| Err(self.violation(rule, what)))
     }
 
     fn drain(&mut self, seconds: Option<u64>) -> Result<(), Violation> {
-        self.world.drain(HostId(2), Scope::Host, seconds);
-        self.wait(DRAIN_TIMEOUT * 2, |world| world.truth.last_outcome().is_some())?;
-        self.judge.apply(Rule::DrainSucceeds);
-        match self.world.truth.last_outcome() {
-            Some(truth::Outcome::Confirmed) => Ok(()),
-            other => {
-                Err(self
-                    .violation(Rule::DrainSucceeds, format!("without any fault, a drain ends as {other:?}")))
-            }
-        }
+        self.world.drain(HostId(2), Scope::Host, seconds, None);
+        self.wait(DRAIN_TIMEOUT * 2, |world| world.env.truth.last_state() != Some(State::Pending))?;
+        let state = self.world.env.truth.last_state().filter(|state| *state != State::Confirmed);
+        self.conclude(
+            Rule::DrainSucceeds,
+            state.map(|state| format!("without any fault, a drain ends as {state:?}")),
+        )
     }
 
     fn violation(&self, rule: Rule, what: String) -> Violation {

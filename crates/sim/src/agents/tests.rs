@@ -1,18 +1,21 @@
 //! Handwritten plans: one that breaks each rule, and the overlaps that once broke one.
 
 use super::plan::Operation::{self, *};
-use super::plan::{Defect, FIRST_STEP, Plan, Role, Scope, Service, Step};
-use super::rules::Rule;
+use super::plan::{FIRST_STEP, Plan, Role, Scope, Service, Step};
+use super::planted::Fault;
+use super::rules::{Rule, rest};
 use super::run::run;
-use super::shrink;
+use super::site::SiteWorld;
+use super::{rollout, shrink};
 use crate::network::HostId;
 use crate::seed::Seed;
 use villein_core::time::Duration;
 
 const BALANCER: u32 = 0;
-/// A web server with a check of its host, and one with a tags file.
+/// A web server with a check of its host, one with a tags file, and one with listeners.
 const CHECKED: u32 = 1;
 const TAGGED: u32 = 2;
+const LISTENER: u32 = 3;
 
 const WEB: Scope = Scope::Service(Service::Web);
 
@@ -20,14 +23,15 @@ const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A balancer and three web servers, with operations at so many milliseconds.
+/// A balancer and four web servers, with operations at so many milliseconds.
 fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
     let web = Role { services: vec![Service::Web], ..Role::default() };
     let roles = vec![
         Role { is_balancer: true, ..Role::default() },
         Role { has_check: true, ..web.clone() },
         Role { has_tags_file: true, ..web.clone() },
-        web,
+        Role { has_listeners: true, ..web.clone() },
+        Role { has_listeners: true, ..web },
     ];
     let step = |(&(millis, host, operation), number)| Step {
         number,
@@ -36,13 +40,28 @@ fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         operation,
     };
     let steps = steps.iter().zip(1..).map(step).collect();
-    Plan { seed: Seed::new("by hand"), roles, at_least: 0, steps, defect: None }
+    Plan {
+        seed: Seed::new("by hand"),
+        roles,
+        at_least: 0,
+        has_duty: false,
+        deploy_drains: false,
+        steps,
+        planted: None,
+    }
 }
 
+/// Checks that the operations break the rule with the fault, and none without it.
 #[track_caller]
-fn breaks(rule: Rule, defect: Option<Defect>, steps: &[(u64, u32, Operation)]) {
-    let violation = run(&Plan { defect, ..plan(steps) }, false).violation;
-    assert_eq!(violation.as_ref().map(|violation| violation.rule), Some(rule), "{violation:?}");
+fn breaks(rule: Rule, fault: Fault, steps: &[(u64, u32, Operation)]) {
+    let violation =
+        |planted| run(&Plan { planted, has_duty: fault == Fault::DeafJob, ..plan(steps) }, false).violation;
+    let (with, without) = (violation(Some(fault)), violation(None));
+    assert_eq!(
+        (with.as_ref().map(|broken| broken.rule), without.is_none()),
+        (Some(rule), true),
+        "{with:?} {without:?}"
+    );
 }
 
 #[track_caller]
@@ -53,22 +72,109 @@ fn holds(steps: &[(u64, u32, Operation)]) {
 }
 
 #[test]
-fn each_rule_can_be_broken() {
+fn each_rule_about_traffic_can_be_broken() {
     let drain = (0, CHECKED, Drain(Scope::Host, 0));
-    breaks(Rule::DrainedGetsNoTraffic, Some(Defect::FakeReload), &[drain]);
-    breaks(Rule::OutcomeIsTrue, Some(Defect::ForgetfulDisk), &[drain, (5000, CHECKED, Kill(secs(1)))]);
-    breaks(Rule::UnhealthyIsOut, Some(Defect::BlindProbe), &[(0, CHECKED, Outage(WEB, secs(30)))]);
-    breaks(Rule::TimeoutsHold, Some(Defect::DeafChildren), &[(0, CHECKED, Hang(secs(20)))]);
-    breaks(Rule::Converges, Some(Defect::FakeReload), &[(0, CHECKED, ToggleService(Service::Web))]);
-    breaks(Rule::DrainSucceeds, None, &[(0, BALANCER, BadReload(secs(1000)))]);
-    breaks(Rule::KeepsRunning, Some(Defect::StraySignal), &[(0, CHECKED, Tag(1))]);
+    breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[drain]);
+    breaks(Rule::OutcomeIsTrue, Fault::DrainNotStored, &[drain, (5000, CHECKED, Kill(secs(1)))]);
+    breaks(Rule::UnhealthyIsOut, Fault::OldResult, &[(0, CHECKED, Outage(WEB, secs(30)))]);
+    breaks(Rule::Converges, Fault::EarlyConfirmation, &[(0, CHECKED, Stop(secs(1))), (0, 4, Retire(false))]);
+    let awaits = [
+        (0, BALANCER, Restart(secs(3))),
+        (2000, TAGGED, Restart(secs(25))),
+        (4500, CHECKED, ToggleService(Service::Web)),
+    ];
+    breaks(Rule::BalancersFollow, Fault::SnapshotOverridesCluster, &awaits);
+    let violation = run(&plan(&[(0, BALANCER, BadReload(secs(1000)))]), false).violation;
+    assert_eq!(violation.map(|violation| violation.rule), Some(Rule::DrainSucceeds));
+}
+
+#[test]
+fn each_rule_about_processes_can_be_broken() {
+    breaks(Rule::TimeoutsHold, Fault::DeafChildren, &[(0, CHECKED, Hang(secs(20)))]);
+    breaks(Rule::KeepsRunning, Fault::StraySignal, &[(0, CHECKED, Tag(1))]);
+    let kills = [CHECKED, TAGGED, LISTENER].map(|host| (200, host, Kill(secs(1))));
+    breaks(Rule::KeepHolds, Fault::LostRunIsOver, &[&[(0, BALANCER, Exec(3))], &kills[..]].concat());
+    let isolations = [0, 1, 2].map(|host| (u64::from(host) * 20_000, host, Isolate(secs(15))));
+    breaks(Rule::NoDutyTwice, Fault::DeafJob, &isolations);
+}
+
+#[test]
+fn each_rule_about_listeners_can_be_broken() {
+    let removed = [
+        (0, LISTENER, Restart(secs(4))),
+        (2500, CHECKED, ToggleService(Service::Web)),
+        (2500, 4, Retire(true)),
+    ];
+    breaks(Rule::StreamsAddUp, Fault::ForgottenListeners, &removed);
+    breaks(
+        Rule::NoEventTwice,
+        Fault::ForgottenEvents,
+        &[(0, CHECKED, Event(false)), (100, LISTENER, Kill(secs(1)))],
+    );
+    // Both events have the same Lamport time.
+    let split = [
+        (0, 4, Isolate(secs(5))),
+        (100, 4, Event(false)),
+        (100, CHECKED, Event(false)),
+        (600, LISTENER, Restart(secs(0))),
+    ];
+    breaks(Rule::NoEventLost, Fault::OnlyEventClock, &split);
+}
+
+#[test]
+fn dns_and_status_are_compared_with_the_truth() {
+    let plan = plan(&[(0, CHECKED, Isolate(secs(60))), (100, CHECKED, Drain(WEB, 0))]);
+    let world = &mut SiteWorld::of(&plan, false);
+    for (time, is_wrong) in [(FIRST_STEP.since(world.now) / 2, false), (secs(2), true)] {
+        world.run_until(world.now + time);
+        (0..5).for_each(|host| world.ask_status(HostId(host)));
+        world.run_until(world.now + secs(3));
+        assert_eq!([rest::dns(world).is_some(), rest::status(world).is_some()], [is_wrong; 2]);
+    }
+}
+
+#[test]
+fn a_rolling_deployment_sends_no_traffic_to_a_server_that_is_down() {
+    let summary = rollout::run(&Seed::new("small"), 16, 12, false).expect("it succeeds");
+    assert!(summary.contains("at least 10 of them"), "{summary}");
+}
+
+#[test]
+fn an_event_that_waits_to_be_merged_survives_a_kill() {
+    holds(&[(0, CHECKED, Event(true)), (500, LISTENER, Kill(secs(1)))]);
+}
+
+#[test]
+fn a_copy_of_a_disk_inherits_neither_drains_nor_events() {
+    for original in [TAGGED, LISTENER] {
+        let before = [
+            (0, original, Drain(Scope::Host, 0)),
+            (0, original, Drain(WEB, 0)),
+            (100, original, Event(false)),
+        ];
+        let copied = [(50_000, 4, Clone(HostId(original), secs(1))), (55_000, 4, Kill(secs(1)))];
+        holds(&[&before[..], &copied].concat());
+        holds(&[&before[..], &[(5000, TAGGED, Clone(HostId(original), secs(1)))]].concat());
+    }
+}
+
+#[test]
+fn the_drain_of_a_service_does_not_wait_for_the_file_of_another() {
+    let mut plan = plan(&[
+        (0, CHECKED, Outage(Scope::Service(Service::Db), secs(60))),
+        (20_000, CHECKED, Drain(WEB, 0)),
+    ]);
+    plan.roles[CHECKED as usize].services.push(Service::Db);
+    let outcome = run(&Plan { at_least: 1, ..plan }, false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert_eq!(outcome.coverage.get("drain confirmed"), Some(&1));
 }
 
 #[test]
 fn a_failing_plan_shrinks_to_what_it_needs() {
     let steps =
         [(0, TAGGED, Tag(1)), (100, CHECKED, Outage(WEB, secs(30))), (200, BALANCER, Restart(secs(1)))];
-    let shrunk = shrink(Plan { defect: Some(Defect::BlindProbe), ..plan(&steps) }, Rule::UnhealthyIsOut);
+    let shrunk = shrink(Plan { planted: Some(Fault::OldResult), ..plan(&steps) }, Rule::UnhealthyIsOut);
     assert_eq!(shrunk.steps.iter().map(|step| step.number).collect::<Vec<_>>(), [2]);
 }
 

@@ -1,15 +1,17 @@
-//! After a restart a node delivers only events and queries that are later than those which its snapshot records as
-//! delivered.
+//! After a restart a node delivers no event that its snapshot records as delivered, and only queries that are later than
+//! the last one there.
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
+use villein_core::internal::Snapshot;
 use villein_core::io::Action;
 use villein_core::member::Event;
+use villein_core::wire::message::UserEvent;
 
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    /// Lamport times of the last event and the last query that were delivered before the present process; 0 for none.
-    known: PerHost<[u64; 2]>,
+    /// The snapshot with which the present process has started.
+    known: PerHost<Snapshot>,
     judged: u64,
 }
 
@@ -17,24 +19,32 @@ impl Checker for Replay {
     rule!("nothing older than the snapshot is delivered");
 
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
-        let (host, ltime, kind) = match sight {
-            Sight::Started(host) => {
-                let kept = scene.restored(*host);
-                *self.known.of(*host) = [kept.event_clock, kept.query_clock];
+        let (host, event) = match sight {
+            Sight::Started(id) => {
+                let host = scene.world.host(*id);
+                *self.known.of(*id) = Snapshot::parse(host.disk().bytes(), host.config().rejoin_after_leave);
                 return Ok(());
             }
-            Sight::Action(host, Action::Event(Event::User { ltime, .. })) => (*host, *ltime, 0),
-            Sight::Action(host, Action::Event(Event::Query { key, .. })) => (*host, key.ltime, 1),
+            Sight::Action(host, Action::Event(event)) => (*host, event),
             _ => return Ok(()),
         };
-        let known = self.known.of(host)[kind];
-        if known == 0 {
-            return Ok(());
-        }
+        let known = self.known.of(host);
+        let is_old = match event {
+            Event::User { ltime, name, payload, coalesce } if known.restored.event_clock > 0 => known
+                .has_delivered(&UserEvent {
+                    ltime: *ltime,
+                    name,
+                    payload: payload.as_deref(),
+                    coalesce: *coalesce,
+                }),
+            Event::Query { key, .. } if known.restored.query_clock > 0 => {
+                key.ltime <= known.restored.query_clock
+            }
+            _ => return Ok(()),
+        };
         self.judged += 1;
-        if ltime <= known {
-            let what = ["an event", "a query"][kind];
-            return Err(format!("{host:?} delivers {what} of time {ltime}, and had those up to {known}"));
+        if is_old {
+            return Err(format!("{host:?} delivers {event:?}, which it had before its start"));
         }
         Ok(())
     }

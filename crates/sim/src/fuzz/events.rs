@@ -3,11 +3,15 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::handlers::events_file;
+use villein_agent::internal::ops::catch_up;
 use villein_agent::io::{ChildId, Input, Process};
 use villein_core::time::Duration;
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.
 pub fn events(bytes: &[u8]) {
+    // The other file that one agent leaves to the handlers of the next.
+    let members = catch_up::decode(&[b"villein members 1\n", bytes].concat());
+    assert!(members.len() <= bytes.len());
     let mut agent = IsolatedAgent::new(isolated::config(twins::settings(0)));
     agent.give(Input::EventsRead(bytes));
     agent.pass(Duration::from_secs(3));

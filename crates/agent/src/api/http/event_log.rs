@@ -79,10 +79,8 @@ impl EventLog {
         let start =
             format!("{} {} {}", cx.clock.unix_seconds, cx.clock.now.as_nanos(), cx.settings.machine.pid);
         let mut journal = EventLog::new(cx.node.name(), start.as_bytes());
-        if let Some(snapshot) = &cx.settings.snapshot_path
-            && snapshot.as_os_str() != "/dev/null"
-        {
-            let (id, path) = (cx.ids.new_file(FileOwner::Http), snapshot.with_added_extension("stream"));
+        if let Some(path) = cx.settings.state_file("stream") {
+            let id = cx.ids.new_file(FileOwner::Http);
             cx.out.file(id, path.clone(), FileOp::Take);
             (journal.reading, journal.path) = (Some(id), Some(path));
         }

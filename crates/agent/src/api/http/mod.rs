@@ -206,7 +206,10 @@ impl Http {
         let Some(journal) = self.journal.as_mut().filter(|journal| journal.reading() == Some(id)) else {
             return;
         };
-        let file = if let Ok(Some(FileContents(file))) = result { &file[..] } else { &[] };
+        let file = match result {
+            Ok(Some(FileContents(file))) if !cx.settings.is_state_copied => &file[..],
+            _ => &[],
+        };
         journal.resume(file, cx.clock.unix_seconds);
         for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
             self.catch_up(conn, cx);

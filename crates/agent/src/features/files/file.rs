@@ -253,6 +253,12 @@ impl GeneratedFile {
                 || self.loaded.may_have(member))
     }
 
+    /// Whether the contents may depend on this service.
+    pub(super) fn may_show(&self, service: &[u8]) -> bool {
+        self.rule.choice.service().is_none_or(|own| **own == *service)
+            || self.template.as_ref().is_none_or(|template| template.text.contains("services"))
+    }
+
     /// Whether the file is right for this state of the member table.
     pub(super) fn is_right_for(&self, changes: u64) -> bool {
         self.right_for.is_some_and(|state| state >= changes)

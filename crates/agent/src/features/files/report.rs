@@ -74,11 +74,12 @@ impl<'a> Report<'a> {
     }
 
     /// Why a file that routes to this member does not reflect this version of the member list yet; `None` if all do.
-    pub(crate) fn blocker(self, member: &Member, changes: u64) -> Option<Blocker<'a>> {
+    /// With a service, the files of other services do not count.
+    pub(crate) fn blocker(self, member: &Member, service: &[u8], changes: u64) -> Option<Blocker<'a>> {
         if !self.0.may_begin() {
             return Some(Blocker::NotRunning);
         }
-        let mut files = self.0.groups.files();
+        let mut files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
         files.find(|file| file.routes_to(member) && !file.is_right_for(changes)).map(GeneratedFile::blocker)
     }
 }

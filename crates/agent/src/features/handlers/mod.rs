@@ -58,6 +58,7 @@ impl Handlers {
             Input::Output(id, beginning) => self.on_output(id, beginning),
             Input::Child(id, status, output) => self.on_child((id, status), output.last, output.total, cx),
             Input::Responded { query, length, reply } => responses::on_reply(query, length, reply, cx),
+            Input::EventsFile(_) if cx.settings.is_state_copied => self.restore(&[], cx),
             Input::EventsFile(file) => self.restore(file, cx),
             Input::EventsFileFailed(why) => self.on_events_file_failed(why, cx),
             Input::Close => self.close(cx),

@@ -15,10 +15,11 @@ mod services;
 
 pub(crate) use self::check::{CheckOutcome, CheckResult};
 pub(crate) use self::report::{Blocker, Excess, Report};
+pub(crate) use self::saved::NOT_DRAINED;
 
 use self::check::Check;
 use self::checks::Checks;
-use self::saved::{NOT_DRAINED, SavedDrain, SavedHealth, SavedService};
+use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use crate::config::Settings;
 use crate::cx::effect::{Effect, ReplyTo};

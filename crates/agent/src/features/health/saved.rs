@@ -13,7 +13,7 @@ use crate::model::drain::Drain;
 use std::fmt;
 
 /// A text that is not empty, and says nothing to any release.
-pub(super) const NOT_DRAINED: &str = "not drained";
+pub(crate) const NOT_DRAINED: &str = "not drained";
 
 /// What the next agent on this host must know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

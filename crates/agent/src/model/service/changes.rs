@@ -29,14 +29,7 @@ impl Changes {
                 None => self.0.remove(&member.name),
             };
             let (before, now) = (instances(before.as_ref()), instances(now));
-            let is_same =
-                |one: &Instance, other: &Instance| (&one.service, one.addr) == (&other.service, other.addr);
-            let gone = before.iter().filter(|old| !now.iter().any(|new| is_same(old, new)));
-            changes.extend(gone.map(|old| Instance {
-                state: state::GONE,
-                why: String::new(),
-                ..old.clone()
-            }));
+            changes.extend(gone(&before, &now));
             changes.extend(
                 now.into_iter()
                     .filter(|new| !before.iter().any(|old| is_same(old, new) && old.state == new.state)),
@@ -44,6 +37,16 @@ impl Changes {
         }
         changes
     }
+}
+
+fn is_same(one: &Instance, other: &Instance) -> bool {
+    (&one.service, one.addr) == (&other.service, other.addr)
+}
+
+/// The instances of one host that it no longer has, as an event shows them.
+pub(crate) fn gone(before: &[Instance], now: &[Instance]) -> Vec<Instance> {
+    let gone = before.iter().filter(|old| !now.iter().any(|new| is_same(old, new)));
+    gone.map(|old| Instance { state: state::GONE, why: String::new(), ..old.clone() }).collect()
 }
 
 /// Standard input of a handler: host, address, service, port and state, with tabs between them.

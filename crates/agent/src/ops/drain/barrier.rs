@@ -4,7 +4,7 @@
 //! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`DRAIN_UNCONFIRMED`]). Invariant: each client is
 //! answered once, at its timeout at the latest.
 
-use super::Announcement;
+use super::{Announcement, HealthTags};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
@@ -15,7 +15,7 @@ use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_RETRY, DRAIN_UNCO
 use crate::model::contact::StaleReason;
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
@@ -29,7 +29,8 @@ use villein_rpc::{Reply as Body, request};
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
     clients: BTreeMap<RequestId, Client>,
-    inquiry: Option<Inquiry>,
+    /// One for each service that a client means, and one with an empty name for the host.
+    inquiries: BTreeMap<Text, Inquiry>,
 }
 
 /// A client that waits.
@@ -98,8 +99,8 @@ impl Barrier {
         self.clients.retain(|client, _| client.conn != conn);
     }
 
-    pub(crate) fn on_calling(&mut self, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
-        let other = self.inquiry.as_mut().and_then(|inquiry| inquiry.others.get_mut(name));
+    pub(crate) fn on_calling(&mut self, service: &Text, name: &Text, reply: &Reply, cx: &mut Cx<'_>) {
+        let other = self.inquiries.get_mut(service).and_then(|inquiry| inquiry.others.get_mut(name));
         match (other.filter(|other| other.step == Step::Calling), reply) {
             (Some(other), Reply::Calling { call }) => other.step = Step::Asked(*call),
             (Some(other), _) => other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY),
@@ -110,7 +111,7 @@ impl Barrier {
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
-        let others = self.inquiry.iter_mut().flat_map(|inquiry| inquiry.others.values_mut());
+        let others = self.inquiries.values_mut().flat_map(|inquiry| inquiry.others.values_mut());
         let Some(other) = others.into_iter().find(|other| other.step == Step::Asked(call)) else {
             return;
         };
@@ -136,22 +137,32 @@ impl Barrier {
     }
 
     pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
-        if self.clients.is_empty() {
-            self.inquiry.take().iter().for_each(|inquiry| hang_up(&inquiry.others, cx));
+        if self.clients.is_empty() && self.inquiries.is_empty() {
             return;
         }
         let tags = super::health_tags(&cx.node.local_member());
-        if self.inquiry.as_ref().is_none_or(|inquiry| inquiry.announcement.tags != tags) {
-            self.inquiry.take().iter().for_each(|inquiry| hang_up(&inquiry.others, cx));
-            self.inquiry = Some(Inquiry::new(Announcement::new(cx.node.name().into(), tags)));
+        let services: BTreeSet<Text> = self.clients.values().map(|client| client.service.clone()).collect();
+        let is_obsolete = |service: &Text, inquiry: &mut Inquiry| {
+            !services.contains(service) || inquiry.announcement.tags != tags
+        };
+        for (_, inquiry) in self.inquiries.extract_if(.., is_obsolete) {
+            hang_up(&inquiry.others, cx);
         }
-        let Some(inquiry) = &mut self.inquiry else { return };
-        let now = cx.clock.now;
+        for service in &services {
+            self.advance(service, &tags, features, cx);
+        }
+    }
+
+    /// Goes on with the inquiry about one service, and answers its clients if it is over.
+    fn advance(&mut self, service: &Text, tags: &HealthTags, features: &mut Features, cx: &mut Cx<'_>) {
+        let new = || Inquiry::new(Announcement::new(cx.node.name().into(), service.clone(), tags.clone()));
+        let (inquiry, now) = (self.inquiries.entry(service.clone()).or_insert_with(new), cx.clock.now);
         let blockers = inquiry.blockers(features, cx);
         inquiry.next = inquiry.next_poll(now);
         let own = |client: &Client| client.local_blockers(features);
         let is_over = |_: &RequestId, client: &mut Client| {
-            blockers.is_empty() && own(client).is_empty() || client.until <= now
+            client.service == *service
+                && (blockers.is_empty() && own(client).is_empty() || client.until <= now)
         };
         for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = blockers.clone();
@@ -165,8 +176,7 @@ impl Barrier {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let until = self.clients.values().map(|client| client.until).min()?;
-        let inquiry = self.inquiry.as_ref().and_then(|inquiry| inquiry.next);
-        Some(inquiry.map_or(until, |due| due.min(until)))
+        self.inquiries.values().filter_map(|inquiry| inquiry.next).chain([until]).min()
     }
 }
 
@@ -259,7 +269,12 @@ impl Inquiry {
             other.step = Step::Calling;
             let [out, services] = self.announcement.tags.each_ref().map(Option::as_deref);
             let body = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services }.encode();
-            cx.command(ReplyTo::Drain(name.clone()), Command::Call { to: other.to, body });
+            let service = self.announcement.service.clone();
+            let body = [&body[..], &service].concat().into();
+            cx.command(
+                ReplyTo::Drain { service, member: name.clone() },
+                Command::Call { to: other.to, body },
+            );
         }
     }
 
@@ -283,7 +298,8 @@ fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
     }
     let unwritten = [
         (is_snapshot_behind(cx.node), "snapshot"),
-        (features.cluster.report().is_tags_file_behind, "tags file"),
+        // The snapshot overrides the tags file.
+        (features.cluster.report().is_tags_file_behind && cx.settings.snapshot_path.is_none(), "tags file"),
     ];
     // A shutdown ends with the boot, so it need not be stored.
     let (_, file) =

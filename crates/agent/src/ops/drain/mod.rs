@@ -50,8 +50,8 @@ impl DrainBarrier {
     }
 
     /// Handles the node's reply to the command that opens a call to this member.
-    pub(crate) fn on_calling(&mut self, member: &Text, reply: &Reply, cx: &mut Cx<'_>) {
-        self.barrier.on_calling(member, reply, cx);
+    pub(crate) fn on_calling(&mut self, service: &Text, member: &Text, reply: &Reply, cx: &mut Cx<'_>) {
+        self.barrier.on_calling(service, member, reply, cx);
     }
 
     pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
@@ -83,14 +83,16 @@ fn health_tags(member: &Member) -> HealthTags {
 #[derive(Debug)]
 struct Announcement {
     node: Text,
+    /// The service whose files must follow; empty for all.
+    service: Text,
     tags: HealthTags,
     /// State of the member table in which this agent knew it first.
     known: Option<u64>,
 }
 
 impl Announcement {
-    fn new(node: Text, tags: HealthTags) -> Announcement {
-        Announcement { node, tags, known: None }
+    fn new(node: Text, service: Text, tags: HealthTags) -> Announcement {
+        Announcement { node, service, tags, known: None }
     }
 
     /// Why this agent has not followed yet; `None` if it has.
@@ -108,7 +110,7 @@ impl Announcement {
         let blocker = features
             .files
             .report()
-            .blocker(&member, known)
+            .blocker(&member, &self.service, known)
             .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
             files::Blocker::NotRunning => "its agent starts or ends".to_owned(),

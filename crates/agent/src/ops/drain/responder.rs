@@ -27,7 +27,11 @@ impl Responder {
         if let CallNews::Heard { body, .. } = news
             && let Some(PeerMessage::AwaitDrain { node, out, services }) = PeerMessage::decode(body)
         {
-            let saying = Announcement::new(node.into(), [out, services].map(|tag| tag.map(Into::into)));
+            let saying = Announcement::new(
+                node.into(),
+                PeerMessage::trailer(body).into(),
+                [out, services].map(|tag| tag.map(Into::into)),
+            );
             self.questions.push(Question { call, announcement: saying, sent: String::new() });
         }
     }

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use serde::Serialize;
+use villein_agent::internal::client::exec::{Targets, natural_order};
 use villein_agent::internal::cx::child::timeout::failure;
 use villein_agent::internal::text::escape;
 use villein_agent::io::ChildStatus;
@@ -16,7 +17,6 @@ use villein_rpc::response::ExecEnd;
 
 use super::super::Format;
 use super::NO_ANSWER;
-use super::targets::{Targets, order};
 use crate::terminal::{Colour, Terminal};
 
 /// Names of running hosts in the line of progress.
@@ -150,9 +150,9 @@ impl Printer {
     ) -> io::Result<u8> {
         let mut groups = std::mem::take(&mut self.groups);
         for group in &mut groups {
-            group.names.sort_by_cached_key(order);
+            group.names.sort_by_cached_key(natural_order);
         }
-        groups.sort_by_cached_key(|group| (rank(&group.end), group.names.first().map(order)));
+        groups.sort_by_cached_key(|group| (rank(&group.end), group.names.first().map(natural_order)));
         let has_left = !left.is_empty();
         let lists = [
             ("no answer", "lost", Some(Colour::Bad), &who.missing[..]),

@@ -26,7 +26,7 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 use villein_agent::internal::features::duties::guard::{
-    Action, GuardSpec, GuardState, Input, Job, Nanos, ORDER,
+    Action, Conversation, GuardSpec, GuardState, Input, Job, Nanos, ORDER, Place,
 };
 use villein_agent::internal::text::escape;
 use villein_rpc::request::{Ability, Lock, LockState, Resume};
@@ -35,7 +35,7 @@ use villein_rpc::{Client, Text};
 
 use super::children::{self, Children, Found, Reaped};
 use super::events::{self, EventSender, GuardEvent, Inbox};
-use super::link::{Link, Place};
+use super::link::Link;
 use super::signals::{self, Heard, Signals};
 use super::state_file::{About, StateFile};
 use super::stderr::Stderr;
@@ -245,7 +245,7 @@ impl Guard {
 
     fn lose_agent(&mut self, why: String) {
         let Some(link) = self.link.take() else { return };
-        self.is_mute |= link.awaits_state() && !link.hears_states;
+        self.is_mute |= link.conversation.awaits_state() && !link.conversation.hears_states;
         self.drive(Input::Gone(why, self.is_kept));
     }
 
@@ -313,18 +313,8 @@ impl Guard {
                 self.request.take_back = takes_back;
                 self.ask(None);
             }
-            Action::Resume => {
-                let resume = self.course.held().map(|held| Resume {
-                    number: held.number,
-                    life: held.life,
-                    place: held.place,
-                    ballot: held.ballot,
-                    until: held.until,
-                    voters: held.voters.clone(),
-                });
-                self.ask(resume);
-            }
-            Action::GiveBack => self.send_to_agent(Link::release),
+            Action::Resume => self.ask(self.course.held().map(GuardSpec::resume)),
+            Action::GiveBack => self.send_to_agent(Conversation::release),
             Action::Farewell(partings) => {
                 self.farewell = Some(thread::spawn(move || release_directly(&partings)));
             }
@@ -359,7 +349,7 @@ impl Guard {
 
     fn ask(&mut self, resume: Option<Resume>) {
         let request = Lock { resume, ..self.request.clone() };
-        self.send_to_agent(|link| link.ask(request, now()));
+        self.send_to_agent(|conversation| conversation.ask(request, now()));
     }
 
     fn report_state(&mut self, state: Ability, why: &str) {
@@ -372,13 +362,13 @@ impl Guard {
         };
         // An agent that has started this guard for a duty is of the same release.
         let is_heard = self.order.duty != 0 && !self.is_mute;
-        if self.link.as_ref().is_some_and(|link| link.hears_states || is_heard) {
-            self.send_to_agent(|link| link.submit(told));
+        if self.link.as_ref().is_some_and(|link| link.conversation.hears_states || is_heard) {
+            self.send_to_agent(|conversation| conversation.submit(told));
         }
     }
 
-    fn send_to_agent(&mut self, tell: impl FnOnce(&mut Link) -> Result<(), String>) {
-        if let Some(Err(why)) = self.link.as_mut().map(tell) {
+    fn send_to_agent(&mut self, request: impl FnOnce(&mut Conversation) -> Vec<u8>) {
+        if let Some(Err(why)) = self.link.as_mut().map(|link| link.send(request)) {
             self.link = None;
             self.pending.push_back(Input::Gone(why, self.is_kept));
         }

@@ -8,6 +8,7 @@
 //! Invariants, provided that it is called on time: nothing starts unless the lease has time left, and a lease is released
 //! only when no process remains and `-stop` has succeeded.
 
+mod conversation;
 mod eligibility;
 mod jobs;
 mod lease;
@@ -18,6 +19,7 @@ mod termination;
 #[cfg(test)]
 mod tests;
 
+pub use self::conversation::{Conversation, Place};
 pub(crate) use self::eligibility::is_check_failure;
 pub use self::spec::{GUARD, GuardSpec, ORDER};
 pub use self::state::GuardState;

@@ -8,7 +8,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::wire::native;
-use villein_rpc::request::Lock;
+use villein_rpc::request::{Lock, Resume};
+use villein_rpc::response::Held;
 
 /// First word of the command line of a guard. The name of the lease follows, and then the command if there is one.
 pub const GUARD: &str = "lock-guard";
@@ -93,6 +94,12 @@ impl GuardSpec {
             ends_in,
             at_least,
         }
+    }
+
+    /// The part of a request that continues this lease with the next agent.
+    pub fn resume(held: &Held) -> Resume {
+        let Held { number, life, place, ballot, until, .. } = *held;
+        Resume { number, life, place, ballot, until, voters: held.voters.clone() }
     }
 
     /// Request for the lease of this name.

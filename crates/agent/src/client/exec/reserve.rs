@@ -4,13 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
-use villein_agent::internal::text::escape;
+use super::targets::Targets;
+use crate::model::tags::UNAVAILABLE_TAG;
+use crate::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
-
-use super::super::Failure;
-use super::targets::Targets;
 
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
@@ -24,13 +22,11 @@ pub(super) struct Reserve {
 }
 
 impl Reserve {
-    pub(super) fn new(keep: i64, who: &Targets, members: &[Member]) -> Result<Reserve, Failure> {
-        let keep = usize::try_from(keep).map_err(|_| Failure::Misuse(Some("-keep cannot be negative")))?;
+    pub(super) fn new(keep: usize, who: &Targets, members: &[Member]) -> Result<Reserve, String> {
         let others = who.missing.iter().chain(&who.skipped).map(|(name, _)| name);
         let chosen: BTreeSet<Text> = who.asked.iter().chain(others).cloned().collect();
         if keep >= chosen.len() {
-            let text = format!("-keep={keep} needs more than {keep} hosts, and {} match.", chosen.len());
-            return Err(Failure::Message(text.into()));
+            return Err(format!("-keep={keep} needs more than {keep} hosts, and {} match.", chosen.len()));
         }
         let mut spare = Reserve { keep, chosen, ..Reserve::default() };
         spare.look(members);

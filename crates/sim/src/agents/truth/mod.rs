@@ -2,12 +2,16 @@
 //!
 //! Success means done, a refusal means unchanged, and anything else means either. So a host has a set of possible states.
 
-use super::host::Host;
+mod events;
+
+use self::events::Events;
 use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
-use super::world::World;
+use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use villein_agent::internal::client::drain::Outcome;
 use villein_core::Node;
 use villein_core::member::{Member, Status};
 use villein_core::time::{Duration, Instant};
@@ -27,6 +31,11 @@ pub(super) struct Truth {
     changes: Vec<Change>,
     /// Faults of the network, each with the host that it isolates, if it does.
     partitions: Vec<(Option<HostId>, Range<Instant>)>,
+    pub(super) events: Events,
+    /// The hosts of the last `exec`, and its `-keep`.
+    pub(super) deployment: (BTreeSet<String>, usize),
+    /// For each start of its script, by how many hosts the idle ones have exceeded `-keep`.
+    pub(super) spare_hosts: Vec<isize>,
 }
 
 struct Change {
@@ -35,31 +44,31 @@ struct Change {
     subject: (HostId, Scope),
     /// End of the drain, which is `NEVER` without `-for`; `None` for the end of a drain.
     drained_until: Option<Instant>,
-    outcome: Option<Outcome>,
+    state: State,
     /// Balancers for which its success speaks.
     balancers: Vec<HostId>,
     /// Hosts that have started from a snapshot without it.
     excused: Vec<HostId>,
 }
 
-/// How `villein drain` has ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// Its command has not ended.
+    Pending,
     Confirmed,
-    /// In force, but this still blocked it at its timeout.
-    Unconfirmed(String),
-    Refused(String),
-    Disconnected,
+    Refused,
+    /// It may be in force or not.
+    Uncertain,
 }
 
-impl Outcome {
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Outcome::Confirmed => "confirmed",
-            Outcome::Unconfirmed(_) => "in force, but not confirmed",
-            Outcome::Refused(_) => "refused",
-            Outcome::Disconnected => "disconnected",
-        }
+impl Change {
+    fn new(
+        conn: Option<u64>,
+        subject: (HostId, Scope),
+        drained_until: Option<Instant>,
+        state: State,
+    ) -> Change {
+        Change { conn, subject, drained_until, state, balancers: Vec::new(), excused: Vec::new() }
     }
 }
 
@@ -72,54 +81,59 @@ impl Truth {
         now: Instant,
     ) {
         let until = |seconds| if seconds == 0 { Instant::NEVER } else { now + Duration::from_secs(seconds) };
-        let drained_until = seconds.map(until);
-        self.changes.push(Change {
-            conn: Some(conn),
-            subject,
-            drained_until,
-            outcome: None,
-            balancers: Vec::new(),
-            excused: Vec::new(),
-        });
+        self.changes.push(Change::new(Some(conn), subject, seconds.map(until), State::Pending));
     }
 
-    pub(super) fn on_outcome(&mut self, conn: u64, outcome: Outcome, balancers: Vec<HostId>) {
-        let change = self.changes.iter_mut().find(|change| change.conn == Some(conn)).expect("it was begun");
-        (change.outcome, change.balancers) = (Some(outcome), balancers);
+    /// Without an outcome, the connection has broken.
+    pub(super) fn on_outcome(&mut self, conn: u64, outcome: Option<&Outcome>, balancers: Vec<HostId>) {
+        let change = self.changes.iter_mut().rfind(|change| change.conn == Some(conn)).expect("it was begun");
+        change.balancers = balancers;
+        change.state = match outcome {
+            Some(Outcome::Confirmed { .. }) => State::Confirmed,
+            Some(Outcome::Refused(_)) => State::Refused,
+            _ => State::Uncertain,
+        };
     }
 
-    pub(super) fn last_outcome(&self) -> Option<&Outcome> {
-        self.changes.last()?.outcome.as_ref()
+    pub(super) fn last_state(&self) -> Option<State> {
+        Some(self.changes.last()?.state)
     }
 
-    pub(super) fn on_wiped(&mut self, host: HostId) {
-        for scope in Scope::ALL {
-            self.may_forget((host, scope));
+    /// A host boots from its own backup, or else from a disk that holds no drain of its own.
+    pub(super) fn on_disk_replaced(&mut self, host: HostId, is_backup: bool, now: Instant) {
+        // Its balancer has the files of that disk.
+        self.changes.iter_mut().for_each(|change| change.excused.push(host));
+        for subject in Scope::ALL.map(|scope| (host, scope)) {
+            self.changes.push(Change::new(None, subject, None, State::Confirmed));
+            if is_backup {
+                self.changes.push(Change::new(None, subject, Some(Instant::NEVER), State::Uncertain));
+            }
         }
+        self.events.on_disk_replaced(host, is_backup, now);
     }
 
     /// An agent that reads a configuration without a service forgets its drain.
-    pub(super) fn on_configured(&mut self, host: &Host) {
+    pub(super) fn on_configured(&mut self, host: &SiteHost) {
         for service in Service::ALL.into_iter().filter(|service| !host.role.services.contains(service)) {
-            self.may_forget((host.id, Scope::Service(service)));
+            self.changes.push(Change::new(None, (host.id, Scope::Service(service)), None, State::Uncertain));
         }
     }
 
-    fn may_forget(&mut self, subject: (HostId, Scope)) {
-        self.changes.push(Change {
-            conn: None,
-            subject,
-            drained_until: None,
-            outcome: None,
-            balancers: Vec::new(),
-            excused: Vec::new(),
-        });
+    /// The script of `exec` has started, so that it runs on these hosts.
+    pub(super) fn on_deploy(&mut self, busy: &BTreeSet<String>) {
+        let (hosts, keep) = &self.deployment;
+        self.spare_hosts.push(hosts.difference(busy).count() as isize - *keep as isize);
+    }
+
+    /// Whether members may still disagree because of a fault of the network.
+    pub(super) fn is_network_unsettled(&self, now: Instant) -> bool {
+        self.partitions.iter().any(|(_, time)| now.since(time.end) <= HEALING)
     }
 
     /// An agent uses the tags in its snapshot until it hears from their host or gives it up. So it is not bound by a drain
     /// that had not reached its disk.
     pub(super) fn on_started(&mut self, host: HostId, node: &Node) {
-        for change in self.changes.iter_mut().filter(|change| change.outcome.is_some()) {
+        for change in self.changes.iter_mut().filter(|change| change.state != State::Pending) {
             let (drained, scope) = change.subject;
             let lacks_it = |member: Member| is_drained(&member.tags, scope) == Some(false);
             if drained != host && node.member(name(drained).as_bytes()).is_some_and(lacks_it) {
@@ -139,9 +153,7 @@ impl Truth {
 
     /// The changes that were not refused, the latest first.
     fn effective(&self, subject: (HostId, Scope)) -> impl Iterator<Item = &Change> {
-        let counts = move |change: &&Change| {
-            change.subject == subject && !matches!(change.outcome, Some(Outcome::Refused(_)))
-        };
+        let counts = move |change: &&Change| change.subject == subject && change.state != State::Refused;
         self.changes.iter().rev().filter(counts)
     }
 
@@ -153,7 +165,7 @@ impl Truth {
                 Some(until) => until.since(now) <= ROUNDING,
                 None => !is_drained,
             };
-            if fits || change.outcome == Some(Outcome::Confirmed) {
+            if fits || change.state == State::Confirmed {
                 return fits;
             }
         }
@@ -167,7 +179,7 @@ impl Truth {
         now: Instant,
     ) -> impl Iterator<Item = &HostId> {
         let holds = |change: &&Change| {
-            change.outcome == Some(Outcome::Confirmed)
+            change.state == State::Confirmed
                 && change.drained_until.is_some_and(|until| until.since(now) > ROUNDING)
         };
         let change = self.effective(subject).next().filter(holds);
@@ -177,30 +189,31 @@ impl Truth {
     }
 }
 
-impl World<'_> {
+impl SiteWorld<'_> {
     /// The balancers for which a drain on this host speaks if it succeeds now: those that its agent takes for alive, and
     /// those of which it has no excuse not to know.
     pub(super) fn live_balancers(&self, host: HostId) -> Vec<HostId> {
-        let Some(process) = self.process(host) else { return Vec::new() };
+        let Some(own) = self.running(host) else { return Vec::new() };
         let now = self.now;
         let is_steady =
-            |host| self.working(host).is_some_and(|process| now.since(process.frozen_until) > NOTICE);
+            |host| self.working(host).is_some_and(|host| now.since(host.run.frozen_until) > NOTICE);
         // Of two hosts, neither can tell which one is cut off; so the others must all have been there.
         let knows_of_isolation = |(isolated, time): &(Option<HostId>, Range<Instant>)| {
             *isolated == Some(host)
                 && time.contains(&now)
                 && now.since(time.start) > NOTICE
-                && self.processes.iter().all(|other| {
-                    other.as_ref().is_some_and(|other| time.start.since(other.frozen_until) > NOTICE / 2)
+                && self.hosts.iter().all(|other| {
+                    other.exit.is_none() && time.start.since(other.run.frozen_until) > NOTICE / 2
                 })
         };
         let has_no_excuse = self
+            .env
             .truth
             .partitions
             .iter()
             .all(|fault| now.since(fault.1.end) > HEALING || knows_of_isolation(fault));
         let is_live = |balancer: &HostId| {
-            let member = process.agent.node().member(name(*balancer).as_bytes());
+            let member = own.agent.node().member(name(*balancer).as_bytes());
             member.is_some_and(|member| member.status == Status::Alive)
                 || has_no_excuse && is_steady(host) && is_steady(*balancer)
         };

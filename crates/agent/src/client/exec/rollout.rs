@@ -3,12 +3,10 @@
 //! Invariant: never more hosts run the command than may at once.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
 
+use super::Pace;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::Text;
-
-use super::super::Failure;
-use crate::args::ExecArgs;
 
 #[derive(Debug)]
 pub(super) struct Rollout {
@@ -25,35 +23,17 @@ pub(super) struct Rollout {
 }
 
 impl Rollout {
-    /// Plans the hosts in their order. `most` is how many can run it at once at all.
-    pub(super) fn new(hosts: Vec<Text>, args: &ExecArgs, most: usize) -> Result<Rollout, Failure> {
-        let at_once = match &args.at_once {
-            None => hosts.len(),
-            Some(given) => at_once(given, hosts.len()).ok_or(Failure::Misuse(Some(
-                "-at-once takes a number of hosts or a part of them, such as 2 or 10%",
-            )))?,
-        };
-        let pause =
-            u64::try_from(args.pause_ns).map_err(|_| Failure::Misuse(Some("-pause cannot be negative")))?;
-        if pause > 0 && args.at_once.is_none() {
-            return Err(Failure::Misuse(Some("-pause has a meaning only with -at-once")));
-        }
-        let most_failures = match args.stop_after {
-            None => None,
-            Some(count) => match usize::try_from(count) {
-                Ok(count) if count > 0 => Some(count),
-                _ => return Err(Failure::Misuse(Some("-stop-after takes a number of failures, at least 1"))),
-            },
-        };
-        Ok(Rollout {
-            places: vec![Instant::now(); at_once.clamp(1, most.max(1))],
+    /// Plans the hosts in their order.
+    pub(super) fn new(hosts: Vec<Text>, pace: &Pace) -> Rollout {
+        Rollout {
+            places: vec![Instant::ORIGIN; pace.at_once.max(1)],
             waiting: hosts.into(),
             running: 0,
-            pause: Duration::from_nanos(pause),
-            most_failures,
+            pause: pace.pause,
+            most_failures: pace.stop_after,
             failures: 0,
             stopped: String::new(),
-        })
+        }
     }
 
     /// Whether another host may run the command now.
@@ -112,66 +92,20 @@ impl Rollout {
     }
 }
 
-/// Number of hosts that a word means: `2`, or `10%` of them, which is at least one.
-fn at_once(word: &[u8], hosts: usize) -> Option<usize> {
-    let word = str::from_utf8(word).ok()?.trim();
-    let count = match word.strip_suffix('%') {
-        Some(part) => {
-            (part.trim_end().parse::<usize>().ok().filter(|part| (1..=100).contains(part))? * hosts / 100)
-                .max(1)
-        }
-        None => word.parse().ok()?,
-    };
-    (count > 0).then_some(count)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    #[test]
-    fn a_part_of_the_hosts_is_at_least_one() {
-        for (word, hosts, expected) in [
-            ("2", 65, Some(2)),
-            ("10%", 65, Some(6)),
-            ("1%", 5, Some(1)),
-            ("100%", 5, Some(5)),
-            ("0", 5, None),
-            ("0%", 5, None),
-            ("101%", 5, None),
-            ("-1", 5, None),
-            ("x", 5, None),
-            ("", 5, None),
-        ] {
-            assert_eq!(at_once(word.as_bytes(), hosts), expected, "{word}");
-        }
-    }
-
-    fn rollout(
-        hosts: usize,
-        places: usize,
-        pause: u64,
-        most_failures: Option<usize>,
-        now: Instant,
-    ) -> Rollout {
-        let hosts = (0..hosts).map(|host| host.to_string().into()).collect();
-        let pause = Duration::from_secs(pause);
-        Rollout {
-            waiting: hosts,
-            places: vec![now; places],
-            running: 0,
-            pause,
-            most_failures,
-            failures: 0,
-            stopped: String::new(),
-        }
+    fn rollout(hosts: usize, at_once: usize, pause: u64, stop_after: Option<usize>) -> Rollout {
+        let pace = Pace { at_once, pause: Duration::from_secs(pause), stop_after, ..Pace::default() };
+        Rollout::new((0..hosts).map(|host| host.to_string().into()).collect(), &pace)
     }
 
     #[test]
     fn the_next_host_waits_for_a_place_and_a_pause() {
-        let now = Instant::now();
-        let mut plan = rollout(4, 2, 5, Some(2), now);
+        let now = Instant::ORIGIN;
+        let mut plan = rollout(4, 2, 5, Some(2));
         let next = |plan: &mut Rollout, after: u64| {
             plan.next(now + Duration::from_secs(after)).map(|host| host.to_string())
         };
@@ -190,8 +124,8 @@ mod tests {
         /// In any order of ends, each host has its turn once, and no more run at once than allowed.
         #[test]
         fn every_host_has_its_turn(hosts in 0..40_usize, places in 1..9_usize, ends in prop::collection::vec(any::<bool>(), 200)) {
-            let now = Instant::now();
-            let mut plan = rollout(hosts, places, 0, None, now);
+            let now = Instant::ORIGIN;
+            let mut plan = rollout(hosts, places, 0, None);
             let mut seen = Vec::new();
             for ends in ends {
                 seen.extend(plan.next(now).map(|host| host.to_string()));

@@ -1,7 +1,6 @@
 //! TCP connections between agents. Each direction delivers its segments in order, and retransmits across a partition.
 
-use super::world::{Event, Message, World};
-use crate::host::{addr, at};
+use super::{Environment, Event, Message, World};
 use crate::network::HostId;
 use std::collections::{BTreeMap, VecDeque};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
@@ -33,13 +32,13 @@ enum Segment {
     Reset(&'static str),
 }
 
-impl World<'_> {
+impl<E: Environment> World<E> {
     pub(super) fn on_stream(&mut self, host: HostId, id: StreamId, op: ConnOp<'_>) {
-        let streams = &mut self.streams;
+        let (routes, streams) = (&self.routes, &mut self.streams);
         let (end, segment) = match op {
             ConnOp::Connect { to } => {
                 // A line of the snapshot that a power failure has cut may name a port at which nothing listens.
-                let Some(to) = at(to) else {
+                let Some(&to) = routes.get(&to) else {
                     let event = ConnEvent::Failed(REFUSED);
                     return self.post(host, Duration::ZERO, Input::Conn { conn: Conn::Gossip(id), event });
                 };
@@ -81,7 +80,7 @@ impl World<'_> {
     /// Tries to send the first segment of an end.
     pub(super) fn transmit(&mut self, end: usize) {
         let (from, to) = (self.streams.ends[end].host, self.streams.ends[end ^ 1].host);
-        let have_power = [from, to].iter().all(|host| self.hosts[host.index()].boot.is_some());
+        let have_power = [from, to].iter().all(|host| self.hosts[host.index()].has_power);
         match self.network.push(self.now, from, to).filter(|_| have_power) {
             Some(arrival) => self.agenda.plan(arrival, Event::Segment(end)),
             None if self.is_open(end) => self.agenda.plan(self.now + RETRANSMISSION, Event::Retransmit(end)),
@@ -99,10 +98,10 @@ impl World<'_> {
         let End { host, id, .. } = self.streams.ends[receiver];
         let conn = Conn::Gossip(id);
         let event = match segment {
-            Segment::Open if self.process(host).is_some() => {
+            Segment::Open if self.hosts[host.index()].exit.is_none() => {
                 self.streams.open.insert((host, id), receiver);
                 self.send_segment(receiver, Segment::Accept);
-                ConnEvent::Accepted { from: addr(self.streams.ends[sender].host) }
+                ConnEvent::Accepted { from: self.hosts[self.streams.ends[sender].host.index()].addr }
             }
             Segment::Open => return self.send_segment(receiver, Segment::Reset(REFUSED)),
             Segment::Data(_) if !self.is_open(receiver) => {

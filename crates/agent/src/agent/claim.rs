@@ -1,0 +1,38 @@
+//! Makes the state directory this agent's own before any part reads it, and logs if it is a copy of another host's.
+//!
+//! Lease files and keys are never dropped: forgetting a vote is unsafe, and an image may hold the keys on purpose.
+
+use crate::config::Settings;
+use crate::features::health::NOT_DRAINED;
+use crate::text::escape;
+use std::net::SocketAddr;
+use villein_core::internal::{Owner, Snapshot};
+use villein_core::note::Level;
+
+pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u64) {
+    let node = &settings.node;
+    let claimant =
+        Owner { name: node.name.clone(), addr: SocketAddr::new(node.addr.ip(), node.port), machine };
+    let needs_members =
+        settings.start_join.is_empty() && settings.retry_join.is_empty() && settings.discover.is_none();
+    let Some(Owner { name, addr, .. }) = snapshot.claim(claimant, needs_members) else { return };
+    settings.is_state_copied = true;
+    let tags = if settings.tags_file.is_some() {
+        // The tags file may show the drain of the original.
+        snapshot.restored.drained = NOT_DRAINED.into();
+        "The tags file stays as it is. "
+    } else {
+        ""
+    };
+    let members = if needs_members {
+        "It joins the members in the snapshot, because the configuration names no other way to join"
+    } else {
+        "It joins only as its configuration says"
+    };
+    let text = format!(
+        "the snapshot is a copy from {} ({addr}), so this agent starts as a new member, without that host's drain, \
+         runtime tags and queued events. {tags}{members}",
+        escape::line(&name)
+    );
+    settings.start_lines.push((Level::Warn, text));
+}

@@ -1,0 +1,164 @@
+//! `villein drain`: changes the state of the host, waits for the drain barrier, and decides the outcome.
+//!
+//! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
+
+use villein_rpc::Text;
+use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
+use villein_rpc::response::{Finding, Member, refusal};
+
+/// What is drained.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The agent's host.
+    Host,
+    /// One of its services.
+    Service(Text),
+    /// The host, until its next boot.
+    Shutdown,
+}
+
+/// A drain, or the end of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order {
+    /// What is drained.
+    pub target: Target,
+    /// Whether the drain ends.
+    pub off: bool,
+    /// Time after which it ends by itself; 0 for never.
+    pub seconds: u64,
+    /// Longest wait for the members.
+    pub timeout_ns: u64,
+}
+
+/// What the driver does next.
+#[derive(Debug, PartialEq)]
+pub enum Step {
+    /// Send this request. Its reply has no body, and is [`Answer::Done`].
+    Change(Request),
+    /// Send this request. Its reply is [`Answer::Blockers`].
+    Await(Heed),
+    /// List these members. The reply is [`Answer::Members`].
+    List(MemberFilter),
+    /// Report this outcome, and exit.
+    End(Outcome),
+}
+
+/// The agent's reply to a [`Step`].
+#[derive(Debug)]
+pub enum Answer {
+    /// The change is in force.
+    Done,
+    /// What the barrier still waited for at its end.
+    Blockers(Vec<Finding>),
+    /// The members that were asked for.
+    Members(Vec<Member>),
+    /// The agent's error text.
+    Refused(Text),
+}
+
+/// How the command ends, unless its connection breaks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All live members have applied the change.
+    Confirmed {
+        /// Failed members. One that is only partitioned may still send traffic.
+        passed_over: Vec<Text>,
+    },
+    /// The change is in force, but these blockers remained at the timeout.
+    Unconfirmed(Vec<Finding>),
+    /// The change is in force, and the agent is of a release that has no barrier.
+    Unasked,
+    /// Nothing has changed, for this reason.
+    Refused(Text),
+}
+
+/// One run of the command.
+#[derive(Debug)]
+pub struct DrainClient {
+    order: Order,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Changing,
+    Awaiting,
+    Listing,
+}
+
+impl DrainClient {
+    /// Begins a run, and returns its first step.
+    pub fn start(order: Order) -> (DrainClient, Step) {
+        let Order { off, seconds, .. } = order;
+        let change = match &order.target {
+            Target::Host => Request::Drain(Drain { off, seconds }),
+            Target::Service(name) => Request::DrainService(DrainService { name: name.clone(), off, seconds }),
+            Target::Shutdown => Request::Retire,
+        };
+        (DrainClient { order, stage: Stage::Changing }, Step::Change(change))
+    }
+
+    /// Takes the answer to the last step, and returns the next one.
+    pub fn handle(&mut self, answer: Answer) -> Step {
+        let outcome = match (self.stage, answer) {
+            (_, Answer::Done) => {
+                self.stage = Stage::Awaiting;
+                return Step::Await(self.barrier());
+            }
+            (_, Answer::Blockers(blockers)) if blockers.is_empty() => {
+                self.stage = Stage::Listing;
+                return Step::List(MemberFilter { status: "failed".into(), ..MemberFilter::default() });
+            }
+            (_, Answer::Blockers(blockers)) => Outcome::Unconfirmed(blockers),
+            (_, Answer::Members(failed)) => {
+                Outcome::Confirmed { passed_over: failed.into_iter().map(|member| member.name).collect() }
+            }
+            (Stage::Changing, Answer::Refused(why)) => Outcome::Refused(why),
+            (Stage::Awaiting, Answer::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
+                Outcome::Unasked
+            }
+            (Stage::Awaiting, Answer::Refused(what)) => {
+                Outcome::Unconfirmed(vec![Finding { node: "the agent".into(), what, ..Finding::default() }])
+            }
+            (Stage::Listing, Answer::Refused(_)) => Outcome::Confirmed { passed_over: Vec::new() },
+        };
+        Step::End(outcome)
+    }
+
+    fn barrier(&self) -> Heed {
+        let Order { target, off, timeout_ns, .. } = &self.order;
+        let service = if let Target::Service(name) = target { name.clone() } else { Text::default() };
+        // At a shutdown, the end of duties may have to wait for the end of this command.
+        let duties = !off && *target == Target::Host;
+        Heed { service, work: *off, duties, timeout: *timeout_ns }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(answers: impl IntoIterator<Item = Answer>) -> Option<Outcome> {
+        let (mut client, _) =
+            DrainClient::start(Order { target: Target::Host, off: false, seconds: 0, timeout_ns: 1 });
+        let mut steps: Vec<Step> = answers.into_iter().map(|answer| client.handle(answer)).collect();
+        if let Step::End(outcome) = steps.pop()? { Some(outcome) } else { None }
+    }
+
+    #[test]
+    fn only_a_refused_change_is_a_refusal() {
+        let refused = |why: &str| Answer::Refused(why.into());
+        assert_eq!(outcome([refused("no")]), Some(Outcome::Refused("no".into())));
+        assert!(matches!(outcome([Answer::Done, refused("no")]), Some(Outcome::Unconfirmed(_))));
+        assert_eq!(outcome([Answer::Done, refused(refusal::UNSUPPORTED_COMMAND)]), Some(Outcome::Unasked));
+        let confirmed = Outcome::Confirmed { passed_over: Vec::new() };
+        assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), refused("no")]), Some(confirmed));
+    }
+
+    #[test]
+    fn a_confirmation_names_the_failed_members() {
+        let failed = Answer::Members(vec![Member { name: "lb2".into(), ..Member::default() }]);
+        let confirmed = Outcome::Confirmed { passed_over: vec!["lb2".into()] };
+        assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), failed]), Some(confirmed));
+    }
+}

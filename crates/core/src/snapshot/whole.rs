@@ -1,0 +1,60 @@
+//! All that a snapshot file says: [`Restored`], which is frozen, and the records that were added after release 0.3.0.
+
+use super::owner::Owner;
+use super::{Anomalies, Delivered, Known, Line, Record, Restored, lines};
+use crate::note::Note;
+use crate::wire::message::{Offer, UserEvent};
+
+/// Contents of a snapshot file.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot {
+    /// The released part.
+    pub restored: Restored,
+    pub(crate) delivered: Delivered,
+    /// The owner according to the file, and the node that starts with it.
+    pub(crate) owner: Option<Owner>,
+    pub(crate) claimant: Option<Owner>,
+    pub(crate) is_copy: bool,
+}
+
+impl Snapshot {
+    /// Reads a whole file, as [`Restored::parse`] does.
+    pub fn parse(bytes: &[u8], rejoin_after_leave: bool) -> Snapshot {
+        let mut known = Known::default();
+        let mut oddities = Anomalies::default();
+        let mut torn = false;
+        let mut left = false;
+        for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
+            torn |= !is_whole || !is_clean;
+            match Record::read(bytes, number) {
+                Ok(Some(Record::Leave)) if rejoin_after_leave => left = true,
+                Ok(Some(record)) if is_whole => {
+                    known.apply(record).unwrap_or_else(|note| oddities.push(note));
+                }
+                Ok(Some(record)) => known.apply_cut(record),
+                Err(note) if is_whole => oddities.push(note),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        let mut oddities = oddities.into_notes();
+        if left {
+            oddities.push(Note::SnapshotLeaveIgnored);
+        }
+        // A loss of power may have cut the file between an event and its clock.
+        known.event_clock = known.event_clock.max(known.delivered.last());
+        let (owner, delivered) = (known.owner.take(), std::mem::take(&mut known.delivered));
+        let restored = Restored { length: bytes.len() as u64, torn, oddities, ..known.into() };
+        Snapshot { restored, owner, delivered, claimant: None, is_copy: false }
+    }
+
+    /// Whether a node that starts with this file takes the user event for delivered.
+    pub fn has_delivered(&self, event: &UserEvent<'_>) -> bool {
+        self.delivered.contains(Offer::of(event))
+    }
+}
+
+impl From<Restored> for Snapshot {
+    fn from(restored: Restored) -> Snapshot {
+        Snapshot { delivered: Delivered::up_to(restored.event_clock), restored, ..Snapshot::default() }
+    }
+}

@@ -1,0 +1,82 @@
+//! Faults that are planted on purpose, to show that the rules notice them.
+//!
+//! Production code has no test hooks, so each fault is made in the agent's environment, with the effect that the fault in the
+//! agent would have.
+
+use super::plan::Kind;
+use super::rules::Rule;
+use super::site::SiteHost;
+use super::site::machine::SNAPSHOT;
+use crate::disk::Disk;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// A load balancer confirms a file that it has not loaded.
+    EarlyConfirmation,
+    /// A drain is not stored.
+    DrainNotStored,
+    /// An agent that starts holds its files while it awaits a member, as it must if its snapshot has no tags.
+    SnapshotOverridesCluster,
+    /// The last success of a service's check goes on counting.
+    OldResult,
+    /// `exec` takes a host whose result is lost for done.
+    LostRunIsOver,
+    /// An agent forgets in a restart what it has told its listeners.
+    ForgottenListeners,
+    /// An agent forgets in a restart which events it has run.
+    ForgottenEvents,
+    /// An agent that starts knows only the time of the last event, and not which ones it has run.
+    OnlyEventClock,
+    /// Children ignore all signals.
+    DeafChildren,
+    /// So does the job of the duty.
+    DeafJob,
+    /// Agents are signalled without an operation.
+    StraySignal,
+}
+
+impl Fault {
+    /// Each fault with the rule that must notice it.
+    pub(super) const ALL: [(Fault, Rule); 11] = [
+        (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
+        (Fault::DrainNotStored, Rule::OutcomeIsTrue),
+        (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
+        (Fault::OldResult, Rule::UnhealthyIsOut),
+        (Fault::LostRunIsOver, Rule::KeepHolds),
+        (Fault::ForgottenListeners, Rule::StreamsAddUp),
+        (Fault::ForgottenEvents, Rule::NoEventTwice),
+        (Fault::OnlyEventClock, Rule::NoEventLost),
+        (Fault::DeafChildren, Rule::TimeoutsHold),
+        (Fault::DeafJob, Rule::NoDutyTwice),
+        (Fault::StraySignal, Rule::KeepsRunning),
+    ];
+
+    /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
+    pub(super) fn operations(self) -> &'static [Kind] {
+        match self {
+            Fault::SnapshotOverridesCluster => {
+                &[Kind::Kill, Kind::Restart, Kind::Drain, Kind::Undrain, Kind::Tag]
+            }
+            Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
+            _ => &[],
+        }
+    }
+
+    /// Damages the disk of a host whose agent is about to start.
+    pub(super) fn before_start(self, host: &mut SiteHost) {
+        let lost: &[&str] = match self {
+            Fault::DrainNotStored => &["# drained:"],
+            Fault::SnapshotOverridesCluster => {
+                &["# tags:", "# since:", "# until:", "# restarts:", "# shuts-down:"]
+            }
+            Fault::ForgottenEvents => &["event-clock:", "# delivered"],
+            Fault::OnlyEventClock => &["# delivered"],
+            Fault::ForgottenListeners => return drop(host.files.remove(&format!("{SNAPSHOT}.members"))),
+            _ => return,
+        };
+        let lines = host.snapshot.bytes().split_inclusive(|byte| *byte == b'\n');
+        let kept: Vec<&[u8]> =
+            lines.filter(|line| !lost.iter().any(|key| line.starts_with(key.as_bytes()))).collect();
+        host.snapshot = Disk::with(&kept.concat());
+    }
+}

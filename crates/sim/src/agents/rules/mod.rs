@@ -1,0 +1,307 @@
+//! The promises of the manual, as rules about a world. This file has those that hold at every step, and [`rest`] those
+//! that hold when all faults are over. Each has a test that breaks it.
+
+pub(super) mod rest;
+
+use super::plan::{Scope, Service, name, time};
+use super::site::children::Job;
+use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
+use super::site::{SiteHost, SiteWorld};
+use crate::network::HostId;
+use std::collections::BTreeMap;
+use std::fmt;
+use villein_agent::internal::model::drain::is_drain;
+use villein_agent::internal::model::service::{self, State};
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
+use villein_agent::limits::CHECK_AWAITED;
+use villein_core::member::Tags;
+use villein_core::time::{Duration, Instant};
+
+/// Time for an agent to learn a result, and for the rules to look.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// Time in which a balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
+const FOLLOW: Duration = Duration::from_secs(16);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// After a successful drain, no live balancer has the host.
+    DrainedGetsNoTraffic,
+    /// A host is drained if and only if the outcomes of its commands say so, also after a restart.
+    OutcomeIsTrue,
+    /// What is down is announced within the time of its checks, and is not put back in service.
+    UnhealthyIsOut,
+    /// What is announced as out leaves each balancer that is in contact with its host, also right after a start.
+    BalancersFollow,
+    /// No check or handler runs much longer than its timeout while an agent knows of it.
+    TimeoutsHold,
+    /// `exec` starts on a host only while `-keep` others do not run the command.
+    KeepHolds,
+    /// The duty never runs on two hosts.
+    NoDutyTwice,
+    /// No event runs twice on a host, or after a refusal, or on a host that is newer than the event.
+    NoEventTwice,
+    /// No agent exits, panics or spins by itself.
+    KeepsRunning,
+    /// At rest, member lists and balancers agree with what each host announces, and the duty runs.
+    Converges,
+    /// At rest, so do the lists that handlers and clients of `/v1/events` have kept.
+    StreamsAddUp,
+    /// At rest, each event has run on each host.
+    NoEventLost,
+    /// At rest, DNS names the healthy instances.
+    DnsIsTrue,
+    /// At rest, `status` names the failed and the drained hosts.
+    StatusIsTrue,
+    /// At rest, a drain and its end succeed.
+    DrainSucceeds,
+}
+
+impl Rule {
+    /// The rules that apply only at times, which a campaign must therefore meet.
+    pub(super) const COUNTED: [Rule; 14] = [
+        Rule::DrainedGetsNoTraffic,
+        Rule::OutcomeIsTrue,
+        Rule::UnhealthyIsOut,
+        Rule::BalancersFollow,
+        Rule::TimeoutsHold,
+        Rule::KeepHolds,
+        Rule::NoDutyTwice,
+        Rule::NoEventTwice,
+        Rule::Converges,
+        Rule::StreamsAddUp,
+        Rule::NoEventLost,
+        Rule::DnsIsTrue,
+        Rule::StatusIsTrue,
+        Rule::DrainSucceeds,
+    ];
+
+    /// Name under which the worlds are counted in which the rule has applied.
+    pub(super) fn counter(self) -> String {
+        format!("worlds with rule {self:?}")
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Violation {
+    pub(super) rule: Rule,
+    pub(super) at: Instant,
+    pub(super) what: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} broken at {}: {}", self.rule, time(self.at), self.what)
+    }
+}
+
+/// Checks the rules that must always hold.
+#[derive(Default)]
+pub(super) struct Judge {
+    /// Rules that have had something to decide.
+    pub(super) applied: Vec<Rule>,
+    /// Subjects that a run of an agent announces as in service, and since when.
+    in_service: BTreeMap<(HostId, u64, Scope), Instant>,
+    /// Instances that a balancer has although nothing keeps it from dropping them, and since when.
+    overdue: BTreeMap<(HostId, HostId, Service), Instant>,
+}
+
+type Verdict = Result<(), (Rule, String)>;
+
+impl Judge {
+    pub(super) fn check(&mut self, world: &SiteWorld<'_>) -> Result<(), Violation> {
+        self.check_all(world).map_err(|(rule, what)| Violation { rule, at: world.now, what })
+    }
+
+    fn check_all(&mut self, world: &SiteWorld<'_>) -> Verdict {
+        if let Some((host, status)) = world.env.crashes.first() {
+            return Err((
+                Rule::KeepsRunning,
+                format!("the agent of {} has exited with {status}", name(*host)),
+            ));
+        }
+        let overdue = std::mem::take(&mut self.overdue);
+        for host in &world.hosts {
+            for scope in Scope::ALL {
+                self.traffic(world, host.id, scope)?;
+            }
+            if world.working(host.id).is_none() {
+                continue;
+            }
+            let tags = host.agent.node().local_member().tags;
+            for scope in Scope::ALL {
+                self.drain_state(world, (host.id, scope), &tags)?;
+                self.health(host, scope, &tags, world.now)?;
+            }
+            self.balancers(world, host.id, &tags, &overdue)?;
+            self.timeouts(host, world.now)?;
+        }
+        self.singletons(world)
+    }
+
+    /// The rules against too much of something.
+    fn singletons(&mut self, world: &SiteWorld<'_>) -> Verdict {
+        let truth = &world.env.truth;
+        if let Some(spare) = truth.spare_hosts.iter().min() {
+            self.require(Rule::KeepHolds, *spare >= 0, || {
+                format!("exec has taken {} hosts too many", -spare)
+            })?;
+        }
+        if truth.events.have_run() {
+            self.require(Rule::NoEventTwice, truth.events.surplus.is_empty(), || {
+                truth.events.surplus.join("; ")
+            })?;
+        }
+        let leaders: Vec<String> =
+            world.hosts.iter().filter(|host| host.runs_duty()).map(|host| name(host.id)).collect();
+        if !leaders.is_empty() {
+            self.require(Rule::NoDutyTwice, leaders.len() == 1, || format!("the duty runs on {leaders:?}"))?;
+        }
+        Ok(())
+    }
+
+    fn balancers(
+        &mut self,
+        world: &SiteWorld<'_>,
+        host: HostId,
+        tags: &Tags,
+        before: &BTreeMap<(HostId, HostId, Service), Instant>,
+    ) -> Verdict {
+        let now = world.now;
+        // A balancer that misses more members may take itself for partitioned, and then holds its files.
+        let down = world.hosts.iter().filter(|host| world.working(host.id).is_none()).count();
+        if world.env.plan.at_least > 0 || down > 1 || world.env.truth.is_network_unsettled(now) {
+            return Ok(());
+        }
+        // After a failure, a balancer pauses for up to 5 minutes.
+        let is_able = |balancer: &&SiteHost| {
+            balancer.role.is_balancer
+                && world.working(balancer.id).is_some()
+                && balancer.bad_reload.1.max(balancer.full_until) == Instant::ORIGIN
+                && now > balancer.slow_until
+                && balancer.agent.node().others_live()
+        };
+        for balancer in world.hosts.iter().filter(is_able) {
+            for (&service, servers) in &balancer.loaded {
+                if servers.contains(&name(host)) && !serves(tags, service) {
+                    let key = (balancer.id, host, service);
+                    let since = before.get(&key).map_or(now, |since| *since).max(balancer.reloaded);
+                    self.overdue.insert(key, since);
+                    self.require(Rule::BalancersFollow, now <= since + FOLLOW, || {
+                        format!(
+                            "{service:?} of {} is out since {}, and {} has it",
+                            name(host),
+                            time(since),
+                            name(balancer.id)
+                        )
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply(&mut self, rule: Rule) {
+        if !self.applied.contains(&rule) {
+            self.applied.push(rule);
+        }
+    }
+
+    fn require(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) -> Verdict {
+        self.apply(rule);
+        if holds { Ok(()) } else { Err((rule, what())) }
+    }
+
+    fn traffic(&mut self, world: &SiteWorld<'_>, host: HostId, scope: Scope) -> Verdict {
+        for balancer in world.env.truth.bound_balancers((host, scope), world.now) {
+            let loaded = &world.hosts[balancer.index()].loaded;
+            let has_it =
+                loaded.iter().any(|(service, hosts)| scope.covers(*service) && hosts.contains(&name(host)));
+            self.require(Rule::DrainedGetsNoTraffic, !has_it, || {
+                format!("{scope:?} of {} is drained, and {} has {loaded:?}", name(host), name(*balancer))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn drain_state(
+        &mut self,
+        world: &SiteWorld<'_>,
+        subject @ (host, scope): (HostId, Scope),
+        tags: &Tags,
+    ) -> Verdict {
+        let Some(is_drained) = is_drained(tags, scope) else { return Ok(()) };
+        self.require(Rule::OutcomeIsTrue, world.env.truth.allows(subject, is_drained, world.now), || {
+            format!("{scope:?} of {} is {}drained", name(host), if is_drained { "" } else { "not " })
+        })
+    }
+
+    fn health(&mut self, host: &SiteHost, scope: Scope, tags: &Tags, now: Instant) -> Verdict {
+        let is_in = match scope {
+            Scope::Host => host.role.has_check && !tags.contains_key(UNAVAILABLE_TAG.as_bytes()),
+            Scope::Service(service) => state(tags, service) == Some(State::Well) && !is_host_drained(tags),
+        };
+        if !is_in {
+            self.in_service.remove(&(host.id, host.run.number, scope));
+            return Ok(());
+        }
+        let in_since = *self.in_service.entry((host.id, host.run.number, scope)).or_insert(now);
+        let Some(down_since) = host.down_since(scope, now) else { return Ok(()) };
+        // A freeze delays results, and a reload begins the checks anew.
+        let undisturbed = host.run.frozen_until.max(host.reloaded);
+        let timeout = CHECK_TIMEOUTS[1];
+        let limit = if down_since + SLACK >= in_since {
+            down_since.max(undisturbed) + CHECK_EVERY * CHECK_FAILURES + timeout
+        } else if in_since <= host.run.started + SLACK && host.run.frozen_until == host.run.started {
+            // A stored result is verified by runs that follow each other quickly. Only a command can hang.
+            let run = if scope == Scope::Host { timeout + CHECK_AWAITED } else { CHECK_AWAITED };
+            undisturbed + run * CHECK_FAILURES
+        } else if in_since <= host.run.frozen_until + SLACK {
+            // The result is from before the freeze.
+            undisturbed + CHECK_EVERY * CHECK_FAILURES + timeout
+        } else {
+            down_since
+        };
+        self.require(Rule::UnhealthyIsOut, now <= limit + SLACK, || {
+            let (down_since, in_since) = (time(down_since), time(in_since));
+            format!(
+                "{scope:?} of {} is down since {down_since}, and in service since {in_since}",
+                name(host.id)
+            )
+        })
+    }
+
+    fn timeouts(&mut self, host: &SiteHost, now: Instant) -> Verdict {
+        let own = host.children.values().filter(|child| child.run == host.run.number);
+        for child in
+            own.filter(|child| matches!(child.job, Job::Check | Job::User) && now.since(child.since) > SLACK)
+        {
+            let limit = child.since.max(host.run.frozen_until) + CHECK_TIMEOUTS[1] + SLACK;
+            self.require(Rule::TimeoutsHold, now <= limit, || {
+                format!("a child of {} ({:?}) runs since {}", name(host.id), child.job, time(child.since))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether these tags announce a drain; `None` if they lack the service.
+pub(super) fn is_drained(tags: &Tags, scope: Scope) -> Option<bool> {
+    match scope {
+        Scope::Host => Some(is_host_drained(tags)),
+        Scope::Service(service) => state(tags, service).map(|state| state == State::Drained),
+    }
+}
+
+/// Whether these tags ask for the traffic of a service.
+fn serves(tags: &Tags, service: Service) -> bool {
+    state(tags, service) == Some(State::Well) && !tags.contains_key(UNAVAILABLE_TAG.as_bytes())
+}
+
+fn is_host_drained(tags: &Tags) -> bool {
+    tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|why| is_drain(&why.to_string()))
+}
+
+fn state(tags: &Tags, service: Service) -> Option<State> {
+    service::of(tags).into_iter().find(|known| known.name == service.name()).map(|known| known.state)
+}

@@ -1,0 +1,137 @@
+//! The rules that hold at rest. Each function says what still differs from the truth; `None` if nothing does.
+
+use super::{is_drained, is_host_drained, serves, state};
+use crate::agents::plan::{Scope, Service, VOTERS, name};
+use crate::agents::site::listeners::Folded;
+use crate::agents::site::{SiteHost, SiteWorld};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use villein_agent::internal::model::service::{self, State};
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
+use villein_agent::internal::ops::status::title;
+use villein_core::member::{Status, Tags};
+
+/// The hosts that are not gone for good.
+pub(in crate::agents) fn present<'w>(world: &'w SiteWorld<'_>) -> impl Iterator<Item = &'w SiteHost> {
+    world.hosts.iter().filter(|host| !host.is_retired)
+}
+
+fn tags_of(host: &SiteHost) -> Tags {
+    host.agent.node().local_member().tags
+}
+
+fn serving<'w>(world: &'w SiteWorld<'_>, service: Service) -> impl Iterator<Item = &'w SiteHost> {
+    present(world).filter(move |host| serves(&tags_of(host), service))
+}
+
+/// Compares what hosts announce with their configuration, and all member lists, balancers and the duty with that.
+pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
+    if let Some(host) = present(world).find(|host| world.working(host.id).is_none()) {
+        return Some(format!("{} is down", name(host.id)));
+    }
+    let of_host =
+        |host| announcement(host).or_else(|| member_list(world, host)).or_else(|| balancer(world, host));
+    present(world).find_map(of_host).or_else(|| duty(world))
+}
+
+fn announcement(host: &SiteHost) -> Option<String> {
+    let (tags, services) = (tags_of(host), &host.role.services);
+    let is_settled = |service: &Service| matches!(state(&tags, *service), Some(State::Well | State::Drained));
+    let is_out = tags.contains_key(UNAVAILABLE_TAG.as_bytes()) && !is_host_drained(&tags);
+    let is_wrong = is_out || !services.iter().all(is_settled) || service::of(&tags).len() != services.len();
+    is_wrong.then(|| format!("{} is healthy and has {services:?}, but announces {tags:?}", name(host.id)))
+}
+
+fn member_list(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
+    world.hosts.iter().find_map(|other| {
+        let seen = host.agent.node().member(name(other.id).as_bytes());
+        let seen = seen.filter(|member| matches!(member.status, Status::Alive | Status::Leaving));
+        let seen = seen.map(|member| (member.status, member.tags));
+        let wanted = (!other.is_retired).then(|| (Status::Alive, tags_of(other)));
+        (seen != wanted)
+            .then(|| format!("{} sees {} as {seen:?}, and not as {wanted:?}", name(host.id), name(other.id)))
+    })
+}
+
+fn balancer(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
+    host.loaded.iter().filter(|_| host.role.is_balancer).find_map(|(service, loaded)| {
+        let wanted: BTreeSet<String> = serving(world, *service).map(|host| name(host.id)).collect();
+        let is_wrong = *loaded != wanted && wanted.len() >= world.env.plan.at_least;
+        is_wrong.then(|| format!("{} has {loaded:?} for {service:?}, and not {wanted:?}", name(host.id)))
+    })
+}
+
+fn duty(world: &SiteWorld<'_>) -> Option<String> {
+    let able = || world.hosts[..VOTERS as usize].iter().filter(|host| !is_host_drained(&tags_of(host)));
+    let leaders = world.hosts.iter().filter(|host| host.runs_duty()).count();
+    let wanted = usize::from(world.env.plan.has_duty && able().next().is_some());
+    let is_wrong = leaders != wanted || able().filter(|host| host.runs_duty()).count() != wanted;
+    is_wrong.then(|| format!("the duty runs on {leaders} hosts, and {} are in service", able().count()))
+}
+
+pub(in crate::agents) fn streams(world: &SiteWorld<'_>) -> Option<String> {
+    present(world).filter(|host| host.role.has_listeners).find_map(|host| {
+        let wanted = Folded::of(&host.agent);
+        let lists = [("handlers", &host.handled), ("/v1/events", &host.watcher.folded)];
+        let (who, folded) = lists.into_iter().find(|(_, folded)| !folded.matches(&wanted))?;
+        Some(format!("{who} of {} add up to {folded:?}, and not to {wanted:?}", name(host.id)))
+    })
+}
+
+pub(in crate::agents) fn events(world: &SiteWorld<'_>) -> Option<String> {
+    let still_runs = |host, run| world.running(host).is_some_and(|host| host.run.number == run);
+    present(world).filter(|host| host.role.has_listeners).find_map(|host| {
+        let event = world.env.truth.events.missed_by(host.id, still_runs)?;
+        Some(format!("{event} has not run on {}", name(host.id)))
+    })
+}
+
+pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
+    let resolvers: Vec<_> =
+        present(world).filter(|host| host.role.has_listeners).map(|host| host.id).collect();
+    let mut questions = resolvers.into_iter().flat_map(|host| Service::ALL.map(|service| (host, service)));
+    questions.find_map(|(host, service)| {
+        let wanted: BTreeSet<IpAddr> = serving(world, service).map(|host| host.addr.ip()).collect();
+        let found = world.look_up(host, service);
+        (found != wanted)
+            .then(|| format!("DNS of {} has {found:?} for {service:?}, and not {wanted:?}", name(host)))
+    })
+}
+
+/// Judges the answers that `status` has last given.
+pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
+    let has_drain =
+        |host: &&SiteHost| Scope::ALL.iter().any(|scope| is_drained(&tags_of(host), *scope) == Some(true));
+    let drained: BTreeSet<String> = present(world).filter(has_drain).map(|host| name(host.id)).collect();
+    present(world).find_map(|host| {
+        let Some(status) = &host.status else {
+            return Some(format!("status of {} has no answer", name(host.id)));
+        };
+        let is_failed = |other: &&SiteHost| {
+            host.agent
+                .node()
+                .member(name(other.id).as_bytes())
+                .is_some_and(|member| member.status == Status::Failed)
+        };
+        let failed: BTreeSet<String> =
+            world.hosts.iter().filter(is_failed).map(|host| name(host.id)).collect();
+        let faults = status.faults.iter().filter(|fault| fault.kind == "failed");
+        let said_failed: BTreeSet<String> =
+            faults.flat_map(|fault| &fault.hosts).map(ToString::to_string).collect();
+        let items = status
+            .lists
+            .iter()
+            .filter(|list| list.title == title::OUT_OF_SERVICE)
+            .flat_map(|list| &list.items);
+        let items = items.filter(|item| item.text.to_string().contains("drained"));
+        let said_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
+        let (said, wanted) =
+            ((status.alive as usize, said_failed, &said_drained), (present(world).count(), failed, &drained));
+        (said != wanted).then(|| {
+            format!(
+                "status of {} has {said:?} as alive, failed and drained, and not {wanted:?}",
+                name(host.id)
+            )
+        })
+    })
+}

@@ -1,0 +1,206 @@
+//! The children of agents: checks, reload commands, handlers and the commands of `exec`. They outlive their agent.
+
+use super::machine::{CHECK, DEPLOY, ON_MEMBERS, ON_SERVICES, ON_USER};
+use super::{Event, SiteWorld};
+use crate::agents::plan::{FIRST_STEP, Scope, Service};
+use crate::agents::planted::Fault;
+use crate::agents::world::Message;
+use crate::network::HostId;
+use villein_agent::internal::features::duties::guard::GUARD;
+use villein_agent::internal::features::handlers::events_file::about_child;
+use villein_agent::io::{ChildId, ChildStatus, Input, Printed, Probe, Process, Program, Spawn};
+use villein_core::time::{Duration, Instant};
+
+/// Process ID of a child. No two children of a world have the same.
+pub(in crate::agents) type ChildKey = u64;
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::agents) struct Child {
+    pub(in crate::agents) job: Job,
+    /// The run of the agent that has started or adopted it, the child's ID there, and the time of that.
+    pub(in crate::agents) run: u64,
+    id: ChildId,
+    pub(in crate::agents) since: Instant,
+    is_adopted: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::agents) enum Job {
+    Check,
+    Reload {
+        fails: bool,
+    },
+    /// A handler that keeps a list.
+    List,
+    /// The handler of user events, which has a timeout.
+    User,
+    Deploy,
+}
+
+impl Job {
+    fn is_handler(self) -> bool {
+        matches!(self, Job::List | Job::User)
+    }
+}
+
+impl SiteWorld<'_> {
+    pub(super) fn spawn(&mut self, id: HostId, child: ChildId, spawn: &Spawn) {
+        let variable = |wanted: &str| {
+            let found = spawn.env.iter().find(|(name, _)| name == wanted.as_bytes());
+            found.map(|(_, value)| String::from_utf8_lossy(value)).unwrap_or_default()
+        };
+        let (command, input) =
+            (String::from_utf8_lossy(&spawn.command), String::from_utf8_lossy(&spawn.stdin));
+        let (now, host) = (self.now, &mut self.hosts[id.index()]);
+        // A handler has its effect when it starts.
+        let job = match &*command {
+            CHECK => Job::Check,
+            ON_MEMBERS => {
+                host.handled.on_member_lines(&variable("SERF_EVENT"), &input);
+                Job::List
+            }
+            ON_SERVICES => {
+                host.handled.on_service_lines(&input);
+                Job::List
+            }
+            ON_USER => {
+                self.env.truth.events.on_run(&variable("SERF_USER_EVENT"), id, (host.run.number, now));
+                Job::User
+            }
+            reload => Job::Reload {
+                fails: now < host.bad_reload.1 && reload == format!("reload-{}", host.bad_reload.0),
+            },
+        };
+        let hangs = now < host.hangs_until;
+        if job.is_handler() {
+            self.trace(
+                id,
+                format_args!("HANDLER {} {} {input:?}", variable("SERF_EVENT"), variable("SERF_USER_EVENT")),
+            );
+        }
+        let longest = match job {
+            // It ends by itself at last, because its agent may have lost track of it.
+            Job::Check | Job::User if hangs => 60_000..61_000,
+            Job::Check | Job::List => 0..20,
+            Job::User => 0..1500,
+            Job::Reload { fails: false } => 0..300,
+            Job::Reload { fails: true } | Job::Deploy => 0..6000,
+        };
+        self.start_child(id, child, job, longest);
+    }
+
+    pub(super) fn run_program(&mut self, id: HostId, child: ChildId, program: &Program) {
+        if program.words.get(1).is_some_and(|word| word == GUARD.as_bytes()) {
+            self.start_guard(id, child, program);
+        } else if program.words[0] == DEPLOY.as_bytes() {
+            let key = self.start_child(id, child, Job::Deploy, 1000..6000);
+            self.on_deploy(id, key);
+        } else {
+            // The only other program is the question to systemd.
+            let job = self.hosts[id.index()].ending.map_or("", |ending| ending.job);
+            let output = Printed { first: job.as_bytes(), last: &[], total: job.len() as u64 };
+            let (status, errors, delay) = (ChildStatus::Exited(0), Printed::default(), self.quick());
+            self.post(id, delay, Input::ProgramEnded { id: child, status, output, errors });
+        }
+    }
+
+    /// Starts a child that runs for so many milliseconds.
+    fn start_child(
+        &mut self,
+        id: HostId,
+        child: ChildId,
+        job: Job,
+        millis: std::ops::Range<u64>,
+    ) -> ChildKey {
+        let key = self.new_number();
+        let host = &mut self.hosts[id.index()];
+        let run = host.run.number;
+        host.children.insert(key, Child { job, run, id: child, since: self.now, is_adopted: false });
+        if job.is_handler() {
+            host.append_events(&about_child(&host.events, child, Some(process(key))));
+        }
+        let time = self.rng.duration_below(Duration::from_millis(millis.end - millis.start));
+        if !(job == Job::Deploy && self.env.plan.deploy_drains) {
+            self.plan(Duration::from_millis(millis.start) + time, Event::ChildEnds(id, key));
+        }
+        key
+    }
+
+    /// Adds the processes of handlers to an events file that has been replaced, as the real driver does.
+    pub(super) fn record_running_handlers(&mut self, id: HostId) {
+        let host = &mut self.hosts[id.index()];
+        let own =
+            host.children.iter().filter(|(_, child)| child.job.is_handler() && child.run == host.run.number);
+        let records: Vec<u8> =
+            own.flat_map(|(key, child)| about_child(&host.events, child.id, Some(process(*key)))).collect();
+        host.append_events(&records);
+    }
+
+    pub(super) fn adopt(&mut self, id: HostId, new_id: ChildId, process: &Process) {
+        let (run, now) = (self.hosts[id.index()].run.number, self.now);
+        match self.hosts[id.index()].children.get_mut(&process.started) {
+            Some(child) => *child = Child { run, id: new_id, since: now, is_adopted: true, ..*child },
+            None => self.post(id, Duration::ZERO, Message::Exited(new_id, ChildStatus::Gone, Vec::new())),
+        }
+    }
+
+    pub(super) fn probe(&mut self, host: HostId, id: ChildId, probe: &Probe) {
+        let service =
+            Service::ALL.into_iter().find(|service| *probe == Probe::Listeners { port: service.port() });
+        let scope = Scope::Service(service.expect("services have the default check"));
+        let is_up =
+            self.hosts[host.index()].down_since(scope, self.now).is_none() || self.has(Fault::OldResult);
+        let (output, delay) = (if is_up { "0.0.0.0\n" } else { "" }, self.quick());
+        self.post(host, delay, Message::Exited(id, ChildStatus::Exited(0), output.into()));
+    }
+
+    pub(super) fn finish_child(&mut self, id: HostId, key: ChildKey) {
+        let Some(child) = self.hosts[id.index()].children.get(&key) else { return };
+        let has_failed = match child.job {
+            Job::Check => self.hosts[id.index()].down_since(Scope::Host, self.now).is_some(),
+            Job::Reload { fails: false }
+                if !(self.has(Fault::EarlyConfirmation) && self.now > FIRST_STEP) =>
+            {
+                self.hosts[id.index()].load();
+                self.trace(id, format_args!("the balancer has loaded {:?}", self.hosts[id.index()].loaded));
+                false
+            }
+            job => job == Job::Reload { fails: true },
+        };
+        self.reap(id, key, ChildStatus::Exited(has_failed.into()));
+    }
+
+    pub(super) fn kill_child(&mut self, id: HostId, victim: ChildId) {
+        self.signal_guard(id, victim);
+        let host = &self.hosts[id.index()];
+        let found =
+            host.children.iter().find(|(_, child)| (child.run, child.id) == (host.run.number, victim));
+        if let Some((&key, _)) = found.filter(|_| !self.has(Fault::DeafChildren)) {
+            self.reap(id, key, ChildStatus::Signaled(15));
+        }
+    }
+
+    pub(super) fn reap(&mut self, id: HostId, key: ChildKey, status: ChildStatus) {
+        let host = &mut self.hosts[id.index()];
+        let Some(child) = host.children.remove(&key) else { return };
+        if child.run != host.run.number || host.exit.is_some() {
+            return;
+        }
+        if child.job.is_handler() {
+            host.append_events(&about_child(&host.events, child.id, None));
+        }
+        let (output, errors) = (Printed::default(), Printed::default());
+        let message = match child {
+            Child { job: Job::Deploy, .. } => {
+                Input::ProgramEnded { id: child.id, status, output, errors }.into()
+            }
+            Child { is_adopted: true, .. } => Message::Exited(child.id, ChildStatus::Unknown, Vec::new()),
+            _ => Message::Exited(child.id, status, Vec::new()),
+        };
+        self.post(id, Duration::ZERO, message);
+    }
+}
+
+fn process(key: ChildKey) -> Process {
+    Process { pid: 2, started: key, ..Process::default() }
+}

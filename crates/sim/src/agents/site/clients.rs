@@ -1,0 +1,215 @@
+//! The operator's commands, as clients of the RPC port. `drain` is the production client; `exec` is in [`deploy`](super::deploy).
+
+use super::SiteWorld;
+use super::children::ChildKey;
+use crate::agents::plan::Scope;
+use crate::agents::world::Message;
+use crate::network::HostId;
+use std::net::SocketAddr;
+use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
+use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp, Input};
+use villein_core::time::Duration;
+use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
+use villein_rpc::response::FromReply;
+use villein_rpc::{Request, Response, Session, Text};
+
+/// `-timeout` of all drains.
+pub(in crate::agents) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Number of the handshake in each session.
+pub(super) const HANDSHAKE: u64 = 1;
+
+/// A command that waits for its agent.
+pub(super) struct Client {
+    host: HostId,
+    session: Session,
+    command: Command,
+}
+
+enum Command {
+    Drain(Drain),
+    /// `villein event` with this name.
+    Event(String),
+    Status,
+    Tags,
+}
+
+struct Drain {
+    client: DrainClient,
+    /// Makes the answer of the body that the agent will send.
+    decode: fn(&[u8]) -> Answer,
+    /// The deployment script that waits for the command, and whether that ends the drain.
+    script: Option<(ChildKey, bool)>,
+}
+
+pub(super) fn decode<T: FromReply>(body: &[u8]) -> T {
+    T::from_reply(body).expect("the agent speaks RPC")
+}
+
+impl SiteWorld<'_> {
+    /// Drains for so many seconds, or ends the drain.
+    pub(in crate::agents) fn drain(
+        &mut self,
+        host: HostId,
+        scope: Scope,
+        seconds: Option<u64>,
+        script: Option<ChildKey>,
+    ) {
+        if self.hosts[host.index()].role.speaks_serf {
+            return;
+        }
+        let Some((conn, session)) = self.connect(host) else { return };
+        let (client, step) = DrainClient::start(Order {
+            target: match scope {
+                Scope::Host => Target::Host,
+                Scope::Service(service) => Target::Service(service.name().into()),
+            },
+            off: seconds.is_none(),
+            seconds: seconds.unwrap_or(0),
+            timeout_ns: DRAIN_TIMEOUT.as_nanos() as u64,
+        });
+        self.env.truth.on_command(conn, (host, scope), seconds, self.now);
+        let drain =
+            Drain { client, decode: |_| Answer::Done, script: script.map(|key| (key, seconds.is_none())) };
+        self.env.clients.insert(conn, Client { host, session, command: Command::Drain(drain) });
+        self.take_step(conn, step);
+    }
+
+    pub(super) fn set_tag(&mut self, host: HostId, value: u8) {
+        let tags = [("version".into(), value.to_string().into())].into();
+        self.run_command(host, Command::Tags, &Request::Tags(TagChange { tags, ..TagChange::default() }));
+    }
+
+    /// Sends a user event with a name that no other one has.
+    pub(super) fn send_event(&mut self, host: HostId, coalesce: bool) {
+        let name = format!("e{}", self.new_number());
+        self.env.truth.events.on_sent(&name, self.now);
+        let event = UserEvent { name: name.as_str().into(), payload: None, coalesce };
+        self.run_command(host, Command::Event(name), &Request::Event(event));
+    }
+
+    /// Has `status` answer into the host's field of that name.
+    pub(in crate::agents) fn ask_status(&mut self, host: HostId) {
+        self.hosts[host.index()].status = None;
+        self.run_command(host, Command::Status, &Request::Status(StatusOf::default()));
+    }
+
+    fn run_command(&mut self, host: HostId, command: Command, request: &Request) {
+        let Some((conn, mut session)) = self.connect(host) else { return };
+        self.send_request(host, conn, &mut session, request);
+        self.env.clients.insert(conn, Client { host, session, command });
+    }
+
+    /// Opens a connection and sends the handshake, if an agent answers.
+    pub(super) fn connect(&mut self, host: HostId) -> Option<(u64, Session)> {
+        self.running(host).filter(|host| host.run.frozen_until <= self.now)?;
+        let (conn, mut session) = (self.new_number(), Session::default());
+        let event =
+            ConnEvent::Client { from: SocketAddr::from(([127, 0, 0, 1], 40_000)), caller: Caller::Owner };
+        self.post(host, Duration::ZERO, Input::Conn { conn: Conn::Rpc(conn), event });
+        self.send_request(host, conn, &mut session, &Request::Handshake(Handshake { version: VERSION }));
+        Some((conn, session))
+    }
+
+    pub(super) fn send_request(
+        &mut self,
+        host: HostId,
+        conn: u64,
+        session: &mut Session,
+        request: &Request,
+    ) -> u64 {
+        let mut bytes = Vec::new();
+        let seq = session.ask(request, &mut bytes);
+        self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
+        seq
+    }
+
+    pub(super) fn hang_up_client(&mut self, host: HostId, conn: u64) {
+        self.post(host, Duration::ZERO, Input::Conn { conn: Conn::Rpc(conn), event: ConnEvent::End });
+    }
+
+    pub(super) fn on_client(&mut self, host: HostId, conn: u64, op: ConnOp<'_>) {
+        match op {
+            ConnOp::Write(bytes) => {
+                self.on_response(conn, bytes);
+                self.on_exec_bytes(conn, bytes);
+                self.on_guard_bytes(host, conn, bytes);
+            }
+            ConnOp::Drain => {
+                self.post(
+                    host,
+                    Duration::ZERO,
+                    Input::Conn { conn: Conn::Rpc(conn), event: ConnEvent::Drained },
+                );
+            }
+            ConnOp::Close | ConnOp::Abort => self.disconnect(host, |open| open == conn),
+            _ => {}
+        }
+    }
+
+    /// Breaks these connections of a host.
+    pub(super) fn disconnect(&mut self, host: HostId, is_broken: impl Fn(u64) -> bool) {
+        let broken =
+            self.env.clients.iter().filter(|(conn, client)| client.host == host && is_broken(**conn));
+        for conn in broken.map(|(conn, _)| *conn).collect::<Vec<_>>() {
+            self.finish(conn, None);
+        }
+        self.disconnect_exec(host, &is_broken);
+        self.disconnect_guard(host, &is_broken);
+    }
+
+    fn on_response(&mut self, conn: u64, bytes: &[u8]) {
+        let Some(Client { host, session, command }) = self.env.clients.get_mut(&conn) else { return };
+        session.push(bytes);
+        let mut responses = std::iter::from_fn(|| session.response().expect("the agent speaks RPC"));
+        let Some((_, Response::Answer(error))) = responses.find(|(seq, _)| *seq != HANDSHAKE) else { return };
+        let body = session.body().unwrap_or_default();
+        match command {
+            Command::Drain(Drain { client, decode, .. }) => {
+                let step =
+                    client.handle(if error.is_empty() { decode(body) } else { Answer::Refused(error) });
+                return self.take_step(conn, step);
+            }
+            Command::Event(name) => self.env.truth.events.on_answer(name, error == Text::default()),
+            Command::Status => self.hosts[host.index()].status = Some(decode(body)),
+            Command::Tags => {}
+        }
+        self.finish(conn, None);
+    }
+
+    fn take_step(&mut self, conn: u64, step: Step) {
+        let (request, answer): (Request, fn(&[u8]) -> Answer) = match step {
+            Step::Change(request) => (request, |_| Answer::Done),
+            Step::Await(barrier) => (Request::Heed(barrier), |body| Answer::Blockers(decode(body))),
+            Step::List(filter) => (Request::MembersFiltered(filter), |body| Answer::Members(decode(body))),
+            Step::End(outcome) => return self.finish(conn, Some(&outcome)),
+        };
+        let mut client = self.env.clients.remove(&conn).expect("it waits");
+        if let Command::Drain(drain) = &mut client.command {
+            drain.decode = answer;
+        }
+        self.send_request(client.host, conn, &mut client.session, &request);
+        self.env.clients.insert(conn, client);
+    }
+
+    /// Ends a command. A drain without an outcome has lost its connection.
+    fn finish(&mut self, conn: u64, outcome: Option<&Outcome>) {
+        let Some(Client { host, command, .. }) = self.env.clients.remove(&conn) else { return };
+        self.hang_up_client(host, conn);
+        let Command::Drain(Drain { script, .. }) = command else { return };
+        self.trace(host, format_args!("RESULT of a drain: {outcome:?}"));
+        let name = match outcome {
+            Some(Outcome::Confirmed { .. }) => "confirmed",
+            Some(Outcome::Unconfirmed(_) | Outcome::Unasked) => "in force, but not confirmed",
+            Some(Outcome::Refused(_)) => "refused",
+            None => "disconnected",
+        };
+        self.count(format!("drain {name}"));
+        let is_confirmed = matches!(outcome, Some(Outcome::Confirmed { .. }));
+        let balancers = self.live_balancers(host);
+        self.env.truth.on_outcome(conn, outcome, balancers);
+        if let Some((key, was_off)) = script {
+            self.continue_script(host, key, was_off, is_confirmed);
+        }
+    }
+}

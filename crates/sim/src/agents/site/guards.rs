@@ -1,0 +1,208 @@
+//! The guard of the duty: the production state machine, as a process that talks RPC to its agent and outlives it.
+//!
+//! Guards are neither killed nor frozen here; the worlds of [`leases`](crate::leases) do that.
+
+use super::machine::{DUTY, RUN_FILES};
+use super::{Event, Machine, SiteWorld};
+use crate::agents::planted::Fault;
+use crate::agents::world::Message;
+use crate::network::HostId;
+use villein_agent::internal::features::duties::guard::{
+    Action, Conversation, GuardSpec, GuardState, Input, Job, ORDER, Place,
+};
+use villein_agent::internal::features::duties::supervisor::guard_file;
+use villein_agent::io::{self, ChildId, ChildStatus, Conn, Printed, Program};
+use villein_core::time::{Duration, Instant};
+use villein_rpc::request::{Lock, LockState, Resume};
+
+/// Pause between two looks for the next agent.
+const SEEK: Duration = Duration::from_millis(100);
+
+/// Exit status after SIGTERM, as a shell shows it.
+const TERMINATED: u8 = 143;
+
+pub(super) struct Guard {
+    number: u64,
+    /// The run of the agent that has started it, and its ID there.
+    parent: (u64, ChildId),
+    state: GuardState,
+    request: Lock,
+    /// The connection to the agent, by its number.
+    link: Option<(u64, Conversation)>,
+    runs_job: bool,
+    alarm: Option<Instant>,
+}
+
+impl Machine {
+    pub(in crate::agents) fn runs_duty(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.runs_job)
+    }
+}
+
+fn lock_file() -> String {
+    guard_file(RUN_FILES.as_bytes(), DUTY.as_bytes()).display().to_string()
+}
+
+impl SiteWorld<'_> {
+    pub(super) fn start_guard(&mut self, id: HostId, child: ChildId, program: &Program) {
+        let order = program.env.iter().find(|(name, _)| name == ORDER.as_bytes());
+        let spec = order.and_then(|(_, value)| GuardSpec::decode(value)).expect("a guard has an order");
+        let (number, link) = (self.new_number(), self.link(id));
+        let host = &mut self.hosts[id.index()];
+        assert!(host.guard.is_none(), "the duty has two guards on host {}", id.index());
+        host.files.insert(lock_file(), "guard".into());
+        host.locked.insert(lock_file());
+        let (parent, state, request) =
+            ((host.run.number, child), GuardState::new(spec.wishes()), spec.request(DUTY.into()));
+        host.guard = Some(Guard { number, parent, state, request, link, runs_job: false, alarm: None });
+        self.tell_guard(id, Duration::ZERO, Input::Time);
+    }
+
+    fn link(&mut self, id: HostId) -> Option<(u64, Conversation)> {
+        self.connect(id).map(|(conn, session)| (conn, Conversation::new(session)))
+    }
+
+    fn guard(&mut self, id: HostId) -> Option<&mut Guard> {
+        self.hosts[id.index()].guard.as_mut()
+    }
+
+    fn tell_guard(&mut self, id: HostId, delay: Duration, input: Input) {
+        if let Some(number) = self.guard(id).map(|guard| guard.number) {
+            self.plan(delay, Event::Guard(id, number, input));
+        }
+    }
+
+    pub(super) fn signal_guard(&mut self, id: HostId, child: ChildId) {
+        let run = self.hosts[id.index()].run.number;
+        if self.guard(id).is_some_and(|guard| guard.parent == (run, child)) {
+            self.tell_guard(id, Duration::ZERO, Input::Told(TERMINATED));
+        }
+    }
+
+    pub(super) fn disconnect_guard(&mut self, id: HostId, is_broken: impl Fn(u64) -> bool) {
+        let Some(guard) = self.guard(id) else { return };
+        if guard.link.take_if(|(conn, _)| is_broken(*conn)).is_some() {
+            let number = guard.number;
+            self.tell_guard(id, Duration::ZERO, Input::Gone("the agent is gone".to_owned(), true));
+            self.plan(SEEK, Event::GuardSeeks(id, number));
+        }
+    }
+
+    pub(super) fn connect_guard(&mut self, id: HostId, number: u64) {
+        let Some(guard) = self.guard(id).filter(|guard| guard.number == number) else { return };
+        let link = if guard.state.wants_agent() { self.link(id) } else { None };
+        if link.is_none() {
+            return self.plan(SEEK, Event::GuardSeeks(id, number));
+        }
+        self.guard(id).expect("it lives").link = link;
+        self.on_guard_event(id, number, Input::Connected);
+    }
+
+    pub(super) fn on_guard_bytes(&mut self, id: HostId, conn: u64, bytes: &[u8]) {
+        let place = Place { boot: self.hosts[id.index()].boot.to_string(), now: self.now.as_nanos() };
+        let link = self.guard(id).and_then(|guard| guard.link.as_mut());
+        let Some((_, conversation)) = link.filter(|(own, _)| *own == conn) else { return };
+        let mut inputs = Vec::new();
+        conversation.push(bytes);
+        conversation.read(&place, &mut inputs).expect("the agent speaks RPC");
+        for input in inputs {
+            self.tell_guard(id, Duration::ZERO, input);
+        }
+    }
+
+    pub(super) fn on_guard_event(&mut self, id: HostId, number: u64, input: Input) {
+        let now = self.now;
+        let Some(guard) = self.guard(id).filter(|guard| guard.number == number) else { return };
+        let mut actions = Vec::new();
+        guard.runs_job &= !matches!(input, Input::Ended(Job::Main, _));
+        guard.state.handle(now.as_nanos(), input, &mut actions);
+        let will_run = actions.contains(&Action::Run(Job::Main));
+        if guard.state.is_busy() && !guard.runs_job && !will_run {
+            guard.state.handle(now.as_nanos(), Input::Alone, &mut actions);
+        }
+        guard.state.handle(now.as_nanos(), Input::Time, &mut actions);
+        let due =
+            guard.state.deadline().map(|due| Instant::from_nanos(due).max(now + Duration::from_micros(10)));
+        if let Some(due) = due.filter(|due| guard.alarm.is_none_or(|alarm| *due < alarm || alarm <= now)) {
+            guard.alarm = Some(due);
+            self.tell_guard(id, due.since(now), Input::Time);
+        }
+        for action in actions {
+            self.trace(id, format_args!("GUARD {action:.80?}"));
+            self.perform_for_guard(id, action);
+        }
+    }
+
+    fn perform_for_guard(&mut self, id: HostId, action: Action) {
+        let (quick, ignores_signals) = (self.quick(), self.has(Fault::DeafJob));
+        let Some(guard) = self.guard(id) else { return };
+        match action {
+            Action::Clear => self.tell_guard(id, quick, Input::Cleared(false)),
+            Action::Prepare => self.tell_guard(id, quick, Input::Ready),
+            Action::Ask { takes_back } => {
+                guard.request.take_back = takes_back;
+                self.ask_for_lease(id, None);
+            }
+            Action::Resume => {
+                let resume = guard.state.held().map(GuardSpec::resume);
+                self.ask_for_lease(id, resume);
+            }
+            Action::GiveBack => self.send_to_agent(id, Conversation::release),
+            Action::State(state, why) => {
+                let state = LockState {
+                    name: DUTY.into(),
+                    duty: guard.request.duty,
+                    state,
+                    why: why.into(),
+                    ..LockState::default()
+                };
+                self.send_to_agent(id, |conversation| conversation.submit(state));
+            }
+            Action::Farewell(partings) => {
+                for parting in partings {
+                    self.send(
+                        id,
+                        parting.to.to_string().parse().expect("voters have addresses"),
+                        &parting.packet,
+                    );
+                }
+            }
+            Action::Run(_) => guard.runs_job = true,
+            Action::Terminate | Action::Kill if guard.runs_job && !ignores_signals => {
+                self.tell_guard(id, quick, Input::Ended(Job::Main, TERMINATED));
+            }
+            Action::Exit(status) => self.end_guard(id, status),
+            _ => {}
+        }
+    }
+
+    fn ask_for_lease(&mut self, id: HostId, resume: Option<Resume>) {
+        let now = self.now.as_nanos();
+        let Some(request) = self.guard(id).map(|guard| Lock { resume, ..guard.request.clone() }) else {
+            return;
+        };
+        self.send_to_agent(id, |conversation| conversation.ask(request, now));
+    }
+
+    fn send_to_agent(&mut self, id: HostId, request: impl FnOnce(&mut Conversation) -> Vec<u8>) {
+        if let Some((conn, conversation)) = self.guard(id).and_then(|guard| guard.link.as_mut()) {
+            let message = Message::Data(Conn::Rpc(*conn), request(conversation));
+            self.post(id, Duration::ZERO, message);
+        }
+    }
+
+    fn end_guard(&mut self, id: HostId, status: u8) {
+        let host = &mut self.hosts[id.index()];
+        let Some(Guard { parent: (run, child), link, .. }) = host.guard.take() else { return };
+        host.locked.remove(&lock_file());
+        let is_parent_there = run == host.run.number;
+        if let Some((conn, _)) = link {
+            self.hang_up_client(id, conn);
+        }
+        if is_parent_there {
+            let (status, output, errors) =
+                (ChildStatus::Exited(status.into()), Printed::default(), Printed::default());
+            self.post(id, Duration::ZERO, io::Input::ProgramEnded { id: child, status, output, errors });
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! What a host of a site has beside its agent: configuration, services, children, the load balancer, and listeners.
+
+use super::SiteHost;
+use super::children::{Child, ChildKey};
+use super::guards::Guard;
+use super::listeners::{Folded, Watcher};
+use super::operations::Ending;
+use crate::agents::plan::{Plan, Role, Scope, Service, VOTERS, name};
+use crate::disk::Disk;
+use crate::host::addr;
+use crate::network::HostId;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use villein_agent::Agent;
+use villein_agent::config::{self, File, HostFacts, Sources};
+use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::extension::{NewKeys, SourcesExtension, merge};
+use villein_agent::io::ConfigFile;
+use villein_core::internal::Snapshot;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_rpc::response::Status;
+
+/// `every` and `failures` of all checks, and the two values that their `timeout` can have.
+pub(in crate::agents) const CHECK_EVERY: Duration = Duration::from_secs(4);
+pub(in crate::agents) const CHECK_FAILURES: u32 = 3;
+pub(in crate::agents) const CHECK_TIMEOUTS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(3)];
+
+/// Command lines, and the name of the duty.
+pub(super) const CHECK: &str = "check-host";
+pub(super) const ON_MEMBERS: &str = "on-members";
+pub(super) const ON_SERVICES: &str = "on-services";
+pub(super) const ON_USER: &str = "on-user";
+pub(super) const DEPLOY: &str = "deploy";
+pub(super) const DUTY: &str = "job";
+
+pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
+pub(super) const RUN_FILES: &str = "/run/villein/agent";
+const TAGS_FILE: &str = "/var/lib/villein/tags";
+const TEMPLATE: (&str, &str) =
+    ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
+
+#[derive(Default)]
+pub(in crate::agents) struct Machine {
+    index: u32,
+    pub(in crate::agents) role: Role,
+    /// Number of times that the reload command and the checks' timeout were changed.
+    pub(super) reload_version: u32,
+    pub(super) timeout_version: usize,
+    /// ID of the last boot.
+    pub(super) boot: u64,
+    /// Why its agent has been asked to exit, if it has.
+    pub(super) ending: Option<Ending>,
+    /// Time of the agent's start or last SIGHUP.
+    pub(in crate::agents) reloaded: Instant,
+    /// Whether it is gone for good once its agent has ended.
+    pub(in crate::agents) is_retired: bool,
+    /// The last time in which a service was down, or the host's check could not pass.
+    outages: BTreeMap<Scope, Range<Instant>>,
+    pub(super) hangs_until: Instant,
+    /// The version of the reload command that fails, and until when.
+    pub(in crate::agents) bad_reload: (u32, Instant),
+    pub(super) backup: Option<Image>,
+    pub(in crate::agents) children: BTreeMap<ChildKey, Child>,
+    pub(super) guard: Option<Guard>,
+    /// Names of the hosts to which the balancer sends the traffic of each service.
+    pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
+    /// What its handlers have been told.
+    pub(in crate::agents) handled: Folded,
+    pub(in crate::agents) watcher: Watcher,
+    /// The last answers of its agent to a DNS query and to `status`.
+    pub(super) dns_answer: Vec<u8>,
+    pub(in crate::agents) status: Option<Status>,
+}
+
+/// A copy of a disk.
+#[derive(Clone, Default)]
+pub(super) struct Image {
+    snapshot: Disk,
+    events: Vec<u8>,
+    files: BTreeMap<String, Text>,
+}
+
+impl Image {
+    pub(super) fn was_written_by(&self, host: HostId) -> bool {
+        String::from_utf8_lossy(self.snapshot.bytes()).contains(&format!("# owner: {} ", name(host)))
+    }
+}
+
+impl Machine {
+    pub(super) fn new(id: HostId, role: Role) -> Machine {
+        Machine { index: id.0, role, ..Machine::default() }
+    }
+
+    /// The configuration file, with the settings of the package.
+    pub(super) fn config_file(&self, plan: &Plan) -> ConfigFile {
+        let role = &self.role;
+        let seconds = |time: Duration| format!("{}s", time.as_secs());
+        let (every, timeout) = (seconds(CHECK_EVERY), seconds(CHECK_TIMEOUTS[self.timeout_version % 2]));
+        let service = |service: &Service| {
+            json!({
+                "name": service.name(), "port": service.port(),
+                "every": every, "timeout": timeout, "failures": CHECK_FAILURES,
+            })
+        };
+        let file = |service: Service| {
+            json!({
+                "path": balancer_file(service), "template": TEMPLATE.0, "service": service.name(),
+                "reload": format!("reload-{}", self.reload_version), "at_least": plan.at_least,
+            })
+        };
+        let voters = || (0..VOTERS).map(HostId);
+        let mut config = json!({
+            "node_name": name(HostId(self.index)),
+            "retry_join": voters().map(|host| addr(host).to_string()).collect::<Vec<_>>(),
+            "snapshot_path": SNAPSHOT,
+            "rejoin_after_leave": true,
+            "leave_on_terminate": true,
+            "dialect": if role.speaks_serf { "serf" } else { "auto" },
+            "services": role.services.iter().map(service).collect::<Vec<_>>(),
+            "exec": {"allow": [DEPLOY], "plain": true},
+        });
+        let mut set = |is_wanted: bool, key: &str, value: Value| {
+            if is_wanted {
+                config[key] = value;
+            }
+        };
+        set(role.is_balancer, "files", Service::ALL.map(file).into());
+        let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
+        set(role.has_check, "checks", json!([check]));
+        set(role.has_tags_file, "tags_file", TAGS_FILE.into());
+        set(role.has_listeners, "http_addr", json!(["127.0.0.1:7380"]));
+        set(role.has_listeners, "dns_addr", "127.0.0.1:7353".into());
+        let handlers = json!([
+            format!("member-join,member-update,member-leave,member-failed,member-reap={ON_MEMBERS}"),
+            format!("service-change={ON_SERVICES}"),
+            format!("{{timeout={}}}user={ON_USER}", seconds(CHECK_TIMEOUTS[1])),
+        ]);
+        set(role.has_listeners, "event_handlers", handlers);
+        let is_voter = plan.has_duty && self.index < VOTERS;
+        set(is_voter, "lease_voters", voters().map(name).collect());
+        set(is_voter, "duties", json!([{"name": DUTY, "run": DUTY}]));
+        ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
+    }
+
+    /// An agent that starts now, with this snapshot and tags file.
+    pub(super) fn agent(
+        &self,
+        plan: &Plan,
+        (snapshot, tags): (&[u8], Option<&Text>),
+        seed: [u8; 32],
+        now: Instant,
+    ) -> Agent {
+        let file = self.config_file(plan);
+        let paths = vec![file.path.clone().into()];
+        let (released, merged) =
+            merge(&[file], &File::default(), &NewKeys::default()).expect("the configuration is valid");
+        let machine =
+            config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
+        let mut facts = HostFacts::new(addr(HostId(self.index)), machine);
+        if let Some(bytes) = tags.filter(|_| self.role.has_tags_file) {
+            let tags: BTreeMap<String, String> =
+                serde_json::from_slice(bytes).expect("the agent writes JSON");
+            facts.tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        }
+        let sources = Sources { paths, flags: File::default(), merged: released.file };
+        let config = merged.config(sources, facts).expect("the configuration is valid");
+        let extension = SourcesExtension {
+            merged,
+            machine_id: Some(u64::from(self.index) + 1),
+            ..SourcesExtension::default()
+        };
+        new_extended(config, extension, seed, Snapshot::parse(snapshot, true), now)
+    }
+
+    /// Begins an outage, or extends the present one.
+    pub(super) fn fail(&mut self, scope: Scope, now: Instant, until: Instant) {
+        let present = self.outages.get(&scope).filter(|outage| outage.contains(&now));
+        let outage = present.map_or(now..until, |outage| outage.start..outage.end.max(until));
+        self.outages.insert(scope, outage);
+    }
+
+    /// Start of the present outage, if there is one.
+    pub(in crate::agents) fn down_since(&self, scope: Scope, now: Instant) -> Option<Instant> {
+        self.outages.get(&scope).filter(|outage| outage.contains(&now)).map(|outage| outage.start)
+    }
+}
+
+impl SiteHost {
+    pub(super) fn tags_file(&self) -> Option<&Text> {
+        self.files.get(TAGS_FILE)
+    }
+
+    pub(super) fn boot_up(&mut self) {
+        self.clear_run_dir();
+        self.files.insert(TEMPLATE.0.to_owned(), TEMPLATE.1.into());
+        self.load();
+    }
+
+    /// Has the balancer read its files.
+    pub(super) fn load(&mut self) {
+        for service in Service::ALL {
+            let servers = self.file(&balancer_file(service)).lines().map(str::to_owned).collect();
+            self.loaded.insert(service, servers);
+        }
+    }
+
+    pub(super) fn image(&self) -> Image {
+        Image { snapshot: self.snapshot.clone(), events: self.events.clone(), files: self.files.clone() }
+    }
+
+    pub(super) fn replace_disk(&mut self, Image { snapshot, events, files }: Image) {
+        (self.snapshot, self.events, self.files) = (snapshot, events, files);
+    }
+}
+
+fn balancer_file(service: Service) -> String {
+    format!("/etc/lb/{}.cfg", service.name())
+}

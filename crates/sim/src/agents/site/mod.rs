@@ -1,0 +1,217 @@
+//! A site: the environment of the random worlds, with services, load balancers, handlers and an operator.
+//!
+//! It performs what agents and [operations](super::plan::Operation) do, and records the results in the [`Truth`]. It judges
+//! nothing.
+
+pub(super) mod children;
+pub(super) mod clients;
+mod deploy;
+mod guards;
+pub(super) mod listeners;
+pub(super) mod machine;
+mod operations;
+
+use self::children::ChildKey;
+use self::clients::Client;
+use self::deploy::Deployment;
+use self::machine::Machine;
+use super::plan::{Plan, Step, name, time};
+use super::planted::Fault;
+use super::run::Coverage;
+use super::truth::Truth;
+use super::world::{Environment, Host, World};
+use crate::host::addr;
+use crate::network::HostId;
+use crate::say;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use villein_agent::Agent;
+use villein_agent::internal::features::duties::guard;
+use villein_agent::internal::io::ExtInput;
+use villein_agent::io::{self, Action, Conn, Input, KeepOp, ProcessEnv, Socket};
+use villein_core::time::Duration;
+
+pub(super) type SiteWorld<'a> = World<Site<'a>>;
+pub(super) type SiteHost = Host<Machine>;
+
+pub(super) struct Site<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) truth: Truth,
+    /// Hosts whose agent has exited although nothing asked it to, with the exit status.
+    pub(super) crashes: Vec<(HostId, u8)>,
+    pub(super) coverage: Coverage,
+    /// The `exec` that runs.
+    pub(super) deployment: Option<Deployment>,
+    /// Commands that wait for an agent, by the number of their connection.
+    clients: BTreeMap<u64, Client>,
+    last_number: u64,
+    is_traced: bool,
+}
+
+pub(super) enum Event {
+    Step(Step),
+    Start(HostId),
+    ChildEnds(HostId, ChildKey),
+    /// The watcher of `/v1/events` connects to the run with this number.
+    Watch(HostId, u64),
+    /// Something for the guard with this number.
+    Guard(HostId, u64, guard::Input),
+    /// That guard looks for an agent.
+    GuardSeeks(HostId, u64),
+    /// The deadline of the `exec` on this connection.
+    ExecTick(u64),
+}
+
+impl Environment for Site<'_> {
+    type Host = Machine;
+    type Event = Event;
+
+    fn on_event(world: &mut World<Self>, event: Event) {
+        match event {
+            Event::Step(step) => world.operate(step),
+            Event::Start(host) => world.start(host),
+            Event::ChildEnds(host, child) => world.finish_child(host, child),
+            Event::Watch(host, run) => world.watch(host, run),
+            Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
+            Event::GuardSeeks(host, number) => world.connect_guard(host, number),
+            Event::ExecTick(conn) => world.on_exec_tick(conn),
+        }
+    }
+
+    fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
+        match action {
+            Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
+            Action::Conn { conn: Conn::Http(conn), op } => world.on_watcher(host, conn, op),
+            Action::Send { socket: Socket::Dns, bytes, .. } => {
+                world.hosts[host.index()].dns_answer = bytes.to_vec();
+            }
+            Action::Resolve { id, host: ip, port, .. } => {
+                let found = SocketAddr::new(ip.parse().expect("the configuration has only addresses"), port);
+                let delay = world.quick();
+                world.post(host, delay, Input::Resolved { id, result: Ok(vec![found].into()) });
+            }
+            Action::ReadConfig(_) => {
+                let machine = &world.hosts[host.index()];
+                let files = vec![machine.config_file(world.env.plan)];
+                world.env.truth.on_configured(machine);
+                world.post(host, Duration::ZERO, Input::ConfigRead(Ok(files.into())));
+            }
+            Action::Spawn { id, spawn } => world.spawn(host, id, spawn),
+            Action::Run { id, program } => world.run_program(host, id, program),
+            Action::Adopt { id, process } => world.adopt(host, id, process),
+            Action::Kill { id, .. } => world.kill_child(host, id),
+            Action::Probe { id, probe } => world.probe(host, id, probe),
+            Action::Keep(KeepOp::Replace(_)) => {
+                world.perform(host, action);
+                world.record_running_handlers(host);
+            }
+            Action::Print(bytes) | Action::PrintError(bytes) => {
+                for line in String::from_utf8_lossy(bytes).lines().filter(|_| world.env.is_traced) {
+                    world.trace(host, line.find('[').map_or(line, |level| &line[level..]));
+                }
+            }
+            Action::Exit(status) => {
+                world.perform(host, action);
+                world.on_exit(host, status);
+            }
+            _ => world.perform(host, action),
+        }
+    }
+}
+
+impl<'a> SiteWorld<'a> {
+    /// Creates a world whose hosts are about to boot.
+    pub(super) fn of(plan: &'a Plan, is_traced: bool) -> SiteWorld<'a> {
+        let site = Site {
+            plan,
+            truth: Truth::default(),
+            crashes: Vec::new(),
+            coverage: Coverage::new(),
+            deployment: None,
+            clients: BTreeMap::new(),
+            last_number: 0,
+            is_traced,
+        };
+        let mut world = World::new(site, &plan.seed);
+        for (index, role) in plan.roles.iter().enumerate() {
+            let id = HostId(index as u32);
+            let machine = Machine::new(id, role.clone());
+            // A host always has an agent, so this one stands for a run before the first boot.
+            let agent = machine.agent(plan, (&[], None), [0; 32], world.now);
+            world.add(agent, addr(id), machine);
+            let host = &mut world.hosts[index];
+            (host.exit, host.has_power) = (Some(0), false);
+            world.plan(Duration::from_millis(20) * id.0, Event::Start(id));
+        }
+        for step in &plan.steps {
+            world.plan(step.at.since(world.now), Event::Step(*step));
+        }
+        world
+    }
+
+    /// A host whose agent runs.
+    pub(super) fn running(&self, id: HostId) -> Option<&SiteHost> {
+        Some(&self.hosts[id.index()]).filter(|host| host.exit.is_none())
+    }
+
+    /// A host whose agent runs, is not frozen, and has not been asked to exit.
+    pub(super) fn working(&self, id: HostId) -> Option<&SiteHost> {
+        self.running(id).filter(|host| host.run.frozen_until <= self.now && host.ending.is_none())
+    }
+
+    /// A number that nothing else in this world has.
+    fn new_number(&mut self) -> u64 {
+        self.env.last_number += 1;
+        self.env.last_number
+    }
+
+    pub(super) fn count(&mut self, name: String) {
+        *self.env.coverage.entry(name).or_default() += 1;
+    }
+
+    fn trace(&self, host: HostId, text: impl Display) {
+        if self.env.is_traced {
+            say::line(format_args!("{:>9} {} {text}", time(self.now), name(host)));
+        }
+    }
+
+    fn has(&self, fault: Fault) -> bool {
+        self.env.plan.planted == Some(fault)
+    }
+
+    /// Boots the host if it is off, and starts an agent.
+    fn start(&mut self, id: HostId) {
+        if self.running(id).is_some() || self.hosts[id.index()].is_retired {
+            return;
+        }
+        self.trace(id, "starts");
+        let (plan, number, seed) = (self.env.plan, self.new_number(), self.rng.seed());
+        let host = &mut self.hosts[id.index()];
+        if let Some(fault) = plan.planted {
+            fault.before_start(host);
+        }
+        if !std::mem::replace(&mut host.has_power, true) {
+            host.boot = number;
+            host.boot_up();
+        }
+        (host.ending, host.reloaded) = (None, self.now);
+        let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);
+        let (boot, events) = (host.boot.to_string(), host.events.clone());
+        self.env.truth.on_configured(host);
+        self.replace_agent(id, agent);
+        let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
+        let run_files = machine::RUN_FILES.into();
+        self.give(id, ExtInput::Enable);
+        self.give(id, Input::Surroundings(ProcessEnv { boot, run_files, service, is_first: false }));
+        self.give(id, Input::Started);
+        self.give(id, Input::EventsRead(&events));
+        self.give(id, Input::Boottime { ahead: Duration::ZERO });
+        let host = &self.hosts[id.index()];
+        self.env.truth.on_started(id, host.agent.node());
+        if host.role.has_listeners {
+            let (run, delay) = (host.run.number, self.rng.duration_below(Duration::from_secs(3)));
+            self.plan(delay, Event::Watch(id, run));
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! What each operation does to a site. One that is not possible at its time does nothing.
+
+use super::listeners::{Folded, Watcher};
+use super::machine::Image;
+use super::{Event, SiteWorld};
+use crate::agents::plan::{Operation, Scope, Step, VOTERS};
+use crate::agents::planted::Fault;
+use crate::network::{Change, HostId};
+use villein_agent::internal::client::exec::Pace;
+use villein_agent::io::{Input, Signal};
+use villein_core::time::{Duration, Instant};
+
+pub(super) const UNIT: &str = "villein.service";
+
+/// Lines of `systemctl list-jobs`, from which an agent learns why it gets SIGTERM.
+const RESTART: &str = "1 villein.service restart running";
+const STOP: &str = "1 villein.service stop running";
+const SHUTDOWN: &str = "1 shutdown.target start waiting";
+
+/// Exit status after `kill -9`.
+const KILLED: u8 = 137;
+
+/// Time after a full disk by which an agent has rewritten its files.
+const REWRITE: Duration = Duration::from_secs(61);
+
+/// Why an agent has been asked to exit.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub(super) job: &'static str,
+    /// Time from the exit to the next start.
+    pause: Duration,
+}
+
+impl SiteWorld<'_> {
+    pub(super) fn operate(&mut self, step: Step) {
+        let Step { host: id, operation, .. } = step;
+        self.trace(id, format_args!("OPERATION #{} {operation:.1?}", step.number));
+        self.count(operation.kind().counter());
+        let (now, host) = (self.now, &mut self.hosts[id.index()]);
+        match operation {
+            Operation::Drain(scope, seconds) => self.drain(id, scope, Some(seconds), None),
+            Operation::Undrain(scope) => self.drain(id, scope, None, None),
+            Operation::Tag(value) => self.set_tag(id, value),
+            Operation::Event(coalesce) => self.send_event(id, coalesce),
+            Operation::Exec(at_once) => self.deploy(id, &Pace { at_once, keep: 1, ..Pace::default() }),
+            Operation::Restart(pause) => self.terminate(id, RESTART, pause),
+            Operation::Stop(pause) => self.terminate(id, STOP, pause),
+            Operation::Reboot(pause) => self.terminate(id, SHUTDOWN, pause),
+            Operation::Kill(pause) => self.kill(id, pause),
+            Operation::PowerLoss(pause) => self.cut_power(id, pause),
+            Operation::Retire(leaves) => self.retire(id, leaves),
+            Operation::Wipe(pause) => self.swap_disk(id, Image::default(), pause, false),
+            Operation::Backup => host.backup = Some(host.image()),
+            Operation::Restore(pause) => {
+                if let Some(backup) = host.backup.clone() {
+                    self.swap_disk(id, backup, pause, true);
+                }
+            }
+            Operation::Clone(from, pause) => {
+                // A copy of a copy may be this host's own disk, as it was.
+                let image = self.hosts[from.index()].image();
+                let is_own = image.was_written_by(id);
+                self.swap_disk(id, image, pause, is_own);
+            }
+            Operation::Freeze(time) => self.freeze(id, time),
+            Operation::Isolate(time) => {
+                self.network.change(&Change::Part(vec![id], now + time));
+                self.env.truth.on_partition(Some(id), now..now + time);
+            }
+            Operation::Cut(other, time) => {
+                self.network.change(&Change::Cut(id, other, now + time));
+                self.env.truth.on_partition(None, now..now + time);
+            }
+            Operation::Outage(scope, time) => host.fail(scope, now, now + time),
+            Operation::Hang(time) => {
+                host.fail(Scope::Host, now, now + time);
+                host.hangs_until = host.hangs_until.max(now + time);
+            }
+            Operation::FullDisk(time) => {
+                host.full_until = host.full_until.max(now + time);
+                self.env.truth.events.excuse(id, now + time + REWRITE);
+            }
+            Operation::SlowDisk(time) => host.slow_until = now + time,
+            Operation::BadReload(time) => host.bad_reload = (host.reload_version, now + time),
+            Operation::ChangeReload | Operation::ChangeTimeout | Operation::ToggleService(_) => {
+                self.reconfigure(id, operation);
+            }
+        }
+        if self.has(Fault::StraySignal) {
+            self.post(id, Duration::ZERO, Input::Signal(Signal::Interrupt));
+        }
+    }
+
+    fn reconfigure(&mut self, id: HostId, operation: Operation) {
+        let host = &mut self.hosts[id.index()];
+        match operation {
+            Operation::ToggleService(_) if host.role.speaks_serf => {}
+            Operation::ToggleService(service) => {
+                match host.role.services.iter().position(|known| *known == service) {
+                    Some(at) => drop(host.role.services.remove(at)),
+                    None => host.role.services.push(service),
+                }
+            }
+            Operation::ChangeReload => host.reload_version += 1,
+            _ => host.timeout_version += 1,
+        }
+        host.reloaded = self.now;
+        self.post(id, Duration::ZERO, Input::Signal(Signal::Hangup));
+    }
+
+    fn terminate(&mut self, id: HostId, job: &'static str, pause: Duration) {
+        let host = &mut self.hosts[id.index()];
+        if host.exit.is_none() && host.ending.is_none() {
+            host.ending = Some(Ending { job, pause });
+            self.post(id, Duration::ZERO, Input::Signal(Signal::Terminate));
+        }
+    }
+
+    pub(super) fn on_exit(&mut self, id: HostId, status: u8) {
+        self.trace(id, format_args!("exits with {status}"));
+        self.on_agent_gone(id, false);
+        let host = &mut self.hosts[id.index()];
+        match host.ending {
+            Some(Ending { job: SHUTDOWN, pause }) => {
+                host.snapshot.lose_power(host.snapshot.unsynced());
+                self.power_off(id, pause);
+            }
+            Some(Ending { pause, .. }) => self.plan(pause, Event::Start(id)),
+            None => self.env.crashes.push((id, status)),
+        }
+    }
+
+    fn kill(&mut self, id: HostId, pause: Duration) {
+        if let Some(host) = self.running(id) {
+            let has_lost_writes = host.has_disk_jobs();
+            self.env.truth.events.on_killed(id, self.now);
+            self.end_agent(id, KILLED);
+            self.on_agent_gone(id, has_lost_writes);
+        }
+        self.plan(pause, Event::Start(id));
+    }
+
+    /// Handlers start their lists anew if their agent could not store what they were told.
+    fn on_agent_gone(&mut self, id: HostId, has_lost_writes: bool) {
+        let host = &mut self.hosts[id.index()];
+        if has_lost_writes || host.full_until > Instant::ORIGIN && self.now < host.full_until + REWRITE {
+            host.handled = Folded::default();
+        }
+        self.disconnect(id, |_| true);
+    }
+
+    fn cut_power(&mut self, id: HostId, pause: Duration) {
+        self.end_agent(id, KILLED);
+        self.on_agent_gone(id, true);
+        let host = &mut self.hosts[id.index()];
+        host.snapshot.lose_power(self.rng.below(host.snapshot.unsynced() + 1));
+        host.events.truncate(self.rng.below(host.events.len() + 1));
+        self.env.truth.events.excuse(id, self.now);
+        self.power_off(id, pause);
+    }
+
+    fn power_off(&mut self, id: HostId, pause: Duration) {
+        let host = &mut self.hosts[id.index()];
+        (host.has_power, host.guard) = (false, None);
+        host.children.clear();
+        host.loaded.clear();
+        self.plan(pause, Event::Start(id));
+    }
+
+    /// Boots a host from another disk.
+    fn swap_disk(&mut self, id: HostId, image: Image, pause: Duration, is_backup: bool) {
+        self.cut_power(id, pause);
+        let host = &mut self.hosts[id.index()];
+        host.replace_disk(image);
+        host.watcher = Watcher::default();
+        self.env.truth.on_disk_replaced(id, is_backup, self.now);
+    }
+
+    /// Removes a host for good. The voters stay, because they are also the addresses to join.
+    fn retire(&mut self, id: HostId, leaves: bool) {
+        if id.0 >= VOTERS {
+            self.hosts[id.index()].is_retired = true;
+            if leaves { self.terminate(id, STOP, Duration::ZERO) } else { self.cut_power(id, Duration::ZERO) }
+        }
+    }
+}

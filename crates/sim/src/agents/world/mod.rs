@@ -1,0 +1,411 @@
+//! The driver of simulated agents: time, the network, connections between agents, and disks.
+//!
+//! Everything else that an agent meets, such as children, clients and its configuration, belongs to an [`Environment`]. The
+//! random worlds have one, and the scenario tests of the `agent` crate have another.
+//!
+//! Invariant: an agent gets no input that was meant for an earlier one on its host.
+
+mod storage;
+mod streams;
+
+pub use self::storage::DISK_FULL;
+
+use self::storage::DiskJob;
+use self::streams::Streams;
+use crate::agenda::Agenda;
+use crate::disk::Disk;
+use crate::network::{HostId, Latency, Network};
+use crate::seed::Seed;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use villein_agent::Agent;
+use villein_agent::internal::agent::begin;
+use villein_agent::internal::io::AnyInput;
+use villein_agent::io::{Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Input, Outbox, Socket};
+use villein_core::rng::Rng;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// Time of day at which each world begins: 2026-11-22 20:08:16 UTC.
+const EPOCH: i64 = 1_795_378_096;
+
+/// Inputs of one agent at one instant that mean that it spins.
+const SPIN: u32 = 100_000;
+
+/// What runs on the hosts beside their agents.
+pub trait Environment: Sized {
+    /// Its state on one host.
+    type Host;
+    /// Something that it has planned with [`World::plan`].
+    type Event;
+
+    /// Handles an event whose time has come.
+    fn on_event(world: &mut World<Self>, event: Self::Event);
+
+    /// Performs an action of an agent, or passes it on to [`World::perform`].
+    fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>);
+
+    /// Whether a message reaches its agent.
+    fn admits(_: &mut World<Self>, _: HostId, _: &Message) -> bool {
+        true
+    }
+
+    /// Sees an input and the resulting actions, before they are performed.
+    fn observe(_: &mut World<Self>, _: HostId, _: AnyInput<'_>, _: &Outbox) {
+        // Most environments judge by what the actions do.
+    }
+}
+
+/// Hosts with agents, on one network and one clock.
+pub struct World<E: Environment> {
+    /// The present time.
+    pub now: Instant,
+    /// The hosts, by their [index](HostId::index).
+    pub hosts: Vec<Host<E::Host>>,
+    /// The environment's state that belongs to no host.
+    pub env: E,
+    pub(super) network: Network,
+    pub(super) rng: Rng,
+    /// Number of inputs that agents have had.
+    pub(super) inputs: u64,
+    /// Longest time that a quick local job takes, such as a write.
+    quick: Duration,
+    agenda: Agenda<Event<E::Event>>,
+    /// The next tick of each agent.
+    ticks: BTreeSet<(Instant, HostId)>,
+    /// The host that was last added with each address.
+    routes: BTreeMap<SocketAddr, HostId>,
+    streams: Streams,
+}
+
+/// A host, which outlives its agents. It dereferences to the environment's part.
+pub struct Host<L> {
+    /// Its agent, or the last one that has run.
+    pub agent: Agent,
+    /// Exit status of that agent; `None` while it runs.
+    pub exit: Option<u8>,
+    /// Gossip address.
+    pub addr: SocketAddr,
+    /// Seconds by which its time of day is ahead.
+    pub clock_ahead: i64,
+    /// The snapshot file.
+    pub snapshot: Disk,
+    /// Contents of the events file.
+    pub events: Vec<u8>,
+    /// All other files, by their paths.
+    pub files: BTreeMap<String, Text>,
+    /// Those of them on which a process has a lock.
+    pub locked: BTreeSet<String>,
+    pub(super) id: HostId,
+    pub(super) has_power: bool,
+    /// Until then every write fails.
+    pub(super) full_until: Instant,
+    /// Until then operations on files take up to a second.
+    pub(super) slow_until: Instant,
+    pub(super) run: Run,
+    local: L,
+}
+
+/// One run of an agent.
+#[derive(Default)]
+pub(super) struct Run {
+    /// Number of the runs before it on its host.
+    pub(super) number: u64,
+    pub(super) started: Instant,
+    pub(super) frozen_until: Instant,
+    tick: Option<Instant>,
+    /// The last instant with an input, and the number of inputs at it.
+    busy: (Instant, u32),
+    /// Operations on files that are not done yet, in their order, and the time at which the last one will be.
+    disk_jobs: VecDeque<DiskJob>,
+    disk_idle: Instant,
+    /// Whether a write to the events file has failed since it was last replaced.
+    has_lost_events: bool,
+}
+
+enum Event<E> {
+    /// Something for the run with this number.
+    Message(HostId, u64, Message),
+    Datagram {
+        from: HostId,
+        to: HostId,
+        bytes: Vec<u8>,
+    },
+    Segment(usize),
+    Retransmit(usize),
+    Environment(E),
+}
+
+/// Something that an agent handles unless it is frozen.
+pub enum Message {
+    /// An input that borrows nothing.
+    Input(Input<'static>),
+    /// A gossip packet from this address.
+    Datagram(SocketAddr, Vec<u8>),
+    /// Bytes on a connection.
+    Data(Conn, Vec<u8>),
+    /// A child has exited with this output.
+    Exited(ChildId, ChildStatus, Vec<u8>),
+    /// The oldest operation on a file is done.
+    DiskDone,
+}
+
+impl From<Input<'static>> for Message {
+    fn from(input: Input<'static>) -> Message {
+        Message::Input(input)
+    }
+}
+
+impl<L> Deref for Host<L> {
+    type Target = L;
+
+    fn deref(&self) -> &L {
+        &self.local
+    }
+}
+
+impl<L> DerefMut for Host<L> {
+    fn deref_mut(&mut self) -> &mut L {
+        &mut self.local
+    }
+}
+
+impl<E: Environment> World<E> {
+    /// Creates a world without hosts, with the delays of a LAN and of real disks.
+    pub(super) fn new(env: E, seed: &Seed) -> World<E> {
+        World {
+            now: Instant::ORIGIN,
+            hosts: Vec::new(),
+            env,
+            network: Network::new(seed, Latency::LAN),
+            rng: seed.rng("hosts"),
+            inputs: 0,
+            quick: Duration::from_millis(20),
+            agenda: Agenda::default(),
+            ticks: BTreeSet::new(),
+            routes: BTreeMap::new(),
+            streams: Streams::default(),
+        }
+    }
+
+    /// Creates a world in which packets and disks take no time.
+    pub fn without_delays(env: E) -> World<E> {
+        let seed = Seed::new("");
+        let network = Network::new(&seed, Latency::exactly(Duration::ZERO));
+        World { network, quick: Duration::ZERO, ..World::new(env, &seed) }
+    }
+
+    /// Adds a host with an agent that has had no input yet.
+    pub fn add(&mut self, agent: Agent, addr: SocketAddr, local: E::Host) -> HostId {
+        let id = self.network.add(0);
+        self.routes.insert(addr, id);
+        self.hosts.push(Host {
+            agent,
+            exit: None,
+            addr,
+            clock_ahead: 0,
+            snapshot: Disk::default(),
+            events: Vec::new(),
+            files: BTreeMap::new(),
+            locked: BTreeSet::new(),
+            id,
+            has_power: true,
+            full_until: Instant::ORIGIN,
+            slow_until: Instant::ORIGIN,
+            run: Run::default(),
+            local,
+        });
+        id
+    }
+
+    /// Gives a host its next agent, which has had no input yet.
+    pub(super) fn replace_agent(&mut self, id: HostId, agent: Agent) {
+        let (now, host) = (self.now, &mut self.hosts[id.index()]);
+        (host.agent, host.exit) = (agent, None);
+        host.run = Run { number: host.run.number + 1, started: now, frozen_until: now, ..Run::default() };
+    }
+
+    /// Ends the agent of a host. Its connections close, and its children run on.
+    pub(super) fn end_agent(&mut self, id: HostId, status: u8) {
+        let host = &mut self.hosts[id.index()];
+        host.exit = Some(status);
+        host.run.disk_jobs.clear();
+        self.schedule_tick(id);
+        self.close_streams(id);
+    }
+
+    /// The host at this index.
+    pub fn id(&self, index: usize) -> HostId {
+        self.hosts[index].id
+    }
+
+    /// The host that has this gossip address.
+    pub fn host_at(&self, addr: SocketAddr) -> Option<HostId> {
+        self.routes.get(&addr).copied()
+    }
+
+    /// The clocks of a host.
+    pub fn clock(&self, host: HostId) -> Clock {
+        let elapsed = self.now.since(Instant::ORIGIN).as_secs() as i64;
+        Clock {
+            now: self.now,
+            unix_seconds: EPOCH + elapsed + self.hosts[host.index()].clock_ahead,
+            offset_seconds: 0,
+        }
+    }
+
+    /// A random time for a quick local job.
+    pub(super) fn quick(&mut self) -> Duration {
+        self.rng.duration_below(self.quick)
+    }
+
+    /// Plans an event of the environment.
+    pub fn plan(&mut self, delay: Duration, event: E::Event) {
+        self.agenda.plan(self.now + delay, Event::Environment(event));
+    }
+
+    /// Advances the time. At equal times, messages come before ticks.
+    pub fn run_until(&mut self, end: Instant) {
+        // A test may have changed an agent or its exit status directly.
+        for index in 0..self.hosts.len() {
+            self.schedule_tick(self.id(index));
+        }
+        loop {
+            let tick = self.ticks.first().copied().filter(|(time, _)| *time <= end);
+            if let Some((time, event)) = self.agenda.take(tick.map_or(end, |(time, _)| time.max(self.now))) {
+                self.now = self.now.max(time);
+                self.on_event(event);
+            } else if let Some((time, host)) = tick {
+                self.now = self.now.max(time);
+                self.give(host, Input::Tick);
+            } else {
+                break;
+            }
+        }
+        self.now = end;
+    }
+
+    /// Delivers everything that is due now, without any tick.
+    pub fn settle(&mut self) {
+        while let Some((_, event)) = self.agenda.take(self.now) {
+            self.on_event(event);
+        }
+    }
+
+    fn on_event(&mut self, event: Event<E::Event>) {
+        match event {
+            Event::Message(host, number, message) => {
+                if self.hosts[host.index()].run.number == number {
+                    self.deliver(host, message);
+                }
+            }
+            Event::Datagram { from, to, bytes } => self.on_datagram(from, to, bytes),
+            Event::Segment(end) => self.on_segment(end),
+            Event::Retransmit(end) => self.transmit(end),
+            Event::Environment(event) => E::on_event(self, event),
+        }
+    }
+
+    /// Gives the present agent of a host a message after a delay.
+    pub fn post(&mut self, host: HostId, delay: Duration, message: impl Into<Message>) {
+        let number = self.hosts[host.index()].run.number;
+        self.agenda.plan(self.now + delay, Event::Message(host, number, message.into()));
+    }
+
+    /// Gives the present agent of a host a message now, or when it thaws.
+    pub(super) fn deliver(&mut self, id: HostId, message: Message) {
+        let host = &self.hosts[id.index()];
+        if host.exit.is_none() && self.now < host.run.frozen_until {
+            return self.post(id, host.run.frozen_until.since(self.now), message);
+        }
+        if host.exit.is_some() || !E::admits(self, id, &message) {
+            return;
+        }
+        match message {
+            Message::Input(input) => self.give(id, input),
+            Message::Datagram(from, bytes) => {
+                self.give(id, Input::Datagram { socket: Socket::Gossip, from, bytes: &bytes });
+            }
+            Message::Data(conn, bytes) => self.give(id, Input::Conn { conn, event: ConnEvent::Data(&bytes) }),
+            Message::Exited(child, status, output) => {
+                let output_total = output.len() as u64;
+                self.give(id, Input::ChildExited { id: child, status, output: &output, output_total });
+            }
+            Message::DiskDone => self.finish_disk_job(id),
+        }
+    }
+
+    /// Gives an agent an input, unless it has exited, and performs its actions.
+    pub fn give<'a>(&mut self, id: HostId, input: impl Into<AnyInput<'a>>) {
+        let (clock, input, mut out) = (self.clock(id), input.into(), Outbox::new());
+        let Host { agent, exit: None, run, .. } = &mut self.hosts[id.index()] else { return };
+        run.busy = (clock.now, if run.busy.0 == clock.now { run.busy.1 + 1 } else { 0 });
+        assert!(run.busy.1 < SPIN, "the agent of host {} spins", id.index());
+        self.inputs += 1;
+        begin(agent, clock, input.clone(), &mut out);
+        agent.finish(&mut out);
+        self.schedule_tick(id);
+        E::observe(self, id, input, &out);
+        for action in out.actions() {
+            assert_eq!(self.hosts[id.index()].exit, None, "nothing follows an exit: {action:?}");
+            E::perform(self, id, action);
+        }
+        if self.hosts[id.index()].exit.is_some() {
+            self.schedule_tick(id);
+        }
+    }
+
+    /// Suspends the agent of a host.
+    pub(super) fn freeze(&mut self, id: HostId, time: Duration) {
+        let run = &mut self.hosts[id.index()].run;
+        run.frozen_until = run.frozen_until.max(self.now + time);
+        self.schedule_tick(id);
+    }
+
+    fn schedule_tick(&mut self, id: HostId) {
+        let Host { agent, exit, run, .. } = &mut self.hosts[id.index()];
+        let tick =
+            agent.deadline().filter(|_| exit.is_none()).map(|due| due.max(run.frozen_until).max(self.now));
+        if run.tick != tick {
+            if let Some(earlier) = std::mem::replace(&mut run.tick, tick) {
+                self.ticks.remove(&(earlier, id));
+            }
+            self.ticks.extend(tick.map(|tick| (tick, id)));
+        }
+    }
+
+    /// Performs an action on the gossip network or on the disk. All others are the environment's.
+    pub fn perform(&mut self, host: HostId, action: Action<'_>) {
+        match action {
+            Action::Send { socket: Socket::Gossip, to, bytes } => self.send(host, to, bytes),
+            Action::Conn { conn: Conn::Gossip(id), op } => self.on_stream(host, id, op),
+            Action::Store(op) => self.store(host, op),
+            Action::Keep(op) => self.keep(host, op),
+            Action::Save { id, path, bytes } => self.begin_disk_job(host, DiskJob::save(id, path, bytes)),
+            Action::File { id, path, op } => self.begin_disk_job(host, DiskJob::file(id, path, op)),
+            Action::Exit(status) => {
+                self.flush_disk_jobs(host);
+                self.end_agent(host, status);
+            }
+            _ => unreachable!("the environment must perform {action:?}"),
+        }
+    }
+
+    /// Sends a packet to a gossip port.
+    pub(super) fn send(&mut self, from: HostId, to: SocketAddr, bytes: &[u8]) {
+        let Some(to) = self.host_at(to) else { return };
+        for arrival in self.network.send(self.now, from, to, bytes.len()).arrivals.into_iter().flatten() {
+            self.agenda.plan(arrival, Event::Datagram { from, to, bytes: bytes.to_vec() });
+        }
+    }
+
+    fn on_datagram(&mut self, from: HostId, to: HostId, bytes: Vec<u8>) {
+        let Host { exit, has_power, addr, .. } = self.hosts[to.index()];
+        if exit.is_none() {
+            self.deliver(to, Message::Datagram(self.hosts[from.index()].addr, bytes));
+        } else if has_power && let [Some(arrival), _] = self.network.send(self.now, to, from, 0).arrivals {
+            self.post(from, arrival.since(self.now), Input::Refused { by: addr });
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The files of a host: the snapshot, the events file, and all others.
+//!
+//! As on a real host, other files are replaced atomically and durably, one after the other. An agent that exits waits for
+//! its writes, and one that is killed does not.
+
+use super::{Environment, Host, Message, World};
+use crate::network::HostId;
+use std::path::Path;
+use villein_agent::io::{
+    Contents, FileContents, FileId, FileOp, Input, KeepOp, OwnedFileOp, SaveId, StoreOp,
+};
+use villein_core::time::{Duration, Instant};
+
+/// Error of every write to a full disk.
+pub const DISK_FULL: &str = "no space left on device";
+
+/// Files below this directory are in memory, so they can be written while the disk is full.
+const RUN_DIR: &str = "/run/";
+
+/// An operation on a file that is under way.
+pub(super) struct DiskJob {
+    id: Result<FileId, SaveId>,
+    path: String,
+    op: OwnedFileOp,
+}
+
+impl DiskJob {
+    pub(super) fn file(id: FileId, path: &Path, op: FileOp<'_>) -> DiskJob {
+        DiskJob { id: Ok(id), path: path.display().to_string(), op: OwnedFileOp::of(op) }
+    }
+
+    pub(super) fn save(id: SaveId, path: &Path, bytes: Contents<'_>) -> DiskJob {
+        DiskJob { id: Err(id), path: path.display().to_string(), op: OwnedFileOp::of(FileOp::Keep(bytes)) }
+    }
+}
+
+impl<L> Host<L> {
+    /// Contents of a file as text; empty if there is none.
+    pub fn file(&self, path: &str) -> String {
+        self.files.get(path).map(ToString::to_string).unwrap_or_default()
+    }
+
+    /// Whether the agent waits for an operation on a file.
+    pub(in crate::agents) fn has_disk_jobs(&self) -> bool {
+        !self.run.disk_jobs.is_empty()
+    }
+
+    /// Appends what the driver records about a handler's process.
+    pub(in crate::agents) fn append_events(&mut self, records: &[u8]) {
+        if !self.run.has_lost_events {
+            self.events.extend(records);
+        }
+    }
+
+    /// Removes the files that do not outlast a boot.
+    pub(in crate::agents) fn clear_run_dir(&mut self) {
+        self.files.retain(|path, _| !path.starts_with(RUN_DIR));
+        self.locked.clear();
+    }
+
+    fn perform(&mut self, job: &DiskJob, now: Instant) -> Result<Option<FileContents>, &'static str> {
+        let path = &job.path;
+        let present = self.files.get(path).cloned();
+        let is_full = now < self.full_until && !path.starts_with(RUN_DIR);
+        let answer = match job.op.op() {
+            FileOp::Read | FileOp::ReadTemplate { .. } => present,
+            FileOp::ReadLocked => present.filter(|_| self.locked.contains(path)),
+            FileOp::Replace { old, .. } if present.as_deref() != old.map(|old| old.0) => {
+                Some(present.unwrap_or_default())
+            }
+            FileOp::Keep(_) | FileOp::Replace { .. } if is_full => return Err(DISK_FULL),
+            FileOp::Keep(new) | FileOp::Replace { new, .. } => {
+                self.files.insert(path.clone(), new.0.into()).and(None)
+            }
+            FileOp::Remove => self.files.remove(path).and(None),
+            FileOp::Take => self.files.remove(path),
+        };
+        Ok(answer.map(|contents| FileContents(contents.into())))
+    }
+}
+
+impl<E: Environment> World<E> {
+    pub(super) fn store(&mut self, id: HostId, op: StoreOp<'_>) {
+        let host = &mut self.hosts[id.index()];
+        host.snapshot.set_full(self.now < host.full_until);
+        if !host.snapshot.perform(op) {
+            let delay = self.quick();
+            self.post(id, delay, Input::StoreFailed { why: DISK_FULL });
+        }
+    }
+
+    /// A write that fails empties the events file, and nothing is appended until it is replaced.
+    pub(super) fn keep(&mut self, id: HostId, op: KeepOp<'_>) {
+        let host = &mut self.hosts[id.index()];
+        match op {
+            KeepOp::Replace(records) => (host.events, host.run.has_lost_events) = (records.0.to_vec(), false),
+            KeepOp::Append(records) | KeepOp::Start { records, .. } => host.append_events(records.0),
+        }
+        if self.now < host.full_until && !std::mem::replace(&mut host.run.has_lost_events, true) {
+            host.events.clear();
+            let delay = self.quick();
+            self.post(id, delay, Input::KeepFailed { why: DISK_FULL });
+        }
+    }
+
+    pub(super) fn begin_disk_job(&mut self, id: HostId, job: DiskJob) {
+        let is_slow = self.now < self.hosts[id.index()].slow_until;
+        let time = if is_slow { self.rng.duration_below(Duration::from_secs(1)) } else { self.quick() };
+        let run = &mut self.hosts[id.index()].run;
+        run.disk_jobs.push_back(job);
+        run.disk_idle = run.disk_idle.max(self.now) + time;
+        let delay = run.disk_idle.since(self.now);
+        self.post(id, delay, Message::DiskDone);
+    }
+
+    pub(super) fn finish_disk_job(&mut self, id: HostId) {
+        let host = &mut self.hosts[id.index()];
+        let Some(job) = host.run.disk_jobs.pop_front() else { return };
+        let result = host.perform(&job, self.now);
+        match job.id {
+            Ok(file) => self.give(id, Input::File { id: file, result }),
+            Err(save) => self.give(id, Input::Saved { id: save, result: result.map(drop) }),
+        }
+    }
+
+    pub(super) fn flush_disk_jobs(&mut self, id: HostId) {
+        let host = &mut self.hosts[id.index()];
+        while let Some(job) = host.run.disk_jobs.pop_front() {
+            // No agent is left to hear of a failure.
+            let _ = host.perform(&job, self.now);
+        }
+    }
+}
