@@ -439,6 +439,10 @@ pub(super) mod added {
         /// Keys of entries that were added after release 0.3.0. Each key begins with the name of its list, and the entry's
         /// parser checks it.
         NewEntryKeys:
+        "Files": {
+            /// When the checks of all instances of a service fail, keep its last instances in `services`, except drained ones
+            file_keep_last: Flag { key: "files.keep_last", default: "false" },
+        }
         "Duties": {
             /// Example for the unit tests
             #[cfg(test)]
