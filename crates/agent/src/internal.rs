@@ -179,6 +179,10 @@ pub mod text {
         pub use crate::text::gojson::*;
     }
 
+    pub mod suggest {
+        pub use crate::text::suggest::nearest;
+    }
+
     pub mod time {
         pub use crate::text::time::*;
     }

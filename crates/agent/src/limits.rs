@@ -383,6 +383,12 @@ pub const HTTP_STATE_AGE: Duration = Duration::from_secs(5);
 /// Longest record about members that `recent` repeats. The state has all of them anyway.
 pub const HTTP_RECENT_MEMBERS_BYTES: usize = 8 << 10;
 
+/// Time for which a service counts as down after its last instance has gone. After that it was probably removed on purpose.
+pub(crate) const SERVICE_MISSED: Duration = Duration::from_mins(10);
+
+/// Services that are remembered for that time. Peers choose their names.
+pub(crate) const SERVICES_MISSED: usize = 1024;
+
 /// Shortest time between two surveys of all members for `status`, however many look.
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 

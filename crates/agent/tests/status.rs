@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::Command;
-use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec};
+use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec, ServiceSpec};
 use villein_agent::io::{ChildStatus, Input, Printed, Service, Signal};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::request::{
-    self, Ability, Doctor, Drain, ForceLeave, Lock, LockState, StatusOf, TagChange, UserEvent,
+    self, Ability, Doctor, Drain, DrainService, ForceLeave, Lock, LockState, StatusOf, TagChange, UserEvent,
 };
 use villein_rpc::response::{Finding, FromReply, Status};
 use villein_rpc::{Limits, Objects, Request};
@@ -107,6 +107,40 @@ fn with_check() -> Cluster {
     };
     let cluster = cluster(|at, config| config.checks.extend((at == 1).then(|| check.clone())));
     after(cluster, 135, |cluster| cluster.env.failing.extend(["df".to_owned()]))
+}
+
+/// `web2` and `web3` offer the service `shop`, and `web4` has a file for the service with this name, if there is one.
+fn with_shop(file_for: Option<&str>) -> Cluster {
+    let shop = ServiceSpec { name: Some("shop".into()), port: Some(80), ..ServiceSpec::default() };
+    let file = |service: &str| FileSpec {
+        path: Some("/etc/shop.json".into()),
+        format: Some("json".into()),
+        service: Some(service.into()),
+        ..FileSpec::default()
+    };
+    let cluster = cluster(|at, config| {
+        config.services.extend([1, 2].contains(&at).then(|| shop.clone()));
+        config.files.extend(file_for.filter(|_| at == 3).map(file));
+    });
+    after(cluster, 20, |all| (1..3).for_each(|at| _ = all.hosts[at].ports.insert(80, "0.0.0.0\n")))
+}
+
+fn stop_shop(cluster: &mut Cluster, hosts: &[usize]) {
+    for at in hosts {
+        cluster.hosts[*at].ports.clear();
+    }
+}
+
+fn drain_shop(cluster: &mut Cluster, at: usize) {
+    tell(
+        cluster,
+        at,
+        &Request::DrainService(DrainService { name: "shop".into(), ..DrainService::default() }),
+    );
+}
+
+fn shop_leaves(file_for: Option<&str>, seconds: u32) -> Cluster {
+    after(with_shop(file_for), seconds, |all| (1..3).for_each(|at| tell(all, at, &Request::Leave)))
 }
 
 fn with_handler() -> Cluster {
@@ -207,13 +241,36 @@ const WELL: &[Row] = &[
     ),
     ("a duty", || with_duty(VOTERS), "Nothing is wrong. All 6 hosts are alive.\nDuties: vip on web2", &[]),
     (
-        "the check of a duty chooses",
+        "the standby is drained",
+        || after(with_duty(VOTERS), 5, |all| drain(all, 2)),
+        "Nothing is wrong. All 6 hosts are alive.\nOut of service: web3 drained 5 s ago\nDuties: vip on web2",
+        &[],
+    ),
+    (
+        "a service",
+        || with_shop(Some("shop")),
+        "Nothing is wrong. All 6 hosts are alive.\nServices: shop 2/2 healthy",
+        &[],
+    ),
+    (
+        "a drained instance is stopped",
+        || after(after(with_shop(None), 2, |all| drain_shop(all, 1)), 60, |all| stop_shop(all, &[1])),
+        "Nothing is wrong. All 6 hosts are alive.\nOut of service: web2 service shop drained … ago\nServices: shop 1/2 healthy",
+        &[],
+    ),
+    (
+        "an instance is repaired",
         || {
-            after(with_duty(VOTERS), 1, |all| {
-                guard_says(all, 2, Ability::Unable, "its check fails with status 1");
-            })
+            let failed = after(with_shop(None), 60, |all| stop_shop(all, &[1]));
+            after(failed, 20, |all| _ = all.hosts[1].ports.insert(80, "0.0.0.0\n"))
         },
-        "Nothing is wrong. All 6 hosts are alive.\nDuties: vip on web2\nNotes: vip on web3: cannot run: its check fails with status 1",
+        "Nothing is wrong. All 6 hosts are alive.\nServices: shop 2/2 healthy",
+        &[],
+    ),
+    (
+        "a service has been gone for long",
+        || shop_leaves(None, 660),
+        "Nothing is wrong. All 4 hosts are alive.",
         &[],
     ),
     (
@@ -236,141 +293,196 @@ const WELL: &[Row] = &[
 
 const FAULTS: &[Row] = &[
     (
+        "an instance fails",
+        || after(with_shop(None), 60, |all| stop_shop(all, &[1])),
+        "1 warning. All 6 hosts are alive.\nservice shop | on web2: …\nServices: shop 1/2 healthy",
+        &["HostFault"],
+    ),
+    (
+        "all instances fail",
+        || after(with_shop(None), 60, |all| stop_shop(all, &[1, 2])),
+        "1 critical problem, 1 warning. All 6 hosts are alive.\nshop | no healthy instance: 2 unhealthy\nservice shop | on web2 and web3: …\nServices: shop 0/2 healthy",
+        &["ServiceDown"],
+    ),
+    (
+        "all instances are drained",
+        || after(with_shop(None), 5, |all| (1..3).for_each(|at| drain(all, at))),
+        "1 critical problem. All 6 hosts are alive.\nshop | no healthy instance: 2 drained\nOut of service: web2 …\nOut of service: web3 …\nServices: shop 0/2 healthy",
+        &["ServiceDown"],
+    ),
+    (
+        "all instances have left",
+        || shop_leaves(None, 130),
+        "1 critical problem. All 4 hosts are alive.\nshop | no instance: the last one went 2 min ago\nServices: shop 0/0 healthy",
+        &["ServiceDown"],
+    ),
+    (
+        "a file names a service that has been gone for long",
+        || shop_leaves(Some("shop"), 660),
+        "1 critical problem, 1 warning. All 4 hosts are alive.\nshop | no instance: a generated file on web4 needs it\nshop.json | on web4: …\nServices: shop 0/0 healthy",
+        &["ServiceDown"],
+    ),
+    (
+        "a file names a service that nobody offers",
+        || with_shop(Some("shpo")),
+        "1 critical problem, 1 warning. All 6 hosts are alive.\nshpo | no instance: a generated file on web4 needs it; did you mean 'shop'?\nshop.json | on web4: …\nServices: shop 2/2 healthy\nServices: shpo 0/0 healthy",
+        &["ServiceDown"],
+    ),
+    (
+        "the last standby cannot run the duty",
+        || {
+            after(with_duty(VOTERS), 1, |all| {
+                guard_says(all, 2, Ability::Unable, "its check fails with status 1");
+            })
+        },
+        "1 warning. All 6 hosts are alive.\nvip | no standby: on web3: its check fails with status 1\nDuties: vip on web2",
+        &["DutyNoStandby"],
+    ),
+    (
+        "the quorum is lost",
+        || {
+            after(with_duty(["web1", "web5", "web6"]), 30, |all| {
+                (4..6).for_each(|at| tell(all, at, &Request::Leave));
+            })
+        },
+        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | is lost: 1 of 3 voters vote\nvip | no leader: too few voters vote…\n2 hosts | on web5 and web6: this voter does not vote…",
+        &["QuorumLost"],
+    ),
+    (
         "failed",
         || plain(250, |all| kill(all, &[3])),
-        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed 4 min ago: no answer to web…",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed 4 min ago: no answer to web…",
         &["HostDown"],
     ),
     (
         "just killed",
         || plain(0, |all| kill(all, &[3])),
-        "1 fault. All 6 hosts are alive.\nweb4 | counts as alive, but gives no answer: …connection refused",
+        "1 warning. All 6 hosts are alive.\nweb4 | counts as alive, but gives no answer: …connection refused",
         &["HostDown"],
     ),
     (
         "not back from a shutdown",
         || plain(800, |all| end(all, 3, SHUTDOWN)),
-        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed … min ago: it has not come back from a shutdown",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … min ago: it has not come back from a shutdown",
         &["HostDown"],
     ),
     (
         "not back from a restart",
         || plain(60, |all| end(all, 3, "1 villein.service restart running")),
-        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed … ago: it has not come back from a restart of its agent",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … ago: it has not come back from a restart of its agent",
         &["HostDown"],
     ),
     (
         "a rack",
         || plain(200, |all| kill(all, &[3, 4, 5])),
-        "1 fault. 3 of 6 hosts are alive.\nrack=r2 | all 3 hosts failed 3 min ago: web4, web5 and web6",
+        "1 critical problem. 3 of 6 hosts are alive.\nrack=r2 | all 3 hosts failed 3 min ago: web4, web5 and web6",
         &["HostDown"],
     ),
     (
         "another is cut off",
         || plain(30, |all| all.hosts[4].side = 1),
-        "1 fault. 5 of 6 hosts are alive.\nweb5 | failed … s ago: no answer to …",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb5 | failed … s ago: no answer to …",
         &["AgentCutOff"],
     ),
     (
         "a file",
         || with_files(&[1]),
-        "1 fault. All 6 hosts are alive.\nweb.json | on web2: not written for 2 min: reload: exit status 1; the old file is back…",
+        "1 critical problem. All 6 hosts are alive.\nweb.json | on web2: not written for 2 min: reload: exit status 1; the old file is back…",
         &["HostFault"],
     ),
     (
         "equal files",
         || with_files(&[0, 1, 4]),
-        "1 fault. All 6 hosts are alive.\nweb.json | on web1, web2 and web5: not written for 2 min: …",
+        "1 critical problem. All 6 hosts are alive.\nweb.json | on web1, web2 and web5: not written for 2 min: …",
         &["HostFault"],
     ),
     (
         "a check",
         with_check,
-        "1 fault. All 6 hosts are alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nOut of service: web2 check disk fails",
+        "1 warning. All 6 hosts are alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nOut of service: web2 check disk fails",
         &["HostFault"],
     ),
     (
         "a handler",
         with_handler,
-        "1 fault. All 6 hosts are alive.\nhandler deploy | on web3: failed 2 min ago: exit status 1",
+        "1 warning. All 6 hosts are alive.\nhandler deploy | on web3: failed 2 min ago: exit status 1",
         &["HostFault"],
     ),
     (
-        "a duty on nobody",
+        "a duty without a leader",
         || {
             after(with_voters(VOTERS), 2, |all| {
                 (1..3)
                     .for_each(|at| guard_says(all, at, Ability::Unable, "its command ends with status 127"));
             })
         },
-        "1 fault. All 6 hosts are alive.\nvip | on nobody: on web2, web3: its command ends with status 127",
-        &["DutyOnNobody", "HostFault"],
+        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2, web3: its command ends with status 127",
+        &["DutyOnNobody"],
     ),
     (
         "all hosts of a duty are drained",
         || after(with_voters(VOTERS), 5, |all| (1..3).for_each(|at| drain(all, at))),
-        "1 fault. All 6 hosts are alive.\nvip | on nobody: …\nOut of service: web2 drained 5 s ago\nOut of service: web3 drained 5 s ago",
+        "1 critical problem. All 6 hosts are alive.\nvip | no leader: …\nOut of service: web2 drained 5 s ago\nOut of service: web3 drained 5 s ago",
         &["DutyOnNobody"],
     ),
     (
         "a stuck duty",
         || after(with_duty(VOTERS), 2, |all| guard_says(all, 1, Ability::Stuck, "its stop has failed")),
-        "1 fault. All 6 hosts are alive.\nvip | on web2: stuck on this host: its stop has failed\nDuties: vip on web2",
+        "1 critical problem. All 6 hosts are alive.\nvip | on web2: stuck on this host: its stop has failed\nDuties: vip on web2",
         &["HostFault"],
     ),
     (
         "a voter is missing",
         || with_duty(["web1", "web2", "db9"]),
-        "1 fault. All 6 hosts are alive.\ndb9 | this voter does not vote: this agent knows no such member\nDuties: vip on web2",
+        "1 warning. All 6 hosts are alive.\ndb9 | this voter does not vote: this agent knows no such member\nDuties: vip on web2",
         &["VoterMissing"],
     ),
     (
         "a voter has failed",
         || after(with_duty(VOTERS), 20, |all| kill(all, &[3])),
-        "1 fault. 5 of 6 hosts are alive.\nweb4 | failed …\nDuties: vip on web2",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed …\nDuties: vip on web2",
         &["HostDown"],
     ),
     (
         "an old key in the files",
         with_new_key,
-        "1 fault. All 6 hosts are alive.\n2 hosts | on web1 and web2: the key in the configuration is not the one in use, so a new host would not get in",
+        "1 warning. All 6 hosts are alive.\n2 hosts | on web1 and web2: the key in the configuration is not the one in use, so a new host would not get in",
         &["HostFault"],
     ),
     (
         "a full disk",
         || plain(3, |all| all.give(2, Input::StoreFailed { why: "no space left on device" })),
-        "1 fault. All 6 hosts are alive.\nthe snapshot | on web3: not written, last tried 3 s ago: no space left on device",
+        "1 warning. All 6 hosts are alive.\nthe snapshot | on web3: not written, last tried 3 s ago: no space left on device",
         &["HostFault"],
     ),
     (
         "a clock",
         || plain(1, |all| all.hosts[3].clock_ahead = 300),
-        "1 fault. All 6 hosts are alive.\nweb4 | its clock is 5 min ahead",
+        "1 warning. All 6 hosts are alive.\nweb4 | its clock is 5 min ahead",
         &["ClockWrong"],
     ),
     (
         "the own clock",
         || plain(1, |all| all.hosts[0].clock_ahead = -60),
-        "1 fault. All 6 hosts are alive.\nweb1 | its clock is 60 s behind",
+        "1 warning. All 6 hosts are alive.\nweb1 | its clock is 60 s behind",
         &["ClockWrong"],
     ),
     (
         "a host stands still",
         || with_pauses(true),
-        "1 fault. All 6 hosts are alive.\nweb5 | stood still for … s, last 45 s ago",
+        "1 warning. All 6 hosts are alive.\nweb5 | stood still for … s, last 45 s ago",
         &["HostFault"],
     ),
-    // The alarm needs a counter that grows: `alarms_fire_in_the_moments_of_change` has one.
     (
         "flapping",
         || with_pauses(false),
-        "1 fault. All 6 hosts are alive.\nweb5 | failed and came back 3 times within 60 min, last … ago",
-        &[],
+        "1 warning. All 6 hosts are alive.\nweb5 | failed and came back 3 times within 60 min, last … ago",
+        &["HostsFlap"],
     ),
     (
         "several",
         || after(after(with_files(&[1]), 1, |all| drain(all, 2)), 130, |all| kill(all, &[5])),
-        "2 faults. 5 of 6 hosts are alive.\nweb6 | failed 2 min ago: …\nweb.json | on web2: not written for 4 min: …\nOut of service: web3 drained 2 min ago",
+        "2 critical problems. 5 of 6 hosts are alive.\nweb6 | failed 2 min ago: …\nweb.json | on web2: not written for 4 min: …\nOut of service: web3 drained 2 min ago",
         &["HostDown", "HostFault"],
     ),
 ];
@@ -432,9 +544,10 @@ fn fits(text: &str, pattern: &str) -> bool {
     regex::Regex::new(&format!("^{pattern}$")).expect("it is escaped").is_match(text)
 }
 
-/// The series of Prometheus after ten minutes in this state, with the targets of `web2` or of the only host.
+/// The series of Prometheus after ten minutes in this state, with the targets of `web2` if it runs, or else of `web1`.
 fn series(cluster: &mut Cluster) -> Vec<Value> {
-    let node = cluster.hosts[cluster.hosts.len().min(2) - 1].agent.node();
+    let second = cluster.hosts.get(1).filter(|host| host.exit.is_none());
+    let node = second.unwrap_or(&cluster.hosts[0]).agent.node();
     let is_target = |name: &str| {
         node.member(name.as_bytes()).is_some_and(|member| ["alive", "failed"].contains(&member.status.name()))
     };
@@ -572,11 +685,6 @@ fn alarms_fire_in_the_moments_of_change() {
             &[(4, none), (8, &["DutyOnNobody"]), (50, &["DutyOnNobody"])],
         ),
         case("labels change in between", retagged, &[(3, &["HostFault"]), (5, &["HostFault"])]),
-        case(
-            "flapping",
-            web1("villein_member_changes_total", "change=\"flap\"", "0 0 1 1 2 2 3+0x20"),
-            &[(1, none), (5, &["HostsFlap"])],
-        ),
         case("a full queue", queue, &[(2, &["QueueFull"])]),
         case("no targets", vec![json!({"series": "other", "values": "1+0x20"})], &[(2, &["NoAgent"])]),
     ];
@@ -612,7 +720,7 @@ fn others_are_asked_once_however_many_look() {
 fn a_member_has_a_view_of_its_own() {
     let mut cluster = with_check();
     let said = words(&status(&mut cluster, "web2"), |_| true);
-    let expected = "1 fault. web2 is alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
+    let expected = "1 warning. web2 is alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
                     About: round trip … ms\nAbout: out of service check disk fails\nAbout: tags rack=r1\nChecks: disk fails, last …: exit status 1\n\
                     Changes: web2 takes no work: check disk fails";
     assert!(fits(&said, expected), "{said}");
@@ -621,7 +729,10 @@ fn a_member_has_a_view_of_its_own() {
     let titles: BTreeSet<String> = view.lists.iter().map(|list| list.title.to_string()).collect();
     assert_eq!(
         (view.headline.to_string(), titles),
-        ("1 fault. web4 has failed.".to_owned(), ["About", "Changes", "Evidence"].map(str::to_owned).into())
+        (
+            "1 critical problem. web4 has failed.".to_owned(),
+            ["About", "Changes", "Evidence"].map(str::to_owned).into()
+        )
     );
     assert!(get(&mut cluster, 0, "/v1/status?node=web9").contains("knows no member named \\\"web9\\\""));
 }

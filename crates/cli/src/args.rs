@@ -349,9 +349,12 @@ pub struct RenderArgs {
     /// Write this instead of a template: hosts, prometheus, ansible or json
     #[arg(long, text = "NAME", default_value = "")]
     pub format: Text,
-    /// Only hosts with this service, each with the port and the tags of the service
+    /// Only hosts with this service, each with the port and the tags of the service; may be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
+    /// All values of `-service`. The released field has only the last one.
+    #[arg(skip)]
+    pub(crate) services: Vec<Text>,
     /// Port of the targets for prometheus
     #[arg(long, number = "NUMBER")]
     pub port: Option<i64>,
@@ -459,9 +462,12 @@ pub struct WaitArgs {
     /// Only members whose tag matches; can be given several times, then all must
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Only hosts on which this service is well
+    /// Only hosts on which this service is healthy; if repeated, each service needs -count hosts
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
+    /// All values of `-service`. The released field has only the last one.
+    #[arg(skip)]
+    pub(crate) services: Vec<Text>,
     /// How long to wait, like 2m; 0 is without limit [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,

@@ -235,7 +235,7 @@ impl Shell {
             Invocation::Duties(args) => commands::duties::run(&args, out),
             Invocation::Event(args) => commands::event::run(&args, out),
             Invocation::Exec(args) => commands::exec::run(&args, Terminal::of_output(), out),
-            Invocation::ForceLeave(args) => commands::force_leave::run(&args),
+            Invocation::ForceLeave(args) => commands::force_leave::run(&args, is_classic),
             Invocation::Info(args) => commands::info::run(&args, Terminal::of_output(), out),
             Invocation::Join(args) => commands::join::run(&args, out),
             Invocation::Keygen => commands::keygen::run(out),
@@ -287,7 +287,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<
     let words = if has_arguments { words } else { &[] };
     let mut rewritten = goflags::rewrite(&definition, words);
     let remarks = std::mem::take(&mut rewritten.remarks);
-    let (invocation, matches) = definition
+    let (mut invocation, matches) = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
         .and_then(|matches| Ok((Invocation::read(command, &matches)?, matches)))
@@ -301,6 +301,17 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<
     let of_words =
         extra_args::lint(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
     let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
+    if let Invocation::Drain(args::DrainArgs { services, .. })
+    | Invocation::Exec(args::ExecArgs { services, .. })
+    | Invocation::Render(args::RenderArgs { services, .. })
+    | Invocation::Wait(args::WaitArgs { services, .. }) = &mut invocation
+    {
+        for name in rewritten.values("service").map(Into::into) {
+            if !services.contains(&name) {
+                services.push(name);
+            }
+        }
+    }
     let new_flags = if command == "agent" { crate::flags::new_flags(&matches) } else { NewKeys::default() };
     Ok((
         invocation,

@@ -29,6 +29,7 @@ use crate::model::service::changes::Changes;
 use crate::ops::catch_up::CatchUp;
 use crate::ops::doctor::Doctor;
 use crate::ops::drain::DrainBarrier;
+use crate::ops::status::services::Departures;
 use crate::ops::status::{LocalState, StatusCollector};
 use crate::ops::why::Why;
 use crate::ops::why::journal::Journal;
@@ -67,6 +68,7 @@ pub struct Agent {
     // Operations.
     status: StatusCollector,
     local: LocalState,
+    departures: Departures,
     doctor: Doctor,
     why: Why,
     journal: Journal,
@@ -123,7 +125,12 @@ macro_rules! with_cx {
 /// The [`View`](crate::ops::View) of an agent.
 macro_rules! view {
     ($agent:ident) => {
-        crate::ops::View { features: &$agent.features, journal: &$agent.journal, local: &$agent.local }
+        crate::ops::View {
+            features: &$agent.features,
+            journal: &$agent.journal,
+            local: &$agent.local,
+            departures: &$agent.departures,
+        }
     };
 }
 
@@ -184,6 +191,7 @@ impl Agent {
             features,
             status: StatusCollector::default(),
             local: LocalState::default(),
+            departures: Departures::default(),
             doctor: Doctor::new(doctor_seed),
             why: Why::new(why_seed),
             journal: Journal::new(settings.node.name.clone()),

@@ -132,6 +132,7 @@ impl Agent {
         if changes.is_empty() {
             return;
         }
+        self.departures.on_changes(changes, self.clock.now);
         if is_for_handlers {
             self.send(handlers::Input::Services(changes), out);
         }

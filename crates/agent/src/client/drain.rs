@@ -2,6 +2,7 @@
 //!
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
+use crate::model::service::instance::{self, state};
 use villein_rpc::Text;
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
 use villein_rpc::response::{Finding, Member, refusal};
@@ -134,6 +135,20 @@ impl DrainClient {
     }
 }
 
+/// The services whose last healthy instance is on this host, and is among the targets.
+pub fn last_healthy(members: &[Member], host: &Text, targets: &[Target]) -> Vec<String> {
+    let mut healthy = instance::of(members);
+    healthy.retain(|one| one.state == state::WELL);
+    let is_meant = |service: &str| {
+        targets.iter().any(|target| !matches!(target, Target::Service(name) if *name != service))
+    };
+    let last = |instances: &[instance::Instance]| match instances {
+        [one] if one.host == *host && is_meant(&one.service) => Some(one.service.clone()),
+        _ => None,
+    };
+    healthy.chunk_by(|one, other| one.service == other.service).filter_map(last).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,6 +168,36 @@ mod tests {
         assert_eq!(outcome([Answer::Done, refused(refusal::UNSUPPORTED_COMMAND)]), Some(Outcome::Unasked));
         let confirmed = Outcome::Confirmed { passed_over: Vec::new() };
         assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), refused("no")]), Some(confirmed));
+    }
+
+    #[test]
+    fn only_the_last_healthy_instance_is_worth_a_warning() {
+        use crate::model::service::{SERVICES, Service, State, write};
+        let member = |name: &str, services: &[(&str, State)]| {
+            let service = |&(name, state): &(&str, State)| Service {
+                name: name.to_owned(),
+                port: 80,
+                state,
+                tags: [].into(),
+            };
+            let tags =
+                [(SERVICES.into(), write(&services.iter().map(service).collect::<Vec<_>>()).into())].into();
+            Member {
+                name: name.into(),
+                addr: vec![10, 0, 0, 1],
+                status: "alive".into(),
+                tags,
+                ..Member::default()
+            }
+        };
+        let members = [
+            member("a", &[("api", State::Well), ("db", State::Well), ("web", State::Well)]),
+            member("b", &[("api", State::Ill), ("web", State::Well)]),
+        ];
+        assert_eq!(last_healthy(&members, &"a".into(), &[Target::Host]), ["api", "db"]);
+        let some = ["db", "web"].map(|name| Target::Service(name.into()));
+        assert_eq!(last_healthy(&members, &"a".into(), &some), ["db"]);
+        assert_eq!(last_healthy(&members, &"b".into(), &[Target::Host]), [""; 0]);
     }
 
     #[test]

@@ -28,7 +28,13 @@ pub(crate) mod kind {
     pub(crate) const FAILED: &str = "failed";
     pub(crate) const FLAPPING: &str = "flapping";
     pub(crate) const NOBODY: &str = "nobody";
+    pub(crate) const QUORUM: &str = "quorum";
     pub(crate) const SILENT: &str = "silent";
+    pub(crate) const STANDBY: &str = "standby";
+    pub(crate) const UNAVAILABLE: &str = "unavailable";
+
+    /// Problems of a service, a duty or the voters as a whole, which belong to no host.
+    pub(crate) const OF_CLUSTER: [&str; 4] = [UNAVAILABLE, QUORUM, NOBODY, STANDBY];
     pub(crate) const VOTER: &str = "voter";
 }
 
@@ -137,7 +143,8 @@ impl Problem {
     pub(crate) fn sentence(&self) -> String {
         match &*self.kind {
             _ if self.subject.is_empty() => self.text(),
-            kind::NOBODY => format!("nobody has the duty {}: {}", self.subject, self.why),
+            kind::NOBODY | kind::STANDBY => format!("the duty {} has {}", self.subject, self.text()),
+            kind::UNAVAILABLE => format!("the service {} has {}", self.subject, self.text()),
             kind::FILE | kind::STUCK | kind::WRITE => format!("{} is {}", self.subject, self.text()),
             _ => format!("{} {}", self.subject, self.text()),
         }
@@ -170,6 +177,22 @@ pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
         findings.chunk_by(|one, other| key(one) == key(other)).map(fold).collect();
     all.sort_by_key(|(_, finding)| (finding.severity, finding.kind != kind::FAILED));
     all
+}
+
+/// The beginning of a headline, for problems of these severities: `1 critical problem, 2 warnings.`
+pub(crate) fn counted(severities: impl Iterator<Item = Severity>) -> String {
+    let severities: Vec<Severity> = severities.collect();
+    let part = |wanted, noun| match severities.iter().filter(|severity| **severity == wanted).count() {
+        0 => None,
+        1 => Some(format!("1 {noun}")),
+        count => Some(format!("{count} {noun}s")),
+    };
+    let parts: Vec<String> =
+        [part(Severity::Critical, "critical problem"), part(Severity::Warning, "warning")]
+            .into_iter()
+            .flatten()
+            .collect();
+    if parts.is_empty() { "Nothing is wrong.".to_owned() } else { parts.join(", ") + "." }
 }
 
 /// `a`, `a and b`, `a, b and c`; of a long list the first names and the number of the others.

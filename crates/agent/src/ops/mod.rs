@@ -9,6 +9,7 @@ pub(crate) mod status;
 pub(crate) mod why;
 
 use self::status::LocalState;
+use self::status::services::Departures;
 use self::why::journal::Journal;
 use crate::features::Features;
 
@@ -19,4 +20,5 @@ pub(crate) struct View<'a> {
     /// What this agent has observed about failures of members.
     pub(crate) journal: &'a Journal,
     pub(crate) local: &'a LocalState,
+    pub(crate) departures: &'a Departures,
 }

@@ -25,13 +25,18 @@ pub fn block(bytes: &[u8]) -> String {
 fn escaped(text: &str, kept: impl Fn(char) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() && !kept(character) {
+        if is_control(character) && !kept(character) {
             put_control(&mut out, character);
         } else {
             out.push(character);
         }
     }
     out
+}
+
+/// Whether a character controls a terminal, or reverses the direction of the text after it.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats bytes in double quotes, with the escapes of a Go string (agent.md 17.1: lines that scripts search for).
@@ -65,6 +70,11 @@ fn put(out: &mut String, args: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_name_reverses_the_rest_of_its_line() {
+        assert_eq!(line("web\u{202e}1".as_bytes()), "web\\u202e1");
+    }
 
     #[test]
     fn control_characters_do_not_pass() {

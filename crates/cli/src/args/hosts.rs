@@ -9,9 +9,12 @@ use crate::help;
 /// Flags of `drain`.
 #[derive(Args, Debug)]
 pub struct DrainArgs {
-    /// Only this service, not the whole host
+    /// Only this service, not the whole host; may be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
+    /// All values of `-service`. The released field has only the last one.
+    #[arg(skip)]
+    pub(crate) services: Vec<Text>,
     /// Let the host take work again
     #[arg(long, switch = false)]
     pub off: bool,
@@ -43,9 +46,12 @@ pub struct ExecArgs {
     /// Only nodes whose whole name matches this expression
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
-    /// Only hosts with this service, whether it is well or not
+    /// Only hosts with this service, whether it is healthy or not; may be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
+    /// All values of `-service`. The released field has only the last one.
+    #[arg(skip)]
+    pub(crate) services: Vec<Text>,
     /// Also on hosts that are drained
     #[arg(long, switch = false)]
     pub all: bool,

@@ -35,9 +35,34 @@ pub(super) fn shown(findings: &[Finding], format: Format, terminal: Option<Termi
     }
 }
 
+/// Replaces all but the first few findings of a long series with the same remedy by one line, as for a hundred failed hosts.
+fn shortened(findings: &[Finding]) -> Vec<Finding> {
+    const SHOWN: usize = 3;
+    const MANY: usize = 8;
+    let mut series = std::collections::BTreeMap::<_, Vec<&Finding>>::new();
+    for finding in findings {
+        series.entry((&finding.weight, &finding.remedy)).or_default().push(finding);
+    }
+    let line = |finding: &Finding| {
+        let alike = &series[&(&finding.weight, &finding.remedy)];
+        let place = alike.iter().take(SHOWN + 1).position(|other| std::ptr::eq(*other, finding));
+        match place {
+            _ if alike.len() <= MANY || finding.remedy.is_empty() => Some(finding.clone()),
+            Some(SHOWN) => Some(Finding {
+                node: format!("{} more", alike.len() - SHOWN).into(),
+                what: "problems with the same remedy, which -format=json lists".into(),
+                remedy: "".into(),
+                ..finding.clone()
+            }),
+            place => place.map(|_| finding.clone()),
+        }
+    };
+    findings.iter().filter_map(line).collect()
+}
+
 fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
     let mut text = String::new();
-    for Finding { weight, node, what, remedy } in findings {
+    for Finding { weight, node, what, remedy } in &shortened(findings) {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
         let colour = match weight.as_bytes() {
             b"bad" => Some(Colour::Bad),
@@ -69,6 +94,20 @@ fn json(finding: &Finding) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_hundred_failed_hosts_take_four_lines() {
+        let failed = |at| Finding {
+            weight: "bad".into(),
+            node: format!("web{at}").into(),
+            what: "failed".into(),
+            remedy: "look".into(),
+        };
+        let other = Finding { remedy: "other".into(), ..failed(0) };
+        let text = text(&(1..=120).map(failed).chain([other]).collect::<Vec<_>>(), None);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!((lines.len(), &lines[3][..9], lines[4]), (5, "117 more:", "web0: failed. Remedy: other"));
+    }
 
     #[test]
     fn a_finding_is_a_line() {

@@ -4,17 +4,17 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::internal::model::problem::listed;
+use villein_agent::internal::model::service::host_of;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_core::time::Duration as Time;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError};
 
-use super::{Failure, Outcome, connect, failed, warn};
+use super::{Failure, Outcome, connect, connect_quietly, failed, warn};
 use crate::args::DrainArgs;
 
 /// Time for members to follow if the agent is of an older release, and cannot ask them: its program was replaced, and it
@@ -29,46 +29,85 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     if args.shutdown && !shuts_down() {
         return Ok(());
     }
-    let (target, context) = match args.service.clone() {
-        Some(name) => (Target::Service(name), "Error draining the service"),
-        None if args.shutdown => (Target::Shutdown, "Error draining this host"),
-        None => (Target::Host, "Error draining this host"),
+    let targets = match &args.services[..] {
+        [] => vec![if args.shutdown { Target::Shutdown } else { Target::Host }],
+        names => names.iter().cloned().map(Target::Service).collect(),
     };
-    let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
-    let left = match perform(&mut connect(&args.rpc)?, order, context)? {
-        drain::Outcome::Confirmed { passed_over } => {
-            if !passed_over.is_empty() && !args.off {
-                warn(&format!(
-                    "Not asked, because they are marked as failed: {}. A load balancer there may still send traffic.",
-                    listed(&passed_over)
-                ));
-            }
-            Vec::new()
-        }
-        drain::Outcome::Unconfirmed(blockers) => blockers,
-        drain::Outcome::Unasked => {
-            thread::sleep(UNASKED);
-            Vec::new()
-        }
-        drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
-    };
-    let who = args
-        .service
-        .as_ref()
-        .map_or_else(|| "This host".to_owned(), |name| format!("The service {name} of this host"));
-    let told = if args.off { "takes work again" } else { "takes no more work" };
-    if left.is_empty() {
-        writeln!(out, "{who} {told}, and every live member knows.")?;
-        return Ok(());
+    let mut client = connect(&args.rpc)?;
+    // A shutdown must not wait for anything else.
+    if !args.shutdown {
+        look_ahead(&mut client, args, &targets)?;
     }
-    let told = if args.off { "is not drained any more" } else { told };
-    let time = duration(Time::from_nanos(timeout));
-    let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
-    let text = format!(
-        "{who} {told}. After {time} it still waits for:{}",
-        left.into_iter().map(line).collect::<String>()
-    );
-    Err(Failure::Message(text.into()))
+    let mut unconfirmed = Vec::new();
+    for target in targets {
+        let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
+        unconfirmed.extend(drain_one(&mut client, order, out)?);
+    }
+    if args.services.is_empty() && !args.off && !args.shutdown {
+        warn_of_duties(args);
+    }
+    if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
+}
+
+/// Refuses several services unless this host has them all, and warns if a service is about to lose its last instance.
+fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Outcome {
+    // If these fail, so does the drain itself, with a better message.
+    let (Ok(members), Ok(stats)) = (client.members(), client.stats()) else { return Ok(()) };
+    let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
+    let Some(own) = members.iter().find(|member| Some(&member.name) == name) else { return Ok(()) };
+    let unknown = args.services.iter().find(|service| host_of(own, service).is_none());
+    if let Some(service) = unknown.filter(|_| args.services.len() > 1) {
+        let text = format!("This host has no service '{}'. Nothing has changed.", escape::line(service));
+        return Err(Failure::Message(text.into()));
+    }
+    for service in drain::last_healthy(&members, &own.name, targets).iter().filter(|_| !args.off) {
+        warn(&format!(
+            "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
+        ));
+    }
+    Ok(())
+}
+
+/// Warns of duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
+fn warn_of_duties(args: &DrainArgs) {
+    let duties = connect_quietly(&args.rpc).and_then(|mut client| client.duties().ok()).unwrap_or_default();
+    for duty in duties.leases.iter().filter(|duty| duty.holders.is_empty() && duty.waiting.is_empty()) {
+        let (name, why) = (escape::line(&duty.name), escape::line(&duty.why));
+        warn(&format!("Warning: the duty {name} has no leader now, because no standby can run it: {why}"));
+    }
+}
+
+/// Performs one order. Returns the message if it is in force, but not confirmed.
+fn drain_one(client: &mut Client, order: Order, out: &mut impl Write) -> Result<Option<String>, Failure> {
+    let (who, context) = match &order.target {
+        Target::Service(name) => (format!("The service {name} of this host"), "Error draining the service"),
+        Target::Host | Target::Shutdown => ("This host".to_owned(), "Error draining this host"),
+    };
+    let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
+    match perform(client, order, context)? {
+        drain::Outcome::Confirmed { passed_over } if passed_over.is_empty() || is_off => {}
+        drain::Outcome::Confirmed { passed_over } => warn(&format!(
+            "Not asked, because they are marked as failed: {}. A load balancer there may still send traffic.",
+            listed(&passed_over)
+        )),
+        drain::Outcome::Unasked => thread::sleep(UNASKED),
+        drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
+        drain::Outcome::Unconfirmed(blockers) => {
+            let state = match () {
+                () if began.elapsed() < timeout => "was changed, but that is not confirmed:".to_owned(),
+                () if is_off => {
+                    format!("is not drained any more. After {} it still waits for:", duration(timeout))
+                }
+                () => format!("takes no more work. After {} it still waits for:", duration(timeout)),
+            };
+            let line =
+                |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
+            return Ok(Some(format!("{who} {state}{}", blockers.into_iter().map(line).collect::<String>())));
+        }
+    }
+    let state = if is_off { "takes work again" } else { "takes no more work" };
+    writeln!(out, "{who} {state}, and every live member knows.")?;
+    Ok(None)
 }
 
 /// Checks the flags. Returns the time of the drain in seconds; 0 for one without an end.

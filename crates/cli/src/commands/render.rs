@@ -38,8 +38,13 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     };
     let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
     let mut client = connect(&args.rpc)?;
-    let choice = Choice::new(&filter, args.service.as_ref())
-        .map_err(|why| Failure::Message(format!("Error retrieving members: {why}").into()))?;
+    let choice = |service| {
+        Choice::new(&filter, service)
+            .map_err(|why| Failure::Message(format!("Error retrieving members: {why}").into()))
+    };
+    let more: Vec<Choice> =
+        args.services.iter().skip(1).map(|service| choice(Some(service))).collect::<Result<_, _>>()?;
+    let choice = choice(args.services.first())?;
     let Listing { mut members, incomplete: doubt } =
         client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
@@ -57,7 +62,8 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     // Each distance is a request of its own.
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
     let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
-    let chosen = choice.of(&form, &members, &mut rtt_ms);
+    let mut chosen = choice.of(&form, &members, &mut rtt_ms);
+    chosen.members.extend(more.iter().flat_map(|choice| choice.of(&form, &members, &mut rtt_ms).members));
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;

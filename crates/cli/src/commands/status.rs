@@ -67,8 +67,13 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     let colour = (status.verdict != verdict::WELL).then_some(Colour::Bad);
     let mut text = terminal.paint(&escape::line(&status.headline), colour) + "\n";
     let faults = status.faults.iter().map(|fault| {
-        let colour = if fault.weight == "bad" { Colour::Bad } else { Colour::Odd };
-        vec![(fault.subject.to_string(), Some(colour)), (fault.text.to_string(), None)]
+        let (severity, colour) =
+            if fault.weight == "bad" { ("critical", Colour::Bad) } else { ("warning", Colour::Odd) };
+        vec![
+            (severity.to_owned(), Some(colour)),
+            (fault.subject.to_string(), None),
+            (fault.text.to_string(), None),
+        ]
     });
     if !status.faults.is_empty() {
         text += &(terminal.table(&faults.collect::<Vec<_>>()) + "\n");

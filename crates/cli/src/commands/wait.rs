@@ -25,28 +25,31 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     if !args.words.is_empty() {
         return Err(Failure::Misuse(Some("wait takes no words: -name, -tag and -status choose members")));
     }
-    let filter =
-        MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
-    let choice = args
-        .service
-        .as_ref()
-        .map(|name| Choice::new(&filter, Some(name)))
-        .transpose()
-        .map_err(|why| Failure::Remark(why.into()))?;
+    // Only the healthy instances of a service count anyway.
+    let status = match &*args.status {
+        b"well" | b"healthy" if !args.services.is_empty() => "alive".into(),
+        b"any" => villein_rpc::Text::default(),
+        _ => args.status.clone(),
+    };
+    let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
+    let choices = args.services.iter().map(|name| Choice::new(&filter, Some(name)));
+    let choices: Vec<Choice> =
+        choices.collect::<Result<_, _>>().map_err(|why| Failure::Remark(why.into()))?;
     let wanted = usize::try_from(args.count).map_err(|_| {
         Failure::Remark("-count cannot be negative: write the number of members to wait for.".into())
     })?;
-    let limit = u64::try_from(args.timeout_ns).ok().filter(|&nanos| nanos > 0).map(Duration::from_nanos);
+    let nanos = u64::try_from(args.timeout_ns).map_err(|_| {
+        Failure::Remark("-timeout cannot be negative: write 0 to wait without a limit.".into())
+    })?;
+    let limit = (nanos > 0).then(|| Duration::from_nanos(nanos));
     let begin = Instant::now();
     let mut client: Option<Client> = None;
     loop {
-        let counted = match &choice {
+        let counted = if choices.is_empty() {
+            ask(&mut client, args, &filter).map(|members| members.len())
+        } else {
             // The agent does not know that tags of a service count too.
-            Some(choice) => ask(&mut client, args, &MemberFilter::default()).map(|members| {
-                let hosts = members.iter().filter_map(|member| choice.member(member));
-                hosts.filter(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes())).count()
-            }),
-            None => ask(&mut client, args, &filter).map(|members| members.len()),
+            ask(&mut client, args, &MemberFilter::default()).map(|members| fewest_healthy(&choices, &members))
         };
         if let Ok(count) = counted
             && count >= wanted
@@ -65,6 +68,15 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
         }
         thread::sleep(PAUSE);
     }
+}
+
+/// Number of healthy hosts of the service that has the fewest.
+fn fewest_healthy(choices: &[Choice], members: &[Member]) -> usize {
+    let healthy = |choice: &Choice| {
+        let hosts = members.iter().filter_map(|member| choice.member(member));
+        hosts.filter(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes())).count()
+    };
+    choices.iter().map(healthy).min().unwrap_or(0)
 }
 
 /// Asks for the members that match. A connection that is lost is made anew the next time.

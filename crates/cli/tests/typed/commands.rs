@@ -137,8 +137,8 @@ fn status_tells_by_its_exit_status_and_members_is_for_people_on_a_terminal() {
     ));
     signal(&cluster.agents[1].child, Signal::SIGKILL);
     assert!(comes(|| run(&mut cluster.shell("villein members -status=failed")).1.starts_with("web2")));
-    assert_eq!(first_line("villein status"), (1, "1 fault. 2 of 3 hosts are alive.".to_owned()));
-    assert_eq!(first_line("villein status web2"), (1, "1 fault. web2 has failed.".to_owned()));
+    assert_eq!(first_line("villein status"), (1, "1 critical problem. 2 of 3 hosts are alive.".to_owned()));
+    assert_eq!(first_line("villein status web2"), (1, "1 critical problem. web2 has failed.".to_owned()));
     for wrong in ["-rpc-addr=127.45.9.9:7373", "-format=xml", "-nonsense", "web9", "web2 -format=json"] {
         assert_eq!(first_line(&format!("villein status {wrong}")).0, 2, "{wrong}");
     }

@@ -315,6 +315,7 @@ impl Serf {
         match notice {
             Notice::Joined(node) => {
                 self.witness.on_contact(cx.now);
+                swim.forget_stranger(swim.table().get(node).identity.socket_addr().ip());
                 self.on_joined(&swim.table().get(node).identity, cx);
             }
             Notice::Gone(node) => {

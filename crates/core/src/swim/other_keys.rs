@@ -66,6 +66,11 @@ impl Swim {
         }
     }
 
+    /// Forgets a stranger, because a member has joined from its address.
+    pub(crate) fn forget_stranger(&mut self, at: IpAddr) {
+        self.strangers.heard.remove(&at.to_canonical());
+    }
+
     /// Hosts that go on sending what no key of this node decrypts.
     pub(crate) fn strangers(&self, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
         let goes_on = move |stranger: &Stranger| stranger.is_told && now <= stranger.last + FORGOTTEN_AFTER;

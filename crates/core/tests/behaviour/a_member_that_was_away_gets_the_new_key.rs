@@ -152,6 +152,13 @@ fn but_not_when_the_old_one_is_removed() {
     lab.kill(back);
     lab.run_for(Duration::from_mins(11));
     assert_eq!(lab.node(0).strangers().count(), 0);
+
+    assert_eq!(lab.node(0).strangers().count(), 1);
+    lab.kill(back);
+    let repaired = start(&mut lab, 3, &[new()]);
+    lab.join(repaired, &[0]);
+    lab.run_for(Duration::from_secs(2));
+    assert!((0..3).all(|index| lab.node(index).strangers().next().is_none()), "it is no stranger any more");
 }
 
 /// A member that missed the change of the primary key still has the old one in front.

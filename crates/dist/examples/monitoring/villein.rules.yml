@@ -1,9 +1,21 @@
-# Alarms for a cluster of Villein. Prometheus asks the agents as the job "villein", with the targets of /v1/targets, which
-# have the label "name". Each alarm keeps only the labels that it needs, so a changed tag does not begin its time anew.
-# "villein status" on any host says more.
+# Alerts for a Villein cluster. They expect the job "villein" of prometheus.yml, whose targets have the label "name". Each alert
+# keeps only the labels that it needs, so that a changed tag does not restart its timer. "villein status" has the details.
 groups:
   - name: villein
     rules:
+      # Failing instances and held files raise no VilleinHostFault while this one fires.
+      - alert: VilleinServiceDown
+        expr: max by (service_name) (villein_service_instances{service_state="healthy"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The service {{ $labels.service_name }} has no healthy instance."}
+
+      - alert: VilleinQuorumLost
+        expr: max(villein_quorum) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The voters have lost their quorum, so no duty runs."}
+
       # A host that was shut down is no target until its away_time is over, so a planned reboot raises no alarm.
       - alert: VilleinHostDown
         expr: max by (name) (up{job="villein"}) == 0
@@ -36,27 +48,48 @@ groups:
 
       # It goes on for an hour after the last host with the duty has gone, or the duty was taken out of all files.
       - alert: VilleinDutyOnNobody
-        expr: max by (duty) (max_over_time(villein_duty_offered[1h])) unless on (duty) villein_duty_held == 1
+        expr: |
+          max by (duty) (max_over_time(villein_duty_offered[1h]))
+            unless on (duty) villein_duty_held == 1
+            unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Nobody has the duty {{ $labels.duty }}."}
+        annotations: {summary: "The duty {{ $labels.duty }} has no leader."}
 
-      - alert: VilleinHostFault
-        expr: max by (name, fault) (max_over_time(villein_faults[1m])) > 0
+      # A standby that is down raises VilleinHostDown.
+      - alert: VilleinDutyNoStandby
+        expr: |
+          max by (duty) (villein_duty_unable) == 1
+            and on (duty) villein_duty_held == 1
+            unless on (duty) villein_duty_standby == 1
+            unless on (duty) villein_duty_stuck == 1
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.name }} has a fault of the kind {{ $labels.fault }}."}
+        annotations: {summary: "No host can take over the duty {{ $labels.duty }}."}
+
+      # Without a standby, a duty that a host cannot run is one of the two alerts above.
+      - alert: VilleinHostFault
+        expr: |
+          max by (name, fault) (max_over_time(villein_faults[1m])) > 0
+            unless (
+              max by (name, fault) (villein_faults{fault="duty"})
+                and on (name) (villein_duty_unable == 1 unless on (duty) villein_duty_standby == 1 unless on (duty) villein_duty_stuck == 1)
+            )
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.name }} has a problem of the kind {{ $labels.fault }}; see villein status {{ $labels.name }}."}
 
       - alert: VilleinVoterMissing
-        expr: min(villein_voters_missing) > 0
+        expr: min(villein_voters_missing) > 0 unless on () max(villein_quorum) == 0
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "A voter is no member of the cluster, or cannot vote."}
 
+      # The median, because the host that flaps sees the others fail.
       - alert: VilleinHostsFlap
-        expr: max(increase(villein_member_changes_total{change="flap"}[1h])) >= 3
+        expr: quantile(0.5, villein_members_flapping) >= 1 unless on () villein_faults{fault="overload"} > 0
         labels: {severity: warning}
-        annotations: {summary: "Hosts fail and come back."}
+        annotations: {summary: "A host has failed three times within an hour; villein status names it."}
 
       - alert: VilleinClockWrong
         expr: max by (name) (abs(villein_time_seconds - timestamp(villein_time_seconds))) > 4

@@ -22,6 +22,9 @@ const RECOVERY: Duration = Duration::from_secs(330);
 /// Time for the last events to reach handlers and streams, and for `status` to answer.
 const DELIVERY: Duration = Duration::from_secs(90);
 
+/// Longest time for which `status` remembers a problem.
+const MEMORY_MINUTES: u64 = 60;
+
 /// How often each thing came up, by name.
 pub(super) type Coverage = BTreeMap<String, u64>;
 
@@ -61,10 +64,7 @@ impl Run<'_> {
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;
-        for host in rest::present(&self.world).map(|host| host.id).collect::<Vec<_>>() {
-            self.world.ask_status(host);
-        }
-        self.require(Rule::StatusIsTrue, DELIVERY, rest::status)?;
+        self.judge_status()?;
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
             for seconds in [Some(0), None] {
@@ -73,6 +73,29 @@ impl Run<'_> {
             self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         }
         Ok(())
+    }
+
+    fn judge_status(&mut self) -> Result<(), Violation> {
+        self.ask_status()?;
+        self.conclude(Rule::OutagesAreCritical, rest::outages(&self.world))?;
+        if !rest::is_nothing_wrong(&self.world) {
+            return Ok(());
+        }
+        // Few worlds get here with a problem that is still remembered.
+        for _ in 0..MEMORY_MINUTES / 10 {
+            if rest::false_problem(&self.world).is_some() {
+                self.world.run_until(self.world.now + Duration::from_mins(10));
+                self.ask_status()?;
+            }
+        }
+        self.conclude(Rule::StatusIsClean, rest::false_problem(&self.world))
+    }
+
+    fn ask_status(&mut self) -> Result<(), Violation> {
+        for host in rest::present(&self.world).map(|host| host.id).collect::<Vec<_>>() {
+            self.world.ask_status(host);
+        }
+        self.require(Rule::StatusIsTrue, DELIVERY, rest::status)
     }
 
     /// Runs the world under the rules until `is_done`, or for so long.

@@ -134,6 +134,27 @@ fn dns_and_status_are_compared_with_the_truth() {
 }
 
 #[test]
+fn status_is_compared_with_the_health_of_the_services() {
+    let mut plan = plan(&[(0, CHECKED, Outage(Scope::Service(Service::Db), secs(60)))]);
+    plan.roles[CHECKED as usize].services.push(Service::Db);
+    let world = &mut SiteWorld::of(&plan, false);
+    let ask_at = |world: &mut SiteWorld<'_>, seconds| {
+        world.run_until(FIRST_STEP + secs(seconds));
+        (0..5).for_each(|host| world.ask_status(HostId(host)));
+        world.run_until(world.now + secs(1));
+    };
+    ask_at(world, 0);
+    assert_eq!((rest::outages(world), rest::false_problem(world)), (None, None));
+    // Each answer is wrong once the truth has changed.
+    world.run_until(FIRST_STEP + secs(30));
+    assert!(rest::outages(world).is_some());
+    ask_at(world, 30);
+    assert_eq!(rest::outages(world), None);
+    world.run_until(FIRST_STEP + secs(90));
+    assert!(rest::is_nothing_wrong(world) && rest::false_problem(world).is_some());
+}
+
+#[test]
 fn a_rolling_deployment_sends_no_traffic_to_a_server_that_is_down() {
     let summary = rollout::run(&Seed::new("small"), 16, 12, false).expect("it succeeds");
     assert!(summary.contains("at least 10 of them"), "{summary}");

@@ -1,6 +1,6 @@
 //! Metrics for Prometheus: numbers about this agent and its cluster, in the text format or as `OpenMetrics`.
 //!
-//! Every series but those of duties is there from the start, and none is about a single member. Invariant: each name has its help and its
+//! Every series but those of services and duties is there from the start, and none is about a single member. Invariant: each name has its help and its
 //! type before its first value, and stands once.
 
 use crate::api::rpc::stats;
@@ -10,7 +10,8 @@ use crate::features::handlers::HandlerCounts;
 use crate::model::problem::kind;
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::View;
-use crate::ops::status::local;
+use crate::ops::status::services::{STATES, Services};
+use crate::ops::status::{flapping, local};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -101,7 +102,9 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     let dropped: Vec<(&str, f64)> = dropped.iter().map(|(what, count)| (what.as_str(), *count)).collect();
     page.put("dropped", "counter", "What came and was refused, or could not be sent.", &dropped);
     of_handlers(&mut page, view);
-    of_faults(&mut page, view, cx);
+    let services = Services::new(view, cx);
+    of_faults(&mut page, &services, view, cx);
+    of_services(&mut page, &services, cx);
     of_duties(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
@@ -127,8 +130,9 @@ fn of_handlers(page: &mut Page, view: View<'_>) {
 }
 
 /// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
-fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
-    let findings = local::problems(view, cx);
+fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) {
+    let mut findings = local::problems(view, cx);
+    findings.retain(|problem| !services.explains(problem));
     let labels = kind::COUNTED.map(|kind| {
         (format!("fault={kind}"), findings.iter().filter(|one| one.is_fault() && one.kind == kind).count())
     });
@@ -159,6 +163,11 @@ fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
             "Voters that are no members, have left, or cannot vote.",
             cx.settings.lease_voters.iter().filter(is_missing).count() as f64,
         ),
+        (
+            "members_flapping",
+            "Members that have failed three times within an hour.",
+            cx.node.members().filter(|member| flapping(member, view, cx).is_some()).count() as f64,
+        ),
         ("queue_limit_messages", "Most messages that one queue holds.", SERF_QUEUE as f64),
         ("start_time_seconds", "Time at which this agent started.", cx.counters.started_at as f64),
         ("time_seconds", "Time of this host's clock.", cx.clock.unix_seconds as f64),
@@ -166,6 +175,31 @@ fn of_faults(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     for (name, help, value) in gauges {
         page.put(name, "gauge", help, &[("", value)]);
     }
+}
+
+/// Counts the instances of the services that this host offers or routes to, and of those that are down. With all services on
+/// all agents, a large cluster would have millions of series.
+fn of_services(page: &mut Page, services: &Services, cx: &Cx<'_>) {
+    let shown = services.0.iter().filter(|(_, service)| {
+        let is_own =
+            !service.wanted_by.is_empty() || service.instances.iter().any(|one| *one.host == *cx.node.name());
+        is_own || !service.is_available()
+    });
+    // Host tags become labels of targets, and `service` and `state` are common tags.
+    let values: Vec<(String, f64)> = shown
+        .flat_map(|(name, service)| {
+            STATES.map(|(state, word)| {
+                (format!("service_name={name}\",service_state=\"{word}"), service.count(state) as f64)
+            })
+        })
+        .collect();
+    let values: Vec<(&str, f64)> = values.iter().map(|(labels, count)| (labels.as_str(), *count)).collect();
+    page.put(
+        "service_instances",
+        "gauge",
+        "Instances of a service in the whole cluster, by their state.",
+        &values,
+    );
 }
 
 /// Writes which duties and locks this host holds.
@@ -184,11 +218,19 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         format!("duty={}", escape::line(name.as_bytes()).replace('\\', "\\\\").replace('"', "\\\""))
     };
     let labels: Vec<String> = duties.keys().map(label).collect();
-    let (mut held, mut stuck, mut offered) = (Vec::new(), Vec::new(), Vec::new());
+    let is_drained = view.features.health.report().drained_at().is_some();
+    let (mut held, mut stuck, mut offered, mut unable) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut standby = Vec::new();
     for (label, &name) in labels.iter().zip(duties.values()) {
         held.push((label.as_str(), f64::from(matches!(leases.get(name), Some(LeaseState::Held(_))))));
         if configured.contains(name) {
             offered.push((label.as_str(), 1.0));
+            let is_able = view.features.health.report().is_in_service() && !blocked.contains_key(name);
+            unable.push((label.as_str(), f64::from(!is_able && !is_drained)));
+            standby.push((
+                label.as_str(),
+                f64::from(is_able && !matches!(leases.get(name), Some(LeaseState::Held(_)))),
+            ));
         }
         let is_stuck = blocked.get(name).is_some_and(|blocked| blocked.cause == Cause::Stuck);
         stuck.push((label.as_str(), f64::from(is_stuck)));
@@ -201,6 +243,22 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     );
     page.put("duty_offered", "gauge", "1 for each duty in the configuration of this host.", &offered);
     page.put("duty_stuck", "gauge", "1 for a duty or lock whose work this host cannot end.", &stuck);
+    page.put("duty_standby", "gauge", "1 for a duty that this host could take over.", &standby);
+    page.put(
+        "duty_unable",
+        "gauge",
+        "1 for a duty that this host cannot run, although it is not drained.",
+        &unable,
+    );
+    let is_there = |voter: &&Text| cx.node.member(voter).is_some_and(|member| member.status == Status::Alive);
+    let voters = &cx.settings.lease_voters;
+    let has_quorum = voters.iter().filter(is_there).count() > voters.len() / 2;
+    page.put(
+        "quorum",
+        "gauge",
+        "1 while this agent sees a majority of the voters alive.",
+        &[("", f64::from(has_quorum))],
+    );
 }
 
 /// Writes what the node counts and measures.

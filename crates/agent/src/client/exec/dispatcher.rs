@@ -6,8 +6,7 @@
 use super::Pace;
 use super::reserve::Reserve;
 use super::rollout::Rollout;
-use super::targets::Targets;
-use crate::model::service::host_of;
+use super::targets::{Targets, hosts_of};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Text;
@@ -171,10 +170,8 @@ impl Dispatcher {
         self.rollout.left()
     }
 
-    fn on_members(&mut self, mut members: Vec<Member>) {
-        if let Some(service) = &self.targets.service {
-            members = members.iter().filter_map(|member| host_of(member, service)).collect();
-        }
+    fn on_members(&mut self, members: Vec<Member>) {
+        let members = hosts_of(members, &self.targets.services);
         self.members = MemberList::From(self.now);
         self.reserve.look(&members);
         self.targets.refresh(members, &mut self.rollout);

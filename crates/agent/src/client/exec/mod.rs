@@ -9,7 +9,7 @@ mod rollout;
 mod targets;
 
 pub use self::dispatcher::{Action, Dispatcher, HostResult, Input};
-pub use self::targets::{Targets, natural_order};
+pub use self::targets::{Targets, hosts_of, natural_order};
 
 use villein_core::time::Duration;
 

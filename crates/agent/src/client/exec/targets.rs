@@ -2,6 +2,7 @@
 
 use super::rollout::Rollout;
 use crate::model::drain::is_drain;
+use crate::model::service::host_of;
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
@@ -17,8 +18,8 @@ pub struct Targets {
     pub skipped: Vec<(Text, String)>,
     /// Whether drained members are asked too.
     pub all: bool,
-    /// The service whose hosts are meant.
-    pub service: Option<Text>,
+    /// The services whose hosts are meant; empty for all hosts.
+    pub services: Vec<Text>,
 }
 
 /// Decision about a member that matches.
@@ -30,8 +31,8 @@ enum Decision {
 
 impl Targets {
     /// Sorts the selected members into the lists.
-    pub fn new(selected: impl IntoIterator<Item = Member>, all: bool, service: Option<Text>) -> Targets {
-        let mut targets = Targets { all, service, ..Targets::default() };
+    pub fn new(selected: impl IntoIterator<Item = Member>, all: bool, services: Vec<Text>) -> Targets {
+        let mut targets = Targets { all, services, ..Targets::default() };
         for member in selected {
             targets.add(member);
         }
@@ -69,6 +70,15 @@ impl Targets {
             }
         }
     }
+}
+
+/// The members that have any of these services, each as the host of one that is out of service, if there is one.
+pub fn hosts_of(members: Vec<Member>, services: &[Text]) -> Vec<Member> {
+    let as_host = |member: &Member| {
+        let hosts = services.iter().filter_map(|service| host_of(member, service));
+        hosts.min_by_key(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes()))
+    };
+    if services.is_empty() { members } else { members.iter().filter_map(as_host).collect() }
 }
 
 /// Sorts names as people do: `web2` stands before `web10`.

@@ -5,7 +5,9 @@
 use super::reasons;
 use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
+use crate::model::drain::is_drain;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use villein_core::text::Text;
@@ -20,6 +22,8 @@ pub(crate) struct Summary {
     pub(crate) starting_voters: BTreeSet<Text>,
     /// Duties without a holder that are in the middle of a normal failover.
     pub(crate) failing_over: BTreeSet<Text>,
+    /// Duties that have a leader and have lost their last standby, with the reasons of the hosts.
+    pub(crate) without_standby: BTreeMap<Text, String>,
 }
 
 /// Offers by duty and host.
@@ -65,6 +69,9 @@ String::new()
         let is_vacant = duty.holders.is_empty() && votes >= majority;
         if let Some(offers) = offers.get(&duty.name) {
             explain(&mut duty, offers, is_vacant);
+            summary
+                .without_standby
+                .extend(lost_standby(&duty, offers, cx).map(|why| (duty.name.clone(), why)));
         }
         if is_vacant && offers.get(&duty.name).is_none_or(has_candidate) {
             summary.failing_over.insert(duty.name.clone());
@@ -86,6 +93,24 @@ fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
     if !is_vacant || has_candidate(offers) {
         return;
     }
+    duty.why = reasons_of(offers.iter()).into();
+}
+
+/// Why no host can take over from the leader. A duty of a single host has no standby to lose, and a drain is planned.
+fn lost_standby(duty: &Duty, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> Option<String> {
+    let others = || offers.iter().filter(|(node, _)| duty.holders.iter().all(|holder| holder.node != **node));
+    let is_drained = |node: &Text| {
+        let out =
+            cx.node.member(node).and_then(|member| member.tags.get(UNAVAILABLE_TAG.as_bytes()).cloned());
+        out.is_some_and(|why| is_drain(&why.to_string()))
+    };
+    let mut broken = others().filter(|(node, _)| !is_drained(node)).peekable();
+    let has_standby = others().any(|(_, offer)| offer.why.is_empty());
+    (!duty.holders.is_empty() && !has_standby && broken.peek().is_some()).then(|| reasons_of(broken))
+}
+
+/// `on web1, web2: REASON; on web3: OTHER`
+fn reasons_of<'a>(offers: impl Iterator<Item = (&'a Text, &'a Offer)>) -> String {
     let mut hosts = BTreeMap::<&Text, Vec<String>>::new();
     for (node, offer) in offers {
         hosts.entry(&offer.why).or_default().push(node.to_string());
@@ -94,7 +119,7 @@ fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
         let more = if hosts.len() > PROBLEM_NAMES { " and others" } else { "" };
         format!("on {}{more}: {why}", hosts[..hosts.len().min(PROBLEM_NAMES)].join(", "))
     };
-    duty.why = hosts.into_iter().take(PROBLEM_NAMES).map(told).collect::<Vec<_>>().join("; ").into();
+    hosts.into_iter().take(PROBLEM_NAMES).map(told).collect::<Vec<_>>().join("; ")
 }
 
 /// Sums up what several voters know of a lease.

@@ -162,7 +162,9 @@ impl Barrier {
         let own = |client: &Client| client.local_blockers(features);
         let is_over = |_: &RequestId, client: &mut Client| {
             client.service == *service
-                && (blockers.is_empty() && own(client).is_empty() || client.until <= now)
+                && (blockers.is_empty() && own(client).is_empty()
+                    || client.until <= now
+                    || client.is_overtaken(features))
         };
         for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = blockers.clone();
@@ -181,6 +183,12 @@ impl Barrier {
 }
 
 impl Client {
+    /// Whether the drain that it waits for has expired, or was ended by another command.
+    fn is_overtaken(&self, features: &Features) -> bool {
+        let blockers = features.health.report().blockers(&self.service, self.wants_in_service);
+        blockers.iter().any(|blocker| matches!(blocker, health::Blocker::BackInService))
+    }
+
     /// Why this host itself has not reached the state that the client waits for.
     fn local_blockers(&self, features: &Features) -> Vec<String> {
         let describe = |blocker| match blocker {
@@ -189,7 +197,7 @@ impl Client {
                 format!("service {name} {}", state.reason().unwrap_or_default())
             }
             health::Blocker::Publishing => "tells the cluster".to_owned(),
-            health::Blocker::BackInService => "takes work again".to_owned(),
+            health::Blocker::BackInService => "the drain has ended already".to_owned(),
         };
         let of_health =
             features.health.report().blockers(&self.service, self.wants_in_service).into_iter().map(describe);

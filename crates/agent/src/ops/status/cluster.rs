@@ -3,6 +3,7 @@
 //! Invariant: one cause makes one problem.
 
 use super::report::{Gathered, is_there};
+use super::services::Services;
 use super::{duties, local};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
@@ -19,8 +20,16 @@ use villein_core::time::Duration;
 /// Remedy for a failed member that nobody will start again.
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
 
-/// All findings. An agent that cannot know its members knows only its own host.
-pub(super) fn problems(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
+/// All problems, and the services. An agent that cannot know its members knows only its own host.
+pub(super) fn judge(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
+    let (mut problems, mut services) = (of_hosts(gathered, view, cx), Services::new(view, cx));
+    services.take_reported(&mut problems);
+    problems.retain(|placed| !services.is_of_drained(placed));
+    problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
+    (problems, services)
+}
+
+fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let own: Text = cx.node.name().into();
     let mut found: Vec<Placed> =
         local::problems(view, cx).into_iter().map(|finding| (own.clone(), finding)).collect();
@@ -42,7 +51,7 @@ pub(super) fn problems(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>)
     }
     found.extend(of_clocks(gathered, &own));
     let of_duties = duties::problems(&gathered.summary, cx);
-    // The line of a duty on nobody has the reasons of its hosts, and that of a voter says whether it answers.
+    // The line of a duty without a leader or a standby has the reasons of its hosts, and that of a voter says whether it answers.
     let subjects = |kind: &str| -> BTreeSet<(&Text, &str)> {
         of_duties
             .iter()
@@ -51,9 +60,13 @@ pub(super) fn problems(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>)
             .collect()
     };
     let (nobody, stuck, voters) = (subjects(kind::NOBODY), subjects(kind::STUCK), subjects(kind::VOTER));
+    let no_standby = subjects(kind::STANDBY);
     found.retain(|(host, finding)| match &*finding.kind {
         kind::DUTY => {
-            !nobody.contains(&(&own, &finding.subject)) && !stuck.contains(&(host, &finding.subject))
+            let duty = (&own, &*finding.subject);
+            !nobody.contains(&duty)
+                && !no_standby.contains(&duty)
+                && !stuck.contains(&(host, &finding.subject))
         }
         kind::STUCK => !stuck.contains(&(host, &finding.subject)),
         kind::SILENT => !voters.contains(&(host, "")),
@@ -83,7 +96,12 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
                 .aged(cx.node.gone_for(name).map_or(Age::Unknown, |time| Age::Ago(time.as_secs()))),
         );
     }
-    let (times, within) = FLAPPING;
+    flapping(member, view, cx)
+}
+
+/// The problem of a member that is alive, but fails again and again.
+pub(crate) fn flapping(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
+    let (name, (times, within)) = (&member.name, FLAPPING);
     let recent: Vec<Duration> =
         view.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
     let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;

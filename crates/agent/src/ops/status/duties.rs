@@ -8,7 +8,7 @@ use villein_core::member::{Absence, Status};
 use villein_rpc::response::{Duty, VoterState};
 
 pub(super) fn problems(
-    Summary { duties, starting_voters, failing_over }: &Summary,
+    Summary { duties, starting_voters, failing_over, without_standby }: &Summary,
     cx: &Cx<'_>,
 ) -> Vec<Placed> {
     let mut found = Vec::new();
@@ -19,15 +19,27 @@ pub(super) fn problems(
     let starting = duties.voters.iter().filter(|voter| !voter.votes && is_starting(voter)).count();
     // Work goes on while voters are restarted, though they cannot say so.
     let is_passing = (votes..votes + starting).contains(&(duties.voters.len() / 2));
+    let own = || cx.node.name().into();
+    if !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
+        let what = format!("is lost: {votes} of {} voters vote", duties.voters.len());
+        let remedy =
+            "start the agents of the voters, or repair the network to them; no duty runs without a quorum";
+        found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
+    }
+    for (name, why) in without_standby {
+        let remedy = "repair a standby; if the leader fails now, the duty has none";
+        let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
+        found.push((own(), problem.of(name.to_string()).because(why)));
+    }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && !failing_over.contains(name) && !is_passing {
             let finding = Problem::new(
                 Severity::Critical,
                 kind::NOBODY,
-                "on nobody",
+                "no leader",
                 "correct that; the hosts try again by themselves",
             );
-            found.push((cx.node.name().into(), finding.of(name.to_string()).because(&why.to_string())));
+            found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
         }
         found.extend(
             hosts.iter().map(|host| (host.node.clone(), stuck(&name.to_string(), &host.why.to_string()))),

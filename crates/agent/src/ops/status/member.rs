@@ -37,11 +37,13 @@ pub(super) fn describe(
         None if matches!(member.status.name(), "failed" | "left") => format!("has {}", member.status.name()),
         None => format!("is {}", member.status.name()),
     };
-    let (verdict, headline) = match (cx.stale, faults.len()) {
-        (Some(stale), _) => (verdict::UNSURE, unsure(stale, view, cx)),
-        (None, 0) => (verdict::WELL, format!("Nothing is wrong. {name} {state}.")),
-        (None, 1) => (verdict::FAULTS, format!("1 fault. {name} {state}.")),
-        (None, faults) => (verdict::FAULTS, format!("{faults} faults. {name} {state}.")),
+    let problems = crate::model::problem::counted(faults.iter().map(|problem| problem.severity));
+    let (verdict, headline) = match cx.stale {
+        Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
+        None => (
+            if faults.is_empty() { verdict::WELL } else { verdict::FAULTS },
+            format!("{problems} {name} {state}."),
+        ),
     };
     let details = |wanted: &'static str| {
         let all = known.iter().flat_map(|report| &report.details).filter(|(title, ..)| title == wanted);

@@ -1,7 +1,7 @@
 //! Cluster health: one list of problems for `status`, `doctor`, `GET /v1/status` and the web UI.
 //!
 //! Each agent knows the problems of its own host ([`local`]). When a client asks, this agent collects the [`report`]s of all
-//! others, and adds what only others can see ([`cluster`]). [`overview`] and [`member`] make the text.
+//! others, and adds what only others can see ([`cluster`]), including [`services`] and [`duties`] as a whole. [`overview`] and [`member`] make the text.
 //!
 //! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
 //! itself is always current.
@@ -16,8 +16,9 @@ pub(crate) mod local;
 mod member;
 mod overview;
 mod report;
+pub(crate) mod services;
 
-pub(crate) use self::cluster::GONE_FOR_GOOD;
+pub(crate) use self::cluster::{GONE_FOR_GOOD, flapping};
 pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
@@ -170,8 +171,8 @@ impl StatusCollector {
             (self.gathered.as_ref(), (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some()));
         self.cached.take_if(|(cached_for, _)| *cached_for != key);
         let (_, status) = self.cached.get_or_insert_with(|| {
-            let problems = cluster::problems(gathered, view, cx);
-            (key, Arc::new(overview::of_cluster(problems, gathered, &self.history, view, cx)))
+            let judged = cluster::judge(gathered, view, cx);
+            (key, Arc::new(overview::of_cluster(judged, gathered, &self.history, view, cx)))
         });
         cx.respond(client, Response::Status(status.clone()));
     }
@@ -181,7 +182,7 @@ impl StatusCollector {
         let reports =
             gathered.filter(|_| cx.stale.is_none()).into_iter().flat_map(|gathered| &gathered.reports);
         let reported = reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
-        let mut problems = cluster::problems(gathered, view, cx);
+        let (mut problems, _) = cluster::judge(gathered, view, cx);
         problems.extend(connectivity::minority(cx).map(|problem| (cx.node.name().into(), problem)));
         for member in cx.node.members().filter(|member| is_there(member, cx)) {
             problems.extend(

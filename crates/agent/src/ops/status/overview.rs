@@ -2,12 +2,13 @@
 
 use super::history::History;
 use super::report::{Gathered, is_there};
+use super::services::{Service, Services};
 use super::title;
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETHER};
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
-use crate::model::problem::{Age, Placed, Problem, Severity, folded, kind, listed};
+use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
 use crate::model::service::{self, instance};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
@@ -21,7 +22,7 @@ use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict
 const LAST: usize = 3;
 
 pub(super) fn of_cluster(
-    findings: Vec<Placed>,
+    (findings, services): (Vec<Placed>, Services),
     gathered: Option<&Gathered>,
     history: &History,
     view: View<'_>,
@@ -40,17 +41,23 @@ pub(super) fn of_cluster(
         folded(others).into_iter().partition(|(_, finding)| finding.is_fault());
     let mut lines = of_failed(failed, &hosts);
     lines.extend(faults.into_iter().map(|(hosts, finding)| line(hosts, &finding)));
-    let counted = match (alive, hosts.len()) {
-        (1, 1) => "The only host is alive.".to_owned(),
-        (alive, all) if alive == all => format!("All {all} hosts are alive."),
-        (1, all) => format!("1 of {all} hosts is alive."),
-        (alive, all) => format!("{alive} of {all} hosts are alive."),
-    };
-    let (verdict, headline) = match (cx.stale, lines.len()) {
-        (Some(stale), _) => (verdict::UNSURE, unsure(stale, view, cx)),
-        (None, 0) => (verdict::WELL, format!("Nothing is wrong. {counted}")),
-        (None, 1) => (verdict::FAULTS, format!("1 fault. {counted}")),
-        (None, faults) => (verdict::FAULTS, format!("{faults} faults. {counted}")),
+    // What users notice comes first.
+    let is_critical = |line: &StatusFault| line.weight == Severity::Critical.word();
+    lines.sort_by_key(|line| {
+        (
+            !is_critical(line),
+            kind::OF_CLUSTER.iter().position(|kind| line.kind == *kind).unwrap_or(usize::MAX),
+        )
+    });
+    let problems = counted(
+        lines.iter().map(|line| if is_critical(line) { Severity::Critical } else { Severity::Warning }),
+    );
+    let (verdict, headline) = match cx.stale {
+        Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
+        None => (
+            if lines.is_empty() { verdict::WELL } else { verdict::FAULTS },
+            format!("{problems} {}", alive_of(alive, hosts.len())),
+        ),
     };
     let notes = notes
         .into_iter()
@@ -68,7 +75,7 @@ pub(super) fn of_cluster(
     };
     let lists = [
         (title::OUT_OF_SERVICE, hosts.iter().flat_map(out).collect()),
-        (title::SERVICES, service_counts(&hosts)),
+        (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::DUTIES, gathered.map(held).unwrap_or_default()),
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
@@ -77,6 +84,15 @@ pub(super) fn of_cluster(
         (title::CHANGES, changes),
     ];
     Status { alive: alive as u64, hosts: hosts.len() as u64, ..status(verdict, &headline, lines, lists, cx) }
+}
+
+fn alive_of(alive: usize, hosts: usize) -> String {
+    match (alive, hosts) {
+        (1, 1) => "The only host is alive.".to_owned(),
+        (alive, all) if alive == all => format!("All {all} hosts are alive."),
+        (1, all) => format!("1 of {all} hosts is alive."),
+        (alive, all) => format!("{alive} of {all} hosts are alive."),
+    }
 }
 
 /// Puts the parts together; empty lists are left out.
@@ -115,10 +131,11 @@ pub(super) fn unsure(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> String
 
 /// The line for a finding of these hosts.
 pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
+    let is_of_cluster = kind::OF_CLUSTER.contains(&&*finding.kind);
     let (subject, text) = match (&*finding.kind, &*finding.subject) {
+        (_, subject) if is_of_cluster => (subject.to_owned(), finding.text()),
         (_, "") if hosts.len() == 1 => (hosts[0].to_string(), finding.text()),
         (_, "") => (format!("{} hosts", hosts.len()), format!("on {}: {}", listed(&hosts), finding.text())),
-        (kind::NOBODY, duty) => (duty.to_owned(), finding.text()),
         // People know a file by its name.
         (kind::FILE, path) => (
             path.rsplit('/').next().unwrap_or(path).to_owned(),
@@ -126,7 +143,7 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
         ),
         (_, subject) => (subject.to_owned(), format!("on {}: {}", listed(&hosts), finding.text())),
     };
-    let hosts = if finding.kind == kind::NOBODY { Vec::new() } else { hosts };
+    let hosts = if is_of_cluster { Vec::new() } else { hosts };
     let (weight, kind, remedy) =
         (finding.severity.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
     StatusFault {
@@ -261,24 +278,11 @@ fn drained_services(
         .collect()
 }
 
-/// For each service the number of hosts on which it gets work.
-fn service_counts(hosts: &[Member]) -> Vec<StatusItem> {
-    let hosts: Vec<_> = hosts
-        .iter()
-        .filter(|host| host.tags.contains_key(service::SERVICES.as_bytes()))
-        .map(crate::model::records::of_member)
-        .collect();
-    let line = |all: &[instance::Instance]| {
-        let well = all.iter().filter(|one| one.state == instance::state::WELL).count();
-        let text = match all {
-            [one] if well == 1 => format!("on {}", one.host),
-            _ if well == all.len() => format!("on {well} hosts"),
-            _ if well == 0 => "on nobody".to_owned(),
-            _ => format!("on {well} of {} hosts", all.len()),
-        };
-        item(all[0].service.as_str(), text)
-    };
-    instance::of(&hosts).chunk_by(|one, other| one.service == other.service).map(line).collect()
+fn service_item((name, service): (&String, &Service)) -> StatusItem {
+    item(
+        name.as_str(),
+        format!("{}/{} healthy", service.count(instance::state::WELL), service.instances.len()),
+    )
 }
 
 /// Adds the age of a drain to the value of a host's tag, which begins with the drain.

@@ -2,6 +2,7 @@
 //!
 //! Invariant: what another agent reports costs a bounded amount of memory here.
 
+use super::services::Services;
 use super::{details, local, title};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
@@ -19,6 +20,9 @@ impl HostReport {
     /// The report of this host.
     pub(crate) fn new(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
         let mut findings = local::problems(view, cx);
+        if cx.settings.dynamic.files.iter().any(|rule| rule.choice.service().is_some()) {
+            findings.extend(Services::new(view, cx).of_own_files());
+        }
         // An agent that has just started finds its cluster within moments.
         let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
         findings.retain(|finding| !(is_starting && finding.kind == kind::CONTACT));

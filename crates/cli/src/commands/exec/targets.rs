@@ -1,6 +1,6 @@
 //! Finds the members that the flags of `exec` select.
 
-use villein_agent::internal::client::exec::Targets;
+use villein_agent::internal::client::exec::{Targets, hosts_of};
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::expression::{glob, meant};
 use villein_agent::internal::model::service::host_of;
@@ -50,23 +50,26 @@ pub(super) fn select(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, F
         let hint = proposal(&members, &args.name).filter(|_| is_unknown).map(|text| format!(" {text}"));
         return Err(Failure::Message(format!("No member matches.{}", hint.unwrap_or_default()).into()));
     }
-    Ok(Targets::new(members.into_iter().filter(matches), args.all, args.service.clone()))
+    Ok(Targets::new(members.into_iter().filter(matches), args.all, args.services.clone()))
 }
 
-/// The members as hosts of the service that is meant, if one is. It is a mistake if none has it, or one that is named.
+/// The members as hosts of the services that are meant, if any are. It is an error if no member has one of them, or if a
+/// member that is named has none.
 pub(super) fn with_service(members: Vec<Member>, args: &ExecArgs) -> Result<Vec<Member>, Failure> {
-    let Some(service) = &args.service else { return Ok(members) };
-    let lacks = |member: &&Member| args.nodes.contains(&member.name) && host_of(member, service).is_none();
-    if let Some(member) = members.iter().find(lacks) {
+    let lacks_all = |member: &&Member| {
+        args.nodes.contains(&member.name)
+            && args.services.iter().all(|service| host_of(member, service).is_none())
+    };
+    if let Some((member, service)) = members.iter().find(lacks_all).zip(args.services.first()) {
         return Err(Failure::Message(
             format!("{} has no service {}.", quote(&member.name), quote(service)).into(),
         ));
     }
-    let hosts: Vec<Member> = members.iter().filter_map(|member| host_of(member, service)).collect();
-    if hosts.is_empty() {
-        return Err(Failure::Message(
+    let is_unknown = |service: &&Text| members.iter().all(|member| host_of(member, service).is_none());
+    match args.services.iter().find(is_unknown) {
+        Some(service) => Err(Failure::Message(
             format!("No host has the service {}: 'villein services' lists them.", quote(service)).into(),
-        ));
+        )),
+        None => Ok(hosts_of(members, &args.services)),
     }
-    Ok(hosts)
 }

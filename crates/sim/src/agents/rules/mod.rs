@@ -53,13 +53,17 @@ pub(super) enum Rule {
     DnsIsTrue,
     /// At rest, `status` names the failed and the drained hosts.
     StatusIsTrue,
+    /// At rest, `status` has a critical problem for each service without a healthy instance, and for no other.
+    OutagesAreCritical,
+    /// At rest, `status` is clean if nothing is wrong, once its memory of flapping and failed handlers is over.
+    StatusIsClean,
     /// At rest, a drain and its end succeed.
     DrainSucceeds,
 }
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 14] = [
+    pub(super) const COUNTED: [Rule; 16] = [
         Rule::DrainedGetsNoTraffic,
         Rule::OutcomeIsTrue,
         Rule::UnhealthyIsOut,
@@ -73,6 +77,8 @@ impl Rule {
         Rule::NoEventLost,
         Rule::DnsIsTrue,
         Rule::StatusIsTrue,
+        Rule::OutagesAreCritical,
+        Rule::StatusIsClean,
         Rule::DrainSucceeds,
     ];
 

@@ -135,3 +135,36 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
         })
     })
 }
+
+/// The services that have no healthy instance. The files of the balancers name all of them.
+fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
+    let down = Service::ALL.into_iter().filter(|service| serving(world, *service).next().is_none());
+    down.map(|service| service.name().to_owned()).collect()
+}
+
+pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
+    let wanted = unavailable(world);
+    // An agent in Serf's dialect cannot ask the balancers what their files need.
+    present(world).filter(|host| !host.role.speaks_serf).find_map(|host| {
+        let status = host.status.as_ref()?;
+        let critical =
+            status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
+        let said: BTreeSet<String> = critical.map(|fault| fault.subject.to_string()).collect();
+        let is_wrong = said != wanted || !wanted.is_empty() && status.verdict == "well";
+        is_wrong
+            .then(|| format!("status of {} has {said:?} as unavailable, and not {wanted:?}", name(host.id)))
+    })
+}
+
+/// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
+pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
+    let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
+    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(|host| !host.is_retired)
+}
+
+pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
+    present(world).find_map(|host| {
+        let status = host.status.as_ref().filter(|status| status.verdict != "well")?;
+        Some(format!("status of {} says: {} {:?}", name(host.id), status.headline, status.faults))
+    })
+}

@@ -42,7 +42,7 @@ impl SiteWorld<'_> {
         let members = self.hosts[host.index()].agent.members();
         let members: Vec<_> = members.iter().filter_map(|member| host_of(member, &service)).collect();
         let Ok(dispatcher) =
-            Dispatcher::new(Targets::new(members.clone(), false, Some(service)), pace, &members, self.now)
+            Dispatcher::new(Targets::new(members.clone(), false, vec![service]), pace, &members, self.now)
         else {
             return;
         };
