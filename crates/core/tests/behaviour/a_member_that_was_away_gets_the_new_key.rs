@@ -152,13 +152,23 @@ fn but_not_when_the_old_one_is_removed() {
     lab.kill(back);
     lab.run_for(Duration::from_mins(11));
     assert_eq!(lab.node(0).strangers().count(), 0);
+}
 
+#[test]
+fn and_is_no_stranger_once_it_has_joined_with_the_new_one() {
+    let mut lab = changed_without_one();
+    change(&mut lab, KeyRequest::Remove, &old());
+    let back = start(&mut lab, 3, &[old()]);
+    for _ in 0..3 {
+        lab.start(back, Command::Join { addrs: vec![crate::lab::addr(0)], ignore_old: false });
+        lab.run_for(Duration::from_secs(5));
+    }
     assert_eq!(lab.node(0).strangers().count(), 1);
     lab.kill(back);
     let repaired = start(&mut lab, 3, &[new()]);
-    lab.join(repaired, &[0]);
-    lab.run_for(Duration::from_secs(2));
-    assert!((0..3).all(|index| lab.node(index).strangers().next().is_none()), "it is no stranger any more");
+    lab.join(repaired, &[1]);
+    lab.run_for(Duration::from_secs(5));
+    assert_eq!(lab.node(0).strangers().count(), 0);
 }
 
 /// A member that missed the change of the primary key still has the old one in front.

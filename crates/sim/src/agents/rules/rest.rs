@@ -158,8 +158,10 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
 
 /// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
 pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
+    // A member of Serf is worth a warning where `exec` is allowed.
+    let is_in_order = |host: &SiteHost| !host.is_retired && !host.role.speaks_serf;
     let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
-    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(|host| !host.is_retired)
+    has_leader && unavailable(world).is_empty() && world.hosts.iter().all(is_in_order)
 }
 
 pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
