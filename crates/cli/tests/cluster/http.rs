@@ -72,7 +72,8 @@ fn prometheus_finds_and_asks_a_whole_cluster() {
         return;
     }
     let (net, folder) = (Net::new("prometheus"), Folder::new("prometheus"));
-    let duty = r#"{"lease_voters": ["host1"], "duties": [{"name": "backup", "run": "sleep 600"}]}"#;
+    let duty = r#"{"lease_voters": ["host1"], "duties": [{"name": "backup", "run": "sleep 600"}],
+        "services": [{"name": "web", "port": 80}]}"#;
     std::fs::write(folder.path("duty.json"), duty).expect("it can be written");
     let duty = format!("-config-file={}", folder.path("duty.json").display());
     let start = |number: u8| {

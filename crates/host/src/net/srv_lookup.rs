@@ -9,6 +9,7 @@
 
 use crate::fs::files;
 use crate::limits;
+use crate::os::machine::host_name;
 use simple_dns::rdata::{RData, SRV};
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE, header_buffer,
@@ -41,13 +42,14 @@ impl Servers {
     pub(crate) fn of_system() -> Servers {
         // Without the file there is a name server on this machine, or none at all.
         let text = files::read(Path::new(RESOLV_CONF)).ok().flatten().unwrap_or_default();
-        Servers::parse(&String::from_utf8_lossy(&text))
+        Servers::parse(&String::from_utf8_lossy(&text), &host_name())
     }
 
     /// Parses the text of resolv.conf(5). Its options for timeouts and attempts are ignored, because both are limited
-    /// here.
-    fn parse(text: &str) -> Servers {
-        let mut servers = Servers { addrs: Vec::new(), search: Vec::new(), dots: 1 };
+    /// here. If it names no search domain, the domain of `host` is one.
+    fn parse(text: &str, host: &str) -> Servers {
+        let search = host.split_once('.').map(|(_, domain)| domain.to_owned()).into_iter().collect();
+        let mut servers = Servers { addrs: Vec::new(), search, dots: 1 };
         for line in text.lines() {
             let mut words = line.split_ascii_whitespace();
             match words.next() {
@@ -103,13 +105,12 @@ pub(crate) fn providers(name: &str, servers: &Servers) -> Result<Vec<Provider>, 
 pub(crate) fn addresses(name: &str, servers: &Servers) -> Result<Vec<IpAddr>, String> {
     search(name, servers, |meaning, until| {
         let of = |kind, until| ask_all(meaning, &RecordType { kind, take: addresses_in }, servers, until);
-        let mut found = of(TYPE::A, share(until, 2))?;
-        match of(TYPE::AAAA, until) {
-            Ok(more) => found.extend(more),
-            Err(failure) if found.is_empty() => return Err(failure),
-            Err(_) => {}
+        // Some servers fail for the family that a name lacks.
+        match (of(TYPE::A, share(until, 2)), of(TYPE::AAAA, until)) {
+            (Ok(v4), Ok(v6)) => Ok([v4, v6].concat()),
+            (Ok(found), Err(_)) | (Err(_), Ok(found)) if !found.is_empty() => Ok(found),
+            (Err(failure), _) | (_, Err(failure)) => Err(failure),
         }
-        Ok(found)
     })
 }
 
@@ -383,6 +384,11 @@ pub(crate) mod tests {
                     answer.answers.push(ResourceRecord::new(question.qname.clone(), CLASS::IN, 60, record));
                 }
             }
+            (_, "v6.example.test") if question.qtype == TYPE::AAAA.into() => {
+                let record = RData::AAAA(Ipv6Addr::LOCALHOST.into());
+                answer.answers.push(ResourceRecord::new(question.qname.clone(), CLASS::IN, 60, record));
+            }
+            (_, "v6.example.test") => *answer.rcode_mut() = RCODE::ServerFailure,
             (_, "_empty._tcp.example.test") => {}
             _ => *answer.rcode_mut() = RCODE::NameError,
         }
@@ -442,6 +448,11 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_failure_for_one_family_does_not_hide_the_other() {
+        assert_eq!(addresses("v6.example.test.", &servers(&[])), Ok(vec![Ipv6Addr::LOCALHOST.into()]));
+    }
+
+    #[test]
     fn a_server_that_is_no_help_is_named() {
         let servers = serve(&[Mood::Broken], RECORDS);
         let words = format!("lookup _serf._tcp.x on {}: server misbehaving", servers.addrs[0]);
@@ -479,7 +490,7 @@ pub(crate) mod tests {
         let text = "# comment\n; comment\nnameserver 10.0.0.2 # first\nnameserver fe80::1%3\n\
                     nameserver 2001:db8::1\nnameserver\nnameserver fe80::1%nosuch0\nnameserver 10.0.0.4\n\
                     domain old.test\nsearch a.test b.test\noptions edns0 ndots:5 timeout:1\noptions ndots:x\n";
-        let servers = Servers::parse(text);
+        let servers = Servers::parse(text, "web1.c.test");
         let addrs: Vec<_> = servers.addrs.iter().map(SocketAddr::to_string).collect();
         assert_eq!(addrs, ["10.0.0.2:53", "[fe80::1%3]:53", "[2001:db8::1]:53"]);
         assert_eq!(
@@ -492,7 +503,8 @@ pub(crate) mod tests {
             ["a.b.c.d.e.f", "a.b.c.d.e.f.a.test", "a.b.c.d.e.f.b.test"]
         );
         assert_eq!(servers.search_names("_x._tcp."), ["_x._tcp"]);
-        let none = Servers::parse("");
+        assert_eq!(Servers::parse("", "web1.c.test").search_names("db"), ["db.c.test", "db"]);
+        let none = Servers::parse("", "web1");
         assert_eq!(none.addrs, ["127.0.0.1:53".parse().expect("an address")]);
         assert_eq!((none.search, none.dots), (Vec::new(), 1));
     }

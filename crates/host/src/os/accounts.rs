@@ -74,7 +74,7 @@ fn groups(text: &str) -> impl Iterator<Item = (&str, Gid, &str)> {
 }
 
 fn memberships(text: &str, user: &User) -> Vec<Gid> {
-    let has_user = |members: &str| members.split(',').any(|member| !member.is_empty() && member == user.name);
+    let has_user = |members: &str| members.split(',').map(str::trim).any(|member| !member.is_empty() && member == user.name);
     let others = groups(text).filter(|(_, gid, members)| *gid != user.gid && has_user(members));
     std::iter::once(user.gid).chain(others.map(|(_, gid, _)| gid)).collect()
 }
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_member_is_named_in_full() {
         let user = users("deploy:x:7:7::/home/deploy:/bin/sh").next().expect("it is one");
-        let text = "deploy:x:7:deploy\nvillein:x:8:root,deploy\nwheel:x:9:deployer\n#adm:x:4:deploy\n";
+        let text = "deploy:x:7:deploy\nvillein:x:8:root, deploy\nwheel:x:9:deployer\n#adm:x:4:deploy\n";
         assert_eq!(memberships(text, &user), [7, 8].map(Gid::from_raw));
     }
 
