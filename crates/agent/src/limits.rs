@@ -426,6 +426,9 @@ pub const HISTORY_SHOWN: usize = 100;
 /// Time within which equal changes of several members are told as one.
 pub const HISTORY_TOGETHER: Duration = Duration::from_secs(5);
 
+/// Shortest time between two writes of the history file. A crash loses that much; a flapping check cannot wear out a disk.
+pub(crate) const HISTORY_WRITE_PAUSE: Duration = Duration::from_mins(1);
+
 /// Hosts that a finding names; further ones are only counted.
 pub const PROBLEM_NAMES: usize = 5;
 

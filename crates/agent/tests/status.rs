@@ -722,7 +722,7 @@ fn a_member_has_a_view_of_its_own() {
     let said = words(&status(&mut cluster, "web2"), |_| true);
     let expected = "1 warning. web2 is alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
                     About: round trip … ms\nAbout: out of service check disk fails\nAbout: tags rack=r1\nChecks: disk fails, last …: exit status 1\n\
-                    Changes: web2 takes no work: check disk fails";
+                    Changes: web2 went out of service: check disk fails";
     assert!(fits(&said, expected), "{said}");
     let mut cluster = after(cluster, 30, |all| kill(all, &[3]));
     let view = status(&mut cluster, "web4");

@@ -94,6 +94,7 @@ impl Agent {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
             self.catch_up.close(cx);
+            self.history_file.flush(&self.history, &self.journal, cx);
             self.http.close_all(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);

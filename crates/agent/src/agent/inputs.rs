@@ -75,12 +75,13 @@ impl Agent {
         self.telemetry.begin_interval(self.clock);
         self.counters.started_at = self.clock.unix_seconds;
 
-        self.status.history.on_started(self.node.name(), self.clock.now);
+        self.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
         with_cx!(self, out, |cx| self.catch_up.start(cx));
+        with_cx!(self, out, |cx| self.history_file.start(cx));
         self.send(cluster::Input::NodeStarted, out);
     }
 

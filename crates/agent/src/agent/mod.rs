@@ -29,6 +29,8 @@ use crate::model::service::changes::Changes;
 use crate::ops::catch_up::CatchUp;
 use crate::ops::doctor::Doctor;
 use crate::ops::drain::DrainBarrier;
+use crate::ops::history_file::HistoryFile;
+use crate::ops::status::history::History;
 use crate::ops::status::services::Departures;
 use crate::ops::status::{LocalState, StatusCollector};
 use crate::ops::why::Why;
@@ -72,6 +74,8 @@ pub struct Agent {
     doctor: Doctor,
     why: Why,
     journal: Journal,
+    history: History,
+    history_file: HistoryFile,
     drain: DrainBarrier,
 
     // Client protocols.
@@ -127,6 +131,7 @@ macro_rules! view {
     ($agent:ident) => {
         crate::ops::View {
             features: &$agent.features,
+            history: &$agent.history,
             journal: &$agent.journal,
             local: &$agent.local,
             departures: &$agent.departures,
@@ -206,6 +211,8 @@ impl Agent {
             shared: Shared::default(),
             service_changes: Changes::default(),
             catch_up: CatchUp::default(),
+            history: History::default(),
+            history_file: HistoryFile::default(),
             reloader,
             overflow: Throttle::default(),
             notifier,

@@ -99,7 +99,7 @@ impl Agent {
             | Event::QueryFailed { .. }
             | Event::QueryDone { .. } => None,
         };
-        with_cx!(self, out, |cx| self.status.history.on_event(event, cx));
+        with_cx!(self, out, |cx| self.history.on_event(event, cx));
         if let Event::Members { kind, members } = event {
             self.send(duties::Input::Members(*kind, members), out);
         }

@@ -52,7 +52,7 @@ impl Agent {
         match note {
             Note::MemberFailed { name, .. } => self.log_failure(name, out),
             Note::MemberRestarted { name } => {
-                self.status.history.on_restarted(name, self.clock.now);
+                self.history.on_restarted(name, self.clock.now);
                 self.send(duties::Input::MemberRestarted(name), out);
             }
             _ => {}

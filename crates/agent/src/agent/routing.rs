@@ -49,6 +49,9 @@ impl Agent {
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
             FileOwner::CatchUp => self.catch_up.on_file(id, &result),
+            FileOwner::History => with_cx!(self, out, |cx| {
+                self.history_file.on_file(id, &result, &mut self.history, &mut self.journal, cx);
+            }),
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
     }

@@ -27,6 +27,7 @@ impl Agent {
             self.doctor.deadline(),
             self.fan_outs.deadline(),
             self.drain.deadline(),
+            self.history_file.deadline(&self.history),
             self.http.deadline(),
             self.rpc.deadline(),
         ];
@@ -55,6 +56,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
             self.drain.on_tick(&mut self.features, cx);
+            self.history_file.on_tick(&self.history, &self.journal, cx);
             self.http.on_tick(cx);
             self.rpc.on_tick(cx);
         });

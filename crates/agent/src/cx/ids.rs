@@ -26,6 +26,7 @@ pub(crate) enum FileOwner {
     Guards,
     Http,
     CatchUp,
+    History,
 }
 
 /// Part that talks in calls.
@@ -87,8 +88,14 @@ impl FileOwner {
     }
 
     pub(crate) fn of(id: FileId) -> Option<FileOwner> {
-        let all =
-            [FileOwner::Files, FileOwner::Voter, FileOwner::Guards, FileOwner::Http, FileOwner::CatchUp];
+        let all = [
+            FileOwner::Files,
+            FileOwner::Voter,
+            FileOwner::Guards,
+            FileOwner::Http,
+            FileOwner::CatchUp,
+            FileOwner::History,
+        ];
         all.get((id.0 >> 56) as usize).copied()
     }
 }

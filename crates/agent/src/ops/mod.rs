@@ -5,10 +5,12 @@
 pub(crate) mod catch_up;
 pub(crate) mod doctor;
 pub(crate) mod drain;
+pub(crate) mod history_file;
 pub(crate) mod status;
 pub(crate) mod why;
 
 use self::status::LocalState;
+use self::status::history::History;
 use self::status::services::Departures;
 use self::why::journal::Journal;
 use crate::features::Features;
@@ -17,6 +19,8 @@ use crate::features::Features;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View<'a> {
     pub(crate) features: &'a Features,
+    /// Changes of members during the last day.
+    pub(crate) history: &'a History,
     /// What this agent has observed about failures of members.
     pub(crate) journal: &'a Journal,
     pub(crate) local: &'a LocalState,

@@ -3,6 +3,7 @@
 //! Each service has a sign for its state, its name, its port, and the names and values of its tags. In these, bytes that mean
 //! something here or in a list of tags are written as `%3A`. Invariant: the length does not depend on the states.
 
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use villein_core::member::Tags;
@@ -27,8 +28,8 @@ pub struct Service {
     pub state: State,
 }
 
-/// State of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// State of a service. The history file stores the position of a variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
     /// Its check succeeds.
     Well,

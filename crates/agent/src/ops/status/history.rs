@@ -1,11 +1,15 @@
 //! Changes of members during the last day, apart from events, which would push them out.
 //!
+//! `ops/history_file.rs` keeps them over a restart.
+//!
 //! Invariant: the history is bounded, and in the order of time.
 
 use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_TOGETHER, WHY_DAY};
-use crate::model::service::{self, SERVICES};
+use crate::model::moment::Moment;
+use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::UNAVAILABLE_TAG;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
@@ -14,9 +18,11 @@ use villein_core::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct History {
     changes: VecDeque<Change>,
+    /// Number of changes that this run has seen.
+    revision: u64,
     /// The last user event.
     pub(super) event: Option<(Instant, Text)>,
-    /// Why members take no work, as last seen.
+    /// Why members are out of service, as last seen.
     out: BTreeMap<Text, Text>,
     /// The tags with the services of members, as last seen.
     services: BTreeMap<Text, Text>,
@@ -25,15 +31,26 @@ pub(crate) struct History {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Change {
-    pub(super) at: Instant,
-    pub(super) name: Text,
-    pub(super) what: ChangeKind,
+pub(crate) struct Change {
+    pub(crate) at: Moment,
+    pub(crate) name: Text,
+    pub(crate) what: ChangeKind,
 }
 
-/// What has happened to a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ChangeKind {
+/// The last change of each host as a whole (`None`), and of each of its services.
+#[derive(Debug)]
+pub(crate) struct InstanceChanges<'a>(BTreeMap<(&'a Text, Option<&'a str>), Moment>);
+
+impl InstanceChanges<'_> {
+    /// When an instance last changed, by itself or with its host.
+    pub(crate) fn last(&self, host: &Text, service: &str) -> Option<Moment> {
+        self.0.get(&(host, None)).max(self.0.get(&(host, Some(service)))).copied()
+    }
+}
+
+/// What has happened to a member. The history file stores the position of a variant, so new ones go last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ChangeKind {
     Started,
     Restarted,
     Joined,
@@ -42,8 +59,8 @@ pub(super) enum ChangeKind {
     Failed,
     Reaped,
     Tags,
-    /// Its services have changed in this way.
-    Services(String),
+    /// These services have a new state, or none because they were removed.
+    Services(Vec<(String, Option<State>)>),
     InService,
     /// It is out of service, with this value of its tag.
     OutOfService(Text),
@@ -52,7 +69,7 @@ pub(super) enum ChangeKind {
 impl ChangeKind {
     /// The predicate of a sentence about one member, or about several.
     pub(super) fn describe(&self, is_plural: bool) -> String {
-        let (was, its, takes) = if is_plural { ("were", "their", "take") } else { ("was", "its", "takes") };
+        let (was, its) = if is_plural { ("were", "their") } else { ("was", "its") };
         match self {
             ChangeKind::Started => "started its agent".to_owned(),
             ChangeKind::Restarted => "restarted".to_owned(),
@@ -60,11 +77,20 @@ impl ChangeKind {
             ChangeKind::ShutDown => format!("{was} shut down"),
             ChangeKind::Left => "left".to_owned(),
             ChangeKind::Failed => "failed".to_owned(),
-            ChangeKind::Reaped => format!("{was} forgotten"),
+            ChangeKind::Reaped => format!("{was} removed from the member list"),
             ChangeKind::Tags => format!("changed {its} tags"),
-            ChangeKind::Services(changes) => format!("(service {changes})"),
-            ChangeKind::InService => format!("{takes} work again"),
-            ChangeKind::OutOfService(why) => format!("{takes} no work: {why}"),
+            ChangeKind::Services(changes) => {
+                let describe = |(name, state): &(String, Option<State>)| match state {
+                    Some(State::Well) => format!("{name} healthy"),
+                    Some(State::Ill) => format!("{name} unhealthy"),
+                    Some(State::Drained) => format!("{name} drained"),
+                    Some(State::Unknown) => format!("{name} starting"),
+                    None => format!("{name} removed"),
+                };
+                format!("reported service {}", changes.iter().map(describe).collect::<Vec<_>>().join(", "))
+            }
+            ChangeKind::InService => "returned to service".to_owned(),
+            ChangeKind::OutOfService(why) => format!("went out of service: {why}"),
         }
     }
 }
@@ -80,8 +106,24 @@ impl History {
     }
 
     fn add(&mut self, name: &[u8], what: ChangeKind, now: Instant) {
-        self.changes.push_back(Change { at: now, name: name.into(), what });
+        // A start alone is not worth a write.
+        self.revision += u64::from(what != ChangeKind::Started);
+        self.changes.push_back(Change { at: now.into(), name: name.into(), what });
         self.changes.drain(..self.changes.len().saturating_sub(HISTORY));
+    }
+
+    /// Adds the changes of earlier runs, which come newest first.
+    pub(crate) fn restore(&mut self, changes: impl Iterator<Item = (Moment, Text, ChangeKind)>) {
+        for (at, name, what) in changes.take(HISTORY - self.changes.len()) {
+            // The time of day may have been adjusted between the runs.
+            let at = self.changes.front().map_or(at, |next| at.min(next.at));
+            self.changes.push_front(Change { at, name, what });
+        }
+    }
+
+    /// A number that grows with each change that is worth saving.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
     }
 
     pub(crate) fn on_event(&mut self, event: &Event, cx: &Cx<'_>) {
@@ -127,7 +169,11 @@ impl History {
         })
     }
 
-    fn change_of_services(&mut self, kind: MemberEventKind, member: &Member) -> Option<String> {
+    fn change_of_services(
+        &mut self,
+        kind: MemberEventKind,
+        member: &Member,
+    ) -> Option<Vec<(String, Option<State>)>> {
         let before = match member.tags.get(SERVICES.as_bytes()).filter(|_| kind != MemberEventKind::Reap) {
             Some(tag) => self.services.insert(member.name.clone(), tag.clone()),
             None => self.services.remove(&member.name),
@@ -136,14 +182,33 @@ impl History {
         let changed = now
             .iter()
             .filter(|new| !before.iter().any(|old| (&old.name, old.state) == (&new.name, new.state)));
-        let changed = changed.map(|new| format!("{} {}", new.name, new.state.reason().unwrap_or("is well")));
+        let changed = changed.map(|new| (new.name.clone(), Some(new.state)));
         let gone = before.iter().filter(|old| !now.iter().any(|new| new.name == old.name));
-        let all: Vec<String> = changed.chain(gone.map(|old| format!("{} is removed", old.name))).collect();
-        (!all.is_empty()).then(|| all.join(", "))
+        let all: Vec<_> = changed.chain(gone.map(|old| (old.name.clone(), None))).collect();
+        (!all.is_empty()).then_some(all)
     }
 
     /// The changes of the last day, the newest first.
-    pub(super) fn recent(&self, now: Instant) -> impl Iterator<Item = &Change> {
-        self.changes.iter().rev().take_while(move |change| now.since(change.at) < WHY_DAY)
+    pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = &Change> {
+        self.changes.iter().rev().take_while(move |change| change.at.age(now) < WHY_DAY)
+    }
+
+    /// The changes of the last day that affect instances of services.
+    pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges<'_> {
+        let mut last = BTreeMap::new();
+        for Change { at, name, what } in self.recent(now) {
+            match what {
+                ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags => {}
+                ChangeKind::Services(services) => {
+                    for (service, _) in services {
+                        last.entry((name, Some(service.as_str()))).or_insert(*at);
+                    }
+                }
+                _ => {
+                    last.entry((name, None)).or_insert(*at);
+                }
+            }
+        }
+        InstanceChanges(last)
     }
 }

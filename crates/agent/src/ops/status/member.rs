@@ -63,7 +63,7 @@ pub(super) fn describe(
             title::CHANGES,
             changes
                 .map(|change| {
-                    timed(cx.clock.now.since(change.at), name.clone(), change.what.describe(false), cx)
+                    timed(change.at.age(cx.clock.now), name.clone(), change.what.describe(false), cx)
                 })
                 .collect(),
         ),

@@ -23,7 +23,6 @@ pub use self::details::is_failure;
 pub use self::json::json;
 pub(crate) use self::local::LocalState;
 
-use self::history::History;
 use self::report::{Gathered, can_report, is_there};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
@@ -60,7 +59,6 @@ pub mod title {
 /// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]
 pub(crate) struct StatusCollector {
-    pub(crate) history: History,
     gathered: Option<Gathered>,
     /// Time at which the other agents were last asked.
     asked: Option<Instant>,
@@ -154,7 +152,7 @@ impl StatusCollector {
         cx: &mut Cx<'_>,
     ) {
         if let Some((client, question)) = self.members.remove(&number) {
-            return self.respond_about_member(client, question, answers, view, cx);
+            return Self::respond_about_member(client, question, answers, view, cx);
         }
         let Some(Round { began, listing, waiting }) = self.round.take() else { return };
         (self.gathered, self.cached) = (Some(Gathered::new(began, listing, answers, cx)), None);
@@ -172,7 +170,7 @@ impl StatusCollector {
         self.cached.take_if(|(cached_for, _)| *cached_for != key);
         let (_, status) = self.cached.get_or_insert_with(|| {
             let judged = cluster::judge(gathered, view, cx);
-            (key, Arc::new(overview::of_cluster(judged, gathered, &self.history, view, cx)))
+            (key, Arc::new(overview::of_cluster(judged, gathered, view.history, view, cx)))
         });
         cx.respond(client, Response::Status(status.clone()));
     }
@@ -205,7 +203,6 @@ impl StatusCollector {
     }
 
     fn respond_about_member(
-        &self,
         client: RequestId,
         question: Question,
         answers: &Answers,
@@ -218,7 +215,7 @@ impl StatusCollector {
         };
         let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, view, cx)));
         let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
-        let status = member::describe(&member, report.as_ref(), account, &self.history, view, cx);
+        let status = member::describe(&member, report.as_ref(), account, view.history, view, cx);
         cx.respond(client, Response::Status(Arc::new(status)));
     }
 

@@ -340,7 +340,7 @@ fn changes(history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
     let line = |burst: &[&super::history::Change]| {
         let names: BTreeSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
         let what = burst[0].what.describe(names.len() > 1);
-        timed(cx.clock.now.since(burst[0].at), listed(&Vec::from_iter(names)), what, cx)
+        timed(burst[0].at.age(cx.clock.now), listed(&Vec::from_iter(names)), what, cx)
     };
     bursts.take(HISTORY_SHOWN).map(line).collect()
 }

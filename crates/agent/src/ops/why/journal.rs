@@ -5,9 +5,11 @@
 
 use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
+use crate::model::moment::Moment;
 use crate::model::peer::Observation;
 use crate::model::problem::listed;
 use crate::text::time::span;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_core::member::Absence;
@@ -18,7 +20,7 @@ use villein_core::time::{Duration, Instant};
 /// Something that an agent saw of a member, or heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
-    pub(crate) at: Instant,
+    pub(crate) at: Moment,
     /// Node that saw it.
     pub(crate) by: Text,
     pub(crate) what: Observation,
@@ -39,10 +41,32 @@ pub(crate) struct Journal {
 struct Record {
     traces: VecDeque<Trace>,
     /// Times at which it was called failed.
-    failures: VecDeque<Instant>,
+    failures: VecDeque<Moment>,
+}
+
+/// The traces of one member for the history file, with times of the type `T`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SavedRecord<T> {
+    node: Text,
+    traces: Vec<(T, Text, Observation)>,
+    failures: Vec<T>,
+}
+
+impl<T> SavedRecord<T> {
+    pub(crate) fn map_times<U>(self, map: impl Fn(T) -> U) -> SavedRecord<U> {
+        SavedRecord {
+            node: self.node,
+            traces: self.traces.into_iter().map(|(at, by, what)| (map(at), by, what)).collect(),
+            failures: self.failures.into_iter().map(map).collect(),
+        }
+    }
 }
 
 impl Record {
+    fn is_recent(&self, now: Instant) -> bool {
+        self.traces.back().is_some_and(|trace| trace.at.age(now) < WHY_DAY)
+    }
+
     /// Traces since the member was last there again.
     fn open(&self) -> impl Iterator<Item = &Trace> {
         self.traces.iter().rev().take_while(|trace| trace.what != Observation::Back)
@@ -185,8 +209,44 @@ impl Journal {
         if !self.members.contains_key(node) {
             self.make_room(now);
         }
-        let trace = Trace { at: now, by: by.clone(), what };
+        let trace = Trace { at: now.into(), by: by.clone(), what };
         self.members.entry(node.clone()).or_default().add(trace);
+    }
+
+    /// The members that have traces of the last day.
+    pub(crate) fn save(&self, now: Instant) -> impl Iterator<Item = SavedRecord<Moment>> {
+        self.members.iter().filter(move |(_, record)| record.is_recent(now)).map(|(node, record)| {
+            SavedRecord {
+                node: node.clone(),
+                traces: record.traces.iter().map(|trace| (trace.at, trace.by.clone(), trace.what)).collect(),
+                failures: record.failures.iter().copied().collect(),
+            }
+        })
+    }
+
+    /// Puts the traces of earlier runs before those of this one.
+    pub(crate) fn restore(
+        &mut self,
+        saved: impl Iterator<Item = SavedRecord<Moment>>,
+        is_alive: impl Fn(&Text) -> bool,
+        now: Instant,
+    ) {
+        for SavedRecord { node, traces, failures } in saved.take(WHY_MEMBERS) {
+            let traces = traces.into_iter().map(|(at, by, what)| Trace { at, by, what });
+            let mut record = Record { traces: traces.collect(), failures: failures.into() };
+            record.traces.drain(..record.traces.len().saturating_sub(WHY_TRACES));
+            record.failures.drain(..record.failures.len().saturating_sub(WHY_FAILURES));
+            match self.members.remove(&node) {
+                Some(newer) => newer.traces.into_iter().for_each(|trace| record.add(trace)),
+                // The note of its return may have come before the file was read.
+                None if is_alive(&node) => {
+                    record.add(Trace { at: now.into(), by: node.clone(), what: Observation::Back });
+                }
+                None => {}
+            }
+            self.make_room(now);
+            self.members.insert(node, record);
+        }
     }
 
     /// Forgets what is older than a day, and the member of the oldest last trace if there are too many.
@@ -194,8 +254,8 @@ impl Journal {
         if self.members.len() < WHY_MEMBERS {
             return;
         }
-        let last = |record: &Record| record.traces.back().map_or(Instant::ORIGIN, |trace| trace.at);
-        self.members.retain(|_, record| now.since(last(record)) < WHY_DAY);
+        let last = |record: &Record| record.traces.back().map(|trace| trace.at);
+        self.members.retain(|_, record| record.is_recent(now));
         let oldest = self.members.iter().min_by_key(|(_, record)| last(record)).map(|(name, _)| name.clone());
         if self.members.len() >= WHY_MEMBERS
             && let Some(oldest) = oldest
@@ -207,9 +267,9 @@ impl Journal {
     /// Traces of the last failure of a member that is announced at `addr`, and of what came after it.
     pub(super) fn recall(&self, node: &[u8], addr: Option<SocketAddr>, now: Instant) -> Vec<Trace> {
         let heard = addr.and_then(|addr| self.heard(addr));
-        let heard = heard.map(|at| Trace { at, by: self.me.clone(), what: Observation::Heard });
+        let heard = heard.map(|at| Trace { at: at.into(), by: self.me.clone(), what: Observation::Heard });
         let known = self.members.get(node).into_iter().flat_map(Record::latest).cloned();
-        known.chain(heard).filter(|trace| now.since(trace.at) < WHY_DAY).collect()
+        known.chain(heard).filter(|trace| trace.at.age(now) < WHY_DAY).collect()
     }
 
     /// Number of times that a member was called failed in the last day.
@@ -224,7 +284,7 @@ impl Journal {
         now: Instant,
     ) -> impl Iterator<Item = Duration> + use<'_> {
         let failures = self.members.get(node).into_iter().flat_map(|record| &record.failures);
-        failures.map(move |at| now.since(*at)).filter(|ago| *ago < WHY_DAY)
+        failures.map(move |at| at.age(now)).filter(|ago| *ago < WHY_DAY)
     }
 
     /// Evidence of the present failure of a member, in a few words; empty if this agent has seen nothing.
@@ -243,9 +303,7 @@ impl Journal {
 
     /// Members of which at least `many` others were accused although they were there, or that at least `many` accused.
     pub(super) fn standouts(&self, many: usize, now: Instant) -> Vec<Standout> {
-        let is_recent =
-            |record: &&Record| record.traces.back().is_some_and(|trace| now.since(trace.at) < WHY_DAY);
-        let recent = || self.members.iter().filter(|(_, record)| is_recent(record));
+        let recent = || self.members.iter().filter(|(_, record)| record.is_recent(now));
         let mut accused: BTreeMap<&Text, Vec<Text>> = BTreeMap::new();
         for (node, record) in recent() {
             for accuser in record.wrong_accusers() {

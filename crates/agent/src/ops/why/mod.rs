@@ -12,6 +12,7 @@ use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
+use crate::model::moment::Moment;
 use crate::model::peer::{Observation, PeerMessage, Recalled};
 use crate::model::problem::listed;
 use crate::ops::View;
@@ -92,7 +93,7 @@ impl Why {
         let Some(PeerMessage::Recall { node }) = PeerMessage::decode(body) else { return };
         let now = cx.clock.now;
         let traces = view.journal.recall(node, addr_of(node, cx), now).into_iter().map(|trace| {
-            let ago_ms = u64::try_from(now.since(trace.at).as_millis()).unwrap_or(u64::MAX);
+            let ago_ms = u64::try_from(trace.at.age(now).as_millis()).unwrap_or(u64::MAX);
             (trace.by.into_bytes(), trace.what, ago_ms)
         });
         let failures = u32::try_from(view.journal.failures(node, now)).unwrap_or(u32::MAX);
@@ -105,9 +106,8 @@ impl Question {
     /// Takes the answer of another agent.
     fn take(&mut self, answer: Recalled, now: Instant) {
         self.failures = self.failures.max(answer.failures as usize);
-        let before = |ago_ms| now.as_nanos().saturating_sub(Duration::from_millis(ago_ms).as_nanos() as u64);
         let traces = answer.traces.into_iter().map(|(by, what, ago_ms)| Trace {
-            at: Instant::from_nanos(before(ago_ms)),
+            at: Moment::before(now, Duration::from_millis(ago_ms)),
             by: by.into(),
             what,
         });
@@ -135,14 +135,14 @@ impl Question {
         let first = story
             .iter()
             .filter(|trace| trace.what != Observation::Heard)
-            .map(|trace| cx.clock.now.since(trace.at))
+            .map(|trace| trace.at.age(cx.clock.now))
             .max();
         let earlier = view
             .journal
             .failure_times(&self.node, cx.clock.now)
             .filter(|ago| first.is_some_and(|first| *ago > first));
         let seen = |trace: Trace| {
-            record(cx.clock.now.since(trace.at), trace.by, (trace.what.kind(), trace.what.describe()))
+            record(trace.at.age(cx.clock.now), trace.by, (trace.what.kind(), trace.what.describe()))
         };
         let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
         traces.extend(
@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn several_agents_tell_one_story() {
-        let trace = |at: u64, by: &str, what| Trace { at: Instant::from_nanos(at), by: by.into(), what };
+        let trace =
+            |at: u64, by: &str, what| Trace { at: Instant::from_nanos(at).into(), by: by.into(), what };
         let traces = vec![
             trace(5, "a", Observation::Heard),
             trace(9, "b", Observation::Heard),

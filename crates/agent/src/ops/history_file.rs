@@ -1,0 +1,179 @@
+//! Keeps the day's changes of members, and the evidence of their failures, over a restart in `SNAPSHOT.history`.
+//!
+//! Only an agent that serves the web UI keeps the file. Its size is bounded by the limits of the history and of the journal.
+//!
+//! Invariant: the file is written only after a change, and except at the exit at most once in [`HISTORY_WRITE_PAUSE`].
+
+use super::status::history::{ChangeKind, History};
+use super::why::journal::{Journal, SavedRecord};
+use crate::cx::Cx;
+use crate::cx::ids::FileOwner;
+use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::limits::HISTORY_WRITE_PAUSE;
+use crate::model::moment::Moment;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use villein_core::member::Status;
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+
+/// First bytes of the file. A [`Saved`] follows in postcard.
+const MAGIC: &[u8] = b"villein history 1\n";
+
+#[derive(Debug, Default)]
+pub(crate) struct HistoryFile {
+    path: Option<PathBuf>,
+    /// The operation that reads the file of the previous run. Nothing is written before it ends.
+    reading: Option<FileId>,
+    /// [`History::revision`] at the last write.
+    saved_revision: u64,
+    /// Earliest time of the next write.
+    next_write: Instant,
+}
+
+/// Contents of the file. Times in it are ages in milliseconds at the time of the write.
+#[derive(Debug, Serialize, Deserialize)]
+struct Saved {
+    unix_seconds: i64,
+    changes: Vec<(u64, Text, ChangeKind)>,
+    evidence: Vec<SavedRecord<u64>>,
+}
+
+impl HistoryFile {
+    /// Begins to read the file. One that was copied from another host is removed instead.
+    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
+        self.path = cx.settings.state_file("history").filter(|_| cx.settings.answers_http);
+        let Some(path) = self.path.clone() else { return };
+        let id = cx.ids.new_file(FileOwner::History);
+        cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
+        self.reading = Some(id);
+    }
+
+    /// A missing or damaged file counts as empty. A failed write is not repeated before the next change.
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        history: &mut History,
+        journal: &mut Journal,
+        cx: &Cx<'_>,
+    ) {
+        if self.reading.take_if(|reading| *reading == id).is_some()
+            && let Ok(Some(FileContents(file))) = result
+            && let Some(saved) = Saved::decode(file)
+        {
+            let is_alive = |name: &Text| cx.node.member(name).is_some_and(|one| one.status == Status::Alive);
+            saved.restore(history, journal, is_alive, (cx.clock.now, cx.clock.unix_seconds));
+        }
+    }
+
+    pub(crate) fn deadline(&self, history: &History) -> Option<Instant> {
+        let is_outdated =
+            self.path.is_some() && self.reading.is_none() && self.saved_revision != history.revision();
+        is_outdated.then_some(self.next_write)
+    }
+
+    pub(crate) fn on_tick(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
+        if self.next_write <= cx.clock.now {
+            self.flush(history, journal, cx);
+        }
+    }
+
+    /// Writes the file now, if it lacks a change.
+    pub(crate) fn flush(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
+        let Some(path) = self.deadline(history).and_then(|_| self.path.clone()) else { return };
+        let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
+        let id = cx.ids.new_file(FileOwner::History);
+        cx.out.file(id, path, FileOp::Keep(Contents(&file)));
+        (self.saved_revision, self.next_write) = (history.revision(), cx.clock.now + HISTORY_WRITE_PAUSE);
+    }
+}
+
+impl Saved {
+    fn new(history: &History, journal: &Journal, (now, unix_seconds): (Instant, i64)) -> Saved {
+        let age_ms = |at: Moment| u64::try_from(at.age(now).as_millis()).unwrap_or(u64::MAX);
+        let changes = history.recent(now).map(|one| (age_ms(one.at), one.name.clone(), one.what.clone()));
+        let evidence = journal.save(now).map(|record| record.map_times(age_ms));
+        Saved { unix_seconds, changes: changes.collect(), evidence: evidence.collect() }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, MAGIC.to_vec()).expect("a vector has room")
+    }
+
+    fn decode(file: &[u8]) -> Option<Saved> {
+        postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+    }
+
+    fn restore(
+        self,
+        history: &mut History,
+        journal: &mut Journal,
+        is_alive: impl Fn(&Text) -> bool,
+        (now, unix_seconds): (Instant, i64),
+    ) {
+        // A clock that was set back must not move records into the future.
+        let downtime = u64::try_from(unix_seconds.saturating_sub(self.unix_seconds)).unwrap_or(0);
+        let moment = |age_ms| {
+            Moment::before(now, Duration::from_millis(age_ms).saturating_add(Duration::from_secs(downtime)))
+        };
+        history.restore(self.changes.into_iter().map(|(age_ms, name, what)| (moment(age_ms), name, what)));
+        journal.restore(self.evidence.into_iter().map(|record| record.map_times(moment)), is_alive, now);
+    }
+}
+
+/// Restores a file into an empty history and saves that again, for the fuzzer. `None` if the file is damaged.
+pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
+    let saved = Saved::decode(file)?;
+    let (mut history, mut journal) = (History::default(), Journal::new(Text::default()));
+    let clock = (Instant::ORIGIN, saved.unix_seconds);
+    saved.restore(&mut history, &mut journal, |_| false, clock);
+    Some(Saved::new(&history, &journal, clock).encode())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{HISTORY, WHY_DAY};
+    use proptest::prelude::*;
+
+    fn saved(ages_ms: impl IntoIterator<Item = u64>) -> Saved {
+        let changes = ages_ms.into_iter().map(|age_ms| (age_ms, "web1".into(), ChangeKind::Failed)).collect();
+        Saved { unix_seconds: 1000, changes, evidence: Vec::new() }
+    }
+
+    #[test]
+    fn downtime_ages_the_changes() {
+        let day = WHY_DAY.as_secs() as i64;
+        for (unix_seconds, expected) in [(1060, &[61, 69][..]), (0, &[1, 9]), (995 + day, &[day as u64 - 4])]
+        {
+            let (mut history, now) = (History::default(), Instant::ORIGIN);
+            let mut journal = Journal::new("me".into());
+            saved([1000, 9000]).restore(&mut history, &mut journal, |_| false, (now, unix_seconds));
+            let ages: Vec<u64> = history.recent(now).map(|change| change.at.age(now).as_secs()).collect();
+            assert_eq!(ages, expected);
+        }
+    }
+
+    #[test]
+    fn an_oversized_file_keeps_its_newest_changes() {
+        let file = rewrite(&saved(0..2 * HISTORY as u64).encode());
+        assert_eq!(file, Some(saved(0..HISTORY as u64).encode()));
+    }
+
+    proptest! {
+        #[test]
+        fn a_damaged_file_is_refused_or_repaired(
+            ages_ms in prop::collection::vec(0..200_000_000_u64, 0..8),
+            damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..3),
+        ) {
+            let mut file = saved(ages_ms).encode();
+            for (index, byte) in &damage {
+                *index.get_mut(&mut file) = *byte;
+            }
+            let once = rewrite(&file);
+            prop_assert!(once.is_some() || !damage.is_empty());
+            prop_assert_eq!(once.as_deref().and_then(rewrite), once);
+        }
+    }
+}
