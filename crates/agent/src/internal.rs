@@ -141,6 +141,10 @@ pub mod ops {
         pub use crate::ops::catch_up::decode;
     }
 
+    pub mod history_file {
+        pub use crate::ops::history_file::rewrite;
+    }
+
     pub mod why {
         pub use crate::ops::why::*;
     }
@@ -156,6 +160,10 @@ pub mod recording {
 
 pub mod render {
     pub use crate::render::*;
+
+    pub mod duties {
+        pub use crate::render::duties::json;
+    }
 
     pub mod members {
         pub use crate::render::members::*;

@@ -7,6 +7,9 @@ use villein_agent::config::Config;
 use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::io::{Input, Signal};
 use villein_core::time::Duration;
+use villein_rpc::request::{Lock, Why};
+use villein_rpc::response::{Account, FromReply};
+use villein_rpc::{Limits, Objects, Request};
 
 const SECOND: Duration = Duration::from_secs(1);
 const NEAR: &str = "127.0.0.1:40000";
@@ -54,6 +57,8 @@ fn a_misspelt_parameter_chooses_nobody() {
         ("/v1/members?status=aliv", 400),
         ("/v1/members?status=alive%7Cfailed", 200),
         ("/v1/targets?port=9100&role=web", 400),
+        ("/v1/services?reasons=yes", 400),
+        ("/v1/services?state=healthy", 200),
         ("/livez?x", 400),
         ("/?x", 200),
     ]
@@ -300,4 +305,93 @@ fn prometheus_keeps_its_targets_while_the_cluster_is_not_reached() {
     cluster.pass(SECOND * 5);
     cluster.browse_on(0, 1, &get("/v1/targets?port=9100"));
     assert_eq!(cluster.page(0, 1).matches(":9100").count(), 2);
+}
+
+fn json(cluster: &mut Cluster, at: usize, path: &str) -> serde_json::Value {
+    cluster.browse(at, 9, NEAR, &get(path));
+    cluster.pass(SECOND * 3);
+    records(&cluster.page(at, 9)).pop().expect("there is a response")
+}
+
+/// An agent with a snapshot, and two others that have joined it.
+fn with_snapshot(answers_http: bool) -> (Cluster, Config) {
+    let mut config = Config { answers_http, ..config_of("alpha", 1) };
+    config.sources.merged.snapshot_path = Some("/s".into());
+    let mut cluster = Cluster::new([config.clone(), config_of("beta", 2), config_of("gamma", 3)]);
+    cluster.join(1, 0);
+    cluster.join(2, 0);
+    cluster.pass(SECOND * 10);
+    (cluster, config)
+}
+
+#[test]
+fn the_history_and_the_evidence_survive_a_crash() {
+    let (mut cluster, config) = with_snapshot(true);
+    cluster.hosts[1].exit = Some(137);
+    cluster.pass(SECOND * 30);
+    let before = json(&mut cluster, 0, "/v1/status?node=beta")["lists"].take();
+    assert_eq!(before["changes"][0]["text"], "failed");
+    cluster.hosts[0].exit = Some(137);
+    cluster.pass(SECOND * 600);
+    let at = cluster.start_with(config, cluster.hosts[0].files.clone());
+    let after = json(&mut cluster, at, "/v1/status")["lists"]["changes"].take();
+    assert_eq!(after[0]["text"], "started its agent");
+    assert_eq!((&after[1]["name"], &after[1]["text"]), (&"beta".into(), &"failed".into()));
+    let minute = |change: &serde_json::Value| change["time"].as_str().map(|time| time[..16].to_owned());
+    assert_eq!(minute(&after[1]), minute(&before["changes"][0]));
+    // The new agent knows no other one that it could ask.
+    cluster.client(at, 1);
+    cluster.request(at, 1, 1, &Request::Why(Why { node: "beta".into() }));
+    let mut objects = Objects::new(Limits::RESPONSE);
+    objects.push(&cluster.take(at, 1));
+    objects.next_object().expect("there is a header");
+    let body = objects.next_object().expect("it is complete").expect("there is a body");
+    let Account { failures, traces, .. } = Account::from_reply(body).expect("it is an account");
+    let kinds: Vec<String> = traces.iter().map(|trace| trace.kind.to_string()).collect();
+    assert!(failures == 1 && kinds.len() > 1 && kinds.contains(&"failed".to_owned()), "{kinds:?}");
+}
+
+#[test]
+fn the_history_is_written_rarely() {
+    let take = |cluster: &mut Cluster| cluster.hosts[0].files.remove("/s.history").is_some();
+    for answers_http in [true, false] {
+        let (mut cluster, _) = with_snapshot(answers_http);
+        let add_host = |cluster: &mut Cluster, number: u8| {
+            let at = cluster.start_with(config_of(&format!("new{number}"), number), [].into());
+            cluster.join(at, 0);
+            cluster.pass(SECOND * 5);
+        };
+        assert!(!take(&mut cluster), "nothing has changed");
+        add_host(&mut cluster, 4);
+        assert_eq!(take(&mut cluster), answers_http);
+        add_host(&mut cluster, 5);
+        assert!(!take(&mut cluster), "the last write was less than a minute ago");
+        cluster.pass(SECOND * 55);
+        assert_eq!(take(&mut cluster), answers_http);
+        add_host(&mut cluster, 6);
+        cluster.give(0, Input::Signal(Signal::Terminate));
+        cluster.pass(SECOND * 20);
+        assert_eq!(take(&mut cluster), answers_http, "the exit does not wait");
+    }
+}
+
+#[test]
+fn duties_are_listed_with_their_voters() {
+    assert_eq!(json(&mut two(), 0, "/v1/duties"), serde_json::json!({"duties": [], "voters": []}));
+    let mut config = Config { lease_voters: vec!["alpha".into()], ..config_of("alpha", 1) };
+    config.node.native = true;
+    let mut cluster = Cluster::new([config]);
+    cluster.local_client(0, 1);
+    cluster.pass(SECOND * 10);
+    cluster.request(
+        0,
+        1,
+        1,
+        &Request::Lock(Lock { name: "vip".into(), at_most: 1, wait: true, ..Lock::default() }),
+    );
+    cluster.pass(SECOND * 10);
+    let listed = json(&mut cluster, 0, "/v1/duties");
+    assert_eq!(listed["voters"], serde_json::json!([{"node": "alpha", "votes": true, "why": ""}]));
+    let duty = &listed["duties"][0];
+    assert_eq!((&duty["name"], &duty["holders"][0]["node"]), (&"vip".into(), &"alpha".into()));
 }

@@ -169,6 +169,26 @@ fn a_service_goes_and_comes_by_itself() {
 }
 
 #[test]
+fn an_instance_has_its_last_change_and_on_request_its_check_output() {
+    let mut cluster = site(&[]);
+    cluster.pass(SECOND * 100);
+    cluster.hosts[1].ports.insert(80, ILL);
+    cluster.pass(SECOND * 3);
+    let mut first = |path: &str| {
+        let response = get(&mut cluster, path);
+        let body = response.find('{').map(|at| serde_json::from_str::<serde_json::Value>(&response[at..]));
+        body.expect("it has a body").expect("it is JSON")["services"][0].take()
+    };
+    let (web, db) = (first("/v1/services/web?state=unhealthy"), first("/v1/services/db"));
+    assert_eq!(
+        (&web["host"], &web["why"], &db["host"]),
+        (&"s1".into(), &"check failed".into(), &"s1".into())
+    );
+    assert!(web["changed"].as_str() > db["changed"].as_str(), "{web} {db}");
+    assert_eq!(first("/v1/services/web?reasons=true")["why"], "check failed: 503 Service Unavailable");
+}
+
+#[test]
 fn a_template_that_fails_for_a_whole_service_writes_nothing() {
     let cluster = site(&[
         ("{% for s in services.web %}{{ s.tags.nothing }}{% endfor %}", None),

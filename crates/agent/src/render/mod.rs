@@ -4,6 +4,7 @@
 //! text: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
 
 mod ansible;
+pub(crate) mod duties;
 pub(crate) mod hosts;
 pub(crate) mod members;
 pub(crate) mod prometheus;

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use serde::Serialize;
+use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
@@ -79,58 +79,7 @@ fn text(duties: &Duties, with_voters: bool) -> String {
 }
 
 fn json(duties: &Duties) -> String {
-    #[derive(Serialize)]
-    struct All {
-        duties: Vec<One>,
-        voters: Vec<Voter>,
-    }
-    #[derive(Serialize)]
-    struct One {
-        name: String,
-        holders: Vec<Holder>,
-        waiting: Vec<String>,
-        why: String,
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        stuck: Vec<Stuck>,
-    }
-    #[derive(Serialize)]
-    struct Stuck {
-        node: String,
-        why: String,
-    }
-    #[derive(Serialize)]
-    struct Holder {
-        node: String,
-        lease: u64,
-        seconds: u64,
-    }
-    #[derive(Serialize)]
-    struct Voter {
-        node: String,
-        votes: bool,
-        why: String,
-    }
-    let one = |duty: &Duty| One {
-        name: duty.name.to_string(),
-        holders: (duty.holders.iter())
-            .map(|held| Holder { node: held.node.to_string(), lease: held.number, seconds: held.seconds })
-            .collect(),
-        waiting: duty.waiting.iter().map(ToString::to_string).collect(),
-        why: duty.why.to_string(),
-        stuck: (duty.stuck.iter())
-            .map(|stuck| Stuck { node: stuck.node.to_string(), why: stuck.why.to_string() })
-            .collect(),
-    };
-    let voter = |voter: &VoterState| Voter {
-        node: voter.node.to_string(),
-        votes: voter.votes,
-        why: voter.why.to_string(),
-    };
-    let all = All {
-        duties: duties.leases.iter().map(one).collect(),
-        voters: duties.voters.iter().map(voter).collect(),
-    };
-    serde_json::to_string_pretty(&all).expect("texts and numbers can be written") + "\n"
+    format!("{:#}\n", render::duties::json(duties))
 }
 
 #[cfg(test)]

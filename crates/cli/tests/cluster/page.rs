@@ -1,11 +1,12 @@
-//! The page in a real browser, in a network namespace of its own.
+//! The web UI in a real browser, in a network namespace of its own.
 
 use crate::following::Net;
 use crate::http::can_run;
 use crate::support::{Agent, Folder, Program, Spawned, run, wait_until};
 use serde_json::{Value, json};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
 /// A browser without a window, which is told what to do through two pipes.
@@ -25,7 +26,8 @@ impl Browser {
             assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
         }
         let [input, output] = pipes.map(|pipe| pipe.display().to_string());
-        let flags = "--headless --no-sandbox --disable-gpu --no-first-run --remote-debugging-pipe";
+        let flags = "--headless --no-sandbox --disable-gpu --no-first-run --disable-background-networking \
+                     --remote-debugging-pipe";
         let data = folder.path("profile").display().to_string();
         let script = format!(
             "exec chromium {flags} --user-data-dir={data} about:blank 3<{input} 4>{output} 2>/dev/null"
@@ -83,6 +85,12 @@ impl Browser {
         let page = || browser.borrow_mut().value("document.body.innerText");
         wait_until(&format!("the page shows {text:?}"), || page().contains(text), page);
     }
+
+    fn wait_until_equal(&mut self, expression: &str, expected: &str) {
+        let browser = std::cell::RefCell::new(self);
+        let value = || browser.borrow_mut().value(expression);
+        wait_until(&format!("{expression} is {expected:?}"), || value() == expected, value);
+    }
 }
 
 #[test]
@@ -105,7 +113,7 @@ fn the_page_shows_the_cluster_as_it_changes() {
     browser.wait_for("<img src=x onerror");
     assert_eq!(browser.value("document.images.length"), "0", "tags of others are text");
     second.signal("KILL");
-    browser.wait_for("failed");
+    browser.wait_for("Failed");
     // The page goes on when its agent is back.
     drop(first);
     let _again = start();
@@ -121,7 +129,7 @@ const MISPLACED: &str = r#"(() => {
     if (!node.data.trim() || !parent.checkVisibility() || parent.closest(".unseen")) continue;
     range.selectNode(node);
     for (const box of range.getClientRects()) {
-      const frame = (parent.closest("tr, .log") ?? document.documentElement).getBoundingClientRect();
+      const frame = (parent.closest("tr, .card") ?? document.documentElement).getBoundingClientRect();
       if (box.left < frame.left - 1 || box.right > Math.min(frame.right, innerWidth) + 1) wrong.push(`cut: ${node.data}`);
       if (box.bottom <= frame.bottom + 1) boxes.push([box, node]);
       else if (parent.closest("tr")) wrong.push(`cut below: ${node.data}`);
@@ -154,25 +162,80 @@ fn a_phone_shows_150_members_and_a_link_shows_the_same() {
     };
     let mut agents: Vec<Agent> = (1..=150).map(start).collect();
     net.client(&agents[3], &["drain", "-for=30m", "-timeout=1s"]);
-    agents.drain(69..79);
+    agents.drain(19..29);
     let mut browser = Browser::open(&net, &folder, "http://127.0.0.1:7380/");
     browser.wait_for("140 of 150 hosts are alive.");
     browser.wait_for("all 10 hosts failed");
     browser.wait_for("drained");
+    browser.wait_for("Show 7 more failed hosts");
+    assert_eq!(browser.value("hosts.rows.length"), "26", "25 rows, and the button for more");
     assert_eq!(browser.value(MISPLACED), "");
 
     browser.value(
         "words.value = 'rack=r1', words.oninput(), document.querySelector('[data-sort=name]').click()",
     );
     browser.wait_for("10 of 150");
-    let view = "[words.value, document.querySelector('[aria-sort]').innerText, document.querySelector('tbody th').innerText]";
+    let view = "[words.value, document.querySelector('[aria-sort]').innerText, document.querySelector('#hosts a').innerText]";
     let (seen, link) = (browser.value(view), browser.value("location.href"));
     browser.new_window(&link);
     browser.wait_for("10 of 150");
     assert_eq!((browser.value(view), &*seen), (seen.clone(), "rack=r1,Name,cache11"));
 
-    browser.new_window(&format!("http://127.0.0.1:7380/#{}", name(70)));
-    browser.wait_for(&format!("1 fault. {} has failed.", name(70)));
+    browser.new_window(&format!("http://127.0.0.1:7380/#{}", name(22)));
+    browser.wait_for(&format!("{} has failed.", name(22)));
     browser.wait_for("Evidence");
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
+#[test]
+fn services_and_duties_are_shown_behind_a_token() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, folder) = (Net::new("site"), Folder::new("site"));
+    let broken = folder.path("broken");
+    let start = |number: u8, check: &str| {
+        let config = json!({
+            "http_addr": [format!("127.0.0.{number}:7380")], "http_read_token": "secret", "retry_join": ["127.0.0.1"],
+            "snapshot_path": folder.path(&format!("{number}.snap")),
+            "lease_voters": ["web1"], "duties": [{"name": "backup", "run": "sleep 600"}],
+            "services": [{"name": "shop", "port": 8080, "check": check, "every": "1s", "failures": 1}],
+        });
+        let path = folder.path(&format!("{number}.json"));
+        std::fs::write(&path, config.to_string()).expect("the directory is writable");
+        // A token that everybody can read would be a problem of its own.
+        std::fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("it is our file");
+        net.agent(
+            &format!("web{number}"),
+            &format!("127.0.0.{number}"),
+            &[&format!("-config-file={}", path.display())],
+        )
+    };
+    let check = format!("if test -e {}; then echo '<b>no database</b>'; exit 1; fi", broken.display());
+    let _agents = [start(1, "true"), start(2, &check)];
+    let mut browser = Browser::open(&net, &folder, "http://127.0.0.1:7380/");
+    let submit = |token: &str| format!("$('token').value = '{token}', $('token-form').requestSubmit()");
+    browser.wait_for("Enter an access token");
+    browser.value(&submit("wrong"));
+    browser.wait_for("The agent rejected this token.");
+    browser.value(&submit("secret"));
+    browser.wait_for("2/2 healthy");
+    browser.wait_for("1 of 1 voter");
+    let duty = "duties.innerText.replace(/web\\d|\\d+ s/g, '_').split(/\\s+/).join(' ')";
+    browser.wait_until_equal(duty, "backup Healthy _ for _ _");
+
+    std::fs::write(&broken, "").expect("the directory is writable");
+    browser.wait_for("1/2 healthy");
+    let healthy =
+        "[...hosts.querySelectorAll('tr:has(.status.healthy) .name a')].map((name) => name.innerText)";
+    browser.wait_until_equal(healthy, "web1");
+    assert_eq!(browser.value(MISPLACED), "");
+    browser.value("document.querySelector('[value=problem]').click()");
+    browser.wait_until_equal("hosts.querySelectorAll('.name').length", "1");
+
+    browser.value("services.querySelector('a').click()");
+    browser.wait_for("shop: 1/2 healthy");
+    let first = "['web2', 'Unhealthy', '<b>no database</b>', ' ago'].filter((text) => !instances.rows[0].innerText.includes(text))";
+    browser.wait_until_equal(&format!("'missing: ' + {first}"), "missing: ");
     assert_eq!(browser.value(MISPLACED), "");
 }

@@ -3,7 +3,7 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::handlers::events_file;
-use villein_agent::internal::ops::catch_up;
+use villein_agent::internal::ops::{catch_up, history_file};
 use villein_agent::io::{ChildId, Input, Process};
 use villein_core::time::Duration;
 
@@ -12,6 +12,9 @@ pub fn events(bytes: &[u8]) {
     // The other file that one agent leaves to the handlers of the next.
     let members = catch_up::decode(&[b"villein members 1\n", bytes].concat());
     assert!(members.len() <= bytes.len());
+    // The history is the third. What an agent makes of it, the next one keeps as it is.
+    let history = history_file::rewrite(&[b"villein history 1\n", bytes].concat());
+    assert_eq!(history.as_deref().and_then(history_file::rewrite), history);
     let mut agent = IsolatedAgent::new(isolated::config(twins::settings(0)));
     agent.give(Input::EventsRead(bytes));
     agent.pass(Duration::from_secs(3));

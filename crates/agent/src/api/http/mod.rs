@@ -13,6 +13,7 @@ pub(crate) mod records;
 mod request;
 mod response;
 mod routes;
+mod services;
 mod session;
 
 use self::event_log::EventLog;
@@ -35,7 +36,8 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
+use villein_rpc::internal::{AnyReply, AnyRequest};
+use villein_rpc::request::StatusOf;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
@@ -163,8 +165,18 @@ impl Http {
                 }
             }
             Next::Forward { body, may_change } => {
-                session.doing = Doing::Looking { has_body: request.method != Method::Head };
+                session.doing = Doing::Looking { has_body: request.method != Method::Head, services: None };
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
+            }
+            Next::Services(selection) => {
+                session.doing =
+                    Doing::Looking { has_body: request.method != Method::Head, services: Some(selection) };
+                let body = AnyRequest::Status(StatusOf::default());
+                cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
+                    id,
+                    may_change: false,
+                    body,
+                })));
             }
             Next::Fire(command) => {
                 session.doing = Doing::Firing;
@@ -248,13 +260,19 @@ impl Http {
     pub(crate) fn respond(&mut self, conn: u64, response: Outcome, view: View<'_>, cx: &mut Cx<'_>) {
         let response = match response {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
-            Outcome::Status(status) => Response::new(JSON, status::json(&status).into_bytes()),
+            Outcome::Status(status) => match self.sessions.get(&conn).map(|session| &session.doing) {
+                Some(Doing::Looking { services: Some(selection), .. }) => {
+                    selection.respond(&status.faults, view, cx)
+                }
+                _ => Response::new(JSON, status::json(&status).into_bytes()),
+            },
+            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => routes::duties(&duties),
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats),
             // The only error is a name that no member has.
             Outcome::Done(Err(why)) => refuse(404, &why),
             other => unreachable!("no route makes a request with the response {other:?}"),
         };
-        if let Some(Session { doing: Doing::Looking { has_body }, .. }) = self.sessions.get(&conn) {
+        if let Some(Session { doing: Doing::Looking { has_body, .. }, .. }) = self.sessions.get(&conn) {
             self.answer(conn, &response, *has_body, cx);
             self.run(conn, view, cx);
         }

@@ -123,6 +123,16 @@ impl Request {
         self.query.iter().rev().find(|(known, _)| *known == *name).map(|(_, value)| value)
     }
 
+    /// The value of a boolean parameter.
+    pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool, String> {
+        match self.parameter(name).map(Text::as_bytes) {
+            None => Ok(default),
+            Some(b"true") => Ok(true),
+            Some(b"false") => Ok(false),
+            Some(_) => Err(format!("{name} is true or false")),
+        }
+    }
+
     /// All values of a parameter.
     pub(super) fn parameters(&self, name: &str) -> impl Iterator<Item = &Text> {
         self.query.iter().filter(move |(known, _)| *known == *name).map(|(_, value)| value)

@@ -4,12 +4,12 @@ use super::query::PendingQuery;
 use super::records::{self, line};
 use super::request::{Method, Request};
 use super::response::{JSON, Response, refuse};
+use super::services::Selection;
 use super::{access, metrics};
 use crate::api::access::Need;
 use crate::cx::Cx;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
-use crate::model::service::instance::{self, state};
 use crate::ops::View;
 use crate::render::selector::Choice;
 use crate::render::{Form, OWN_PORT};
@@ -21,10 +21,23 @@ use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
 use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{MemberFilter, StatusOf};
-use villein_rpc::response::Stats;
+use villein_rpc::response::{Duties, Stats};
 
-/// The page for people.
-const PAGE: &[u8] = include_bytes!("page.html");
+/// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
+const PAGE: &str = concat!(
+    include_str!("ui/page.html"),
+    "<style>\n",
+    include_str!("ui/style.css"),
+    "</style>\n<script>\n\"use strict\";\n",
+    include_str!("ui/dom.js"),
+    include_str!("ui/api.js"),
+    include_str!("ui/cluster.js"),
+    include_str!("ui/views.js"),
+    include_str!("ui/hosts.js"),
+    include_str!("ui/map.js"),
+    include_str!("ui/main.js"),
+    "</script>\n",
+);
 
 /// Consequence of a request.
 #[derive(Debug)]
@@ -40,6 +53,8 @@ pub(super) enum Next {
         body: AnyRequest,
         may_change: bool,
     },
+    /// Collect the status of the cluster, and answer with these instances and the reasons in it.
+    Services(Selection),
     /// Give the node this command, and answer when it is done.
     Fire(Command),
     /// Send this query, and stream the answers.
@@ -50,11 +65,11 @@ pub(super) enum Next {
 fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
     Some(match path {
         ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
-        ["metrics"] | ["v1", "info" | "coordinates"] => (Method::Get, Need::Read, &[]),
+        ["metrics"] | ["v1", "info" | "coordinates" | "duties"] => (Method::Get, Need::Read, &[]),
         ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
         ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
         ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
-        ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state"]),
+        ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state", "reasons"]),
         ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
         ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
         ["v1", "queries", _] => (Method::Post, Need::Change, &["timeout", "node", "tag"]),
@@ -91,7 +106,7 @@ pub(super) fn next(
     if asked != method {
         return Next::Answer(wrong_method(method, &path));
     }
-    // Links to the page may carry anything.
+    // Links to the web UI may carry anything.
     if let Err(why) = check_parameters(parameters, request)
         && path != [""]
     {
@@ -102,7 +117,9 @@ pub(super) fn next(
         may_change: access::check(request, peer, Need::Change, cx.settings).is_ok(),
     };
     let result = match path[..] {
-        [""] => Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.to_vec()) }),
+        [""] => {
+            Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.as_bytes()) })
+        }
         ["livez"] => Ok(health(true, "the agent runs", cx)),
         ["readyz"] if view.features.cluster.report().is_ready => Ok(health(true, "ready", cx)),
         ["readyz"] => Ok(health(false, "the first attempt to join is under way", cx)),
@@ -126,10 +143,12 @@ pub(super) fn next(
         },
         ["v1", "targets"] => targets(request, cx),
         ["v1", "info"] => return forward(AnyRequest::Stats),
+        ["v1", "duties"] if cx.settings.lease_voters.is_empty() => Ok(duties(&Duties::default())),
+        ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
         ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
-        ["v1", "services", ref name @ ..] => services(name.first().copied(), request, cx),
+        ["v1", "services", ref name @ ..] => return services(name.first().copied(), request, view, cx),
         ["v1", "events", _] => return fire(request, body),
         _ => match PendingQuery::of(request, &request.path[2], body, cx.node) {
             Ok((asking, params)) => return Next::Ask(asking, params),
@@ -146,10 +165,9 @@ fn stream(request: &Request) -> Next {
 }
 
 fn fire(request: &Request, body: &[u8]) -> Next {
-    let coalesce = match request.parameter("coalesce").map(Text::as_bytes) {
-        None | Some(b"true") => true,
-        Some(b"false") => false,
-        Some(_) => return Next::Answer(refuse(400, "coalesce is true or false")),
+    let coalesce = match request.flag("coalesce", true) {
+        Ok(coalesce) => coalesce,
+        Err(why) => return Next::Answer(refuse(400, &why)),
     };
     let payload = (!body.is_empty()).then(|| body.into());
     Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce })
@@ -234,21 +252,16 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
 }
 
-fn services(name: Option<&str>, request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
-    let states = [state::WELL, state::ILL, state::STARTING, state::DRAINED, state::OUT, state::FAILED];
-    let wanted = request.parameter("state");
-    if wanted.is_some_and(|wanted| !states.iter().any(|state| *wanted == **state)) {
-        return Err(format!("state is one of {}", states.join(", ")));
+fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'_>) -> Next {
+    match Selection::parse(name, request) {
+        Ok(selection) if selection.wants_reasons => Next::Services(selection),
+        Ok(selection) => Next::Answer(selection.respond(&[], view, cx)),
+        Err(why) => Next::Answer(refuse(400, &why)),
     }
-    if let Some(reason) = cx.stale {
-        return Ok(refuse(503, reason.text()));
-    }
-    let members = cx.member_cache.records(cx.node);
-    let mut all = instance::of(members.iter());
-    all.retain(|one| {
-        name.is_none_or(|name| one.service == name) && wanted.is_none_or(|state| *state == *one.state)
-    });
-    Ok(Response::new(JSON, line(&json!({"services": instance::json(&all)}))))
+}
+
+pub(super) fn duties(duties: &Duties) -> Response {
+    Response::new(JSON, line(&crate::render::duties::json(duties)))
 }
 
 pub(super) fn info(stats: Stats) -> Response {

@@ -4,6 +4,7 @@
 
 use super::query::PendingQuery;
 use super::response::{LAST_CHUNK, piece};
+use super::services::Selection;
 use crate::cx::Cx;
 use crate::io::{Conn, ConnOp};
 use crate::limits::{HTTP_BACKLOG_BYTES, RPC_WINDOW_BYTES};
@@ -42,8 +43,8 @@ pub(super) struct Session {
 pub(super) enum Doing {
     /// It reads the next request.
     Reading,
-    /// The status is being found out.
-    Looking { has_body: bool },
+    /// The agent works on a forwarded request. With `services`, its status only supplies the reasons for them.
+    Looking { has_body: bool, services: Option<Selection> },
     /// An event was given to the node.
     Firing,
     /// Events are wanted, and the journal of the last agent is being read.

@@ -1,0 +1,111 @@
+// The table of hosts, with its search, filters and order.
+
+const HOSTS_SHOWN = 25;
+const GONE_SHOWN = 3;      // failed or left hosts in the unfiltered table; a scaling group leaves hundreds behind
+const TAGS_SHOWN = 6;      // the view of a host has all of them, in full
+const TAG_CHARS_MAX = 40;
+
+/** The keys are the values of `?state=`. */
+const FILTERS = {
+  "": ["All", () => true],
+  problem: ["Problems", (host) => ["critical", "warning"].includes(host.look.tone)],
+  failed: ["Failed", (host) => host.state === "failed"],
+  out: ["Out of service", (host) => host.state === "out"],
+  alive: ["Healthy", (host) => host.look.tone === "healthy"],
+  leaving: ["Leaving", (host) => host.state === "leaving"],
+  left: ["Left", (host) => host.state === "left"],
+};
+
+const SORT_KEYS = {
+  state: (host) => (host.state === "left" ? TONES.length : TONES.indexOf(host.look.tone)),
+  name: (host) => host.sortName,
+  address: (host) => sortable(host.address),
+  trip: (host) => host.trip ?? Infinity,
+};
+
+/** `name=value` matches a whole tag, and `service=NAME` a service. Any other word may match anywhere. */
+function matches(host) {
+  if (!FILTERS[view.state][1](host)) return false;
+  if (!view.words.length) return true;
+  const tags = [...host.tags, ...host.instances.map(({ service }) => `service=${service}`)].map((tag) => tag.toLowerCase());
+  const text = [host.name, host.address, host.reason ?? "", ...tags].join(" ").toLowerCase();
+  return view.words.every((word) => (/.=./.test(word) ? tags.includes(word) : text.includes(word)));
+}
+
+/** Replaces all but the first few failed hosts, and left ones, by one row each. */
+function foldGone(hosts) {
+  const groups = groupBy(hosts, ({ state }) => state);
+  const seen = { failed: 0, left: 0 };
+  return hosts.flatMap((host) => {
+    const folded = groups.get(host.state).length - GONE_SHOWN;
+    if (!(host.state in seen) || folded < 2 || ++seen[host.state] <= GONE_SHOWN) return [host];
+    return seen[host.state] === GONE_SHOWN + 1 ? [{ folded, state: host.state }] : [];
+  });
+}
+
+function drawHosts() {
+  const all = [...cluster.hosts.values()];
+  const direction = view.isDescending ? -1 : 1;
+  const shown = all.filter(matches).map((host) => [SORT_KEYS[view.sort](host), host])
+    .sort(([a, one], [b, other]) => direction * compare(a, b) || compare(one.sortName, other.sortName)).map(([, host]) => host);
+  write($("matching"), shown.length < all.length ? `${count(shown.length)} of ${count(all.length)}` : count(all.length));
+  for (const label of $("filters").querySelectorAll("label")) {
+    const input = label.firstChild;
+    const number = all.filter(FILTERS[input.value][1]).length;
+    input.checked = input.value === view.state;
+    label.hidden = !number && !input.checked;
+    write(label.lastChild, count(number));
+  }
+  for (const { dataset, parentElement } of document.querySelectorAll("[data-sort]")) {
+    parentElement.ariaSort = dataset.sort !== view.sort ? null : view.isDescending ? "descending" : "ascending";
+  }
+  const rows = view.state || view.words.length ? shown : foldGone(shown);
+  fillList($("hosts"), rows, hostRow, { limit: HOSTS_SHOWN, prepare: hostCells, empty: "No host matches the filter." });
+}
+
+/** Everything that a row shows, so that it is rebuilt only when that changes. */
+function hostCells(host) {
+  if (host.folded) return host;
+  const { name, state, address, tags, look: status } = host;
+  const isGone = state === "failed" || state === "left";
+  const causes = [...host.problems.map((problem) => (problem.subject === name ? problem.kind : subjectName(problem))),
+    ...host.instances.filter(({ isFailing }) => isFailing).map(({ service }) => service)];
+  const detail = isGone ? ago(host.since) : state === "out" ? localTimes(host.reason) : [...new Set(causes)].join(", ");
+  const services = host.instances.map((instance) => [instance.service, isGone ? look("neutral", "Host failed") : instance.look]);
+  return { name, status, detail, address, tags, services, trip: name === cluster.self || isGone ? "" : milliseconds(host.trip) };
+}
+
+function hostRow({ folded, state, name, status, detail, address, tags, services, trip }) {
+  if (folded) return wideItem($("hosts"), "more",
+    button(`Show ${count(folded)} more ${state === "left" ? "hosts that left" : "failed hosts"}`, () => filter({ state })));
+  const chips = [
+    ...services.map(([service, shown]) => chip(serviceUrl(service), service, shown)),
+    ...tags.slice(0, TAGS_SHOWN).map((tag) => make("span", "chip tag", untrusted(truncate(tag, TAG_CHARS_MAX)))),
+    tags.length > TAGS_SHOWN && anchor(hostUrl(name), "chip tag", `+${tags.length - TAGS_SHOWN}`),
+  ].filter(Boolean);
+  return row(
+    ["name", hostLink(name), name === cluster.self && [" ", make("small", "", "this agent")]],
+    ["", badge(status), detail && make("small", "", untrusted(truncate(detail, 80)))],
+    ["quiet small", untrusted(address)], ["", chips.length > 0 && make("span", "chips", chips)], ["end quiet small", trip]);
+}
+
+function filter(change) {
+  Object.assign(view, change);
+  $("hosts").extra = 0;
+  writeUrl();
+  redrawSoon();
+  announce("filter", `${plural([...cluster.hosts.values()].filter(matches).length, "host")} shown.`);
+}
+
+function initHosts() {
+  for (const [state, [label]] of Object.entries(FILTERS)) {
+    const input = Object.assign(make("input", "unseen"), { type: "radio", name: "state", value: state, onchange: () => filter({ state }) });
+    $("filters").append(make("label", "", input, label, make("b", "")));
+  }
+  $("words").oninput = () => filter({ words: wordsOf($("words").value) });
+  for (const header of document.querySelectorAll("[data-sort]")) {
+    const { sort } = header.dataset;
+    header.onclick = () => filter({ sort, isDescending: view.sort === sort && !view.isDescending });
+  }
+}
+

@@ -1,0 +1,89 @@
+// The URL, the redraw, and the start.
+
+/** The host or service is in the fragment, and the search, filter and order in the query, so a link shows the same view. */
+const view = { host: "", service: "", words: [], state: "", sort: "state", isDescending: false };
+const wordsOf = (text) => text.toLowerCase().split(/\s+/).filter(Boolean);
+
+function readUrl() {
+  const query = new URLSearchParams(location.search);
+  const [sort, state] = ["sort", "state"].map((key) => query.get(key) ?? "");
+  $("words").value = query.get("q") ?? "";
+  const isService = location.hash.startsWith(SERVICE_PREFIX);
+  let name = location.hash.slice(isService ? SERVICE_PREFIX.length : 1);
+  try {
+    name = decodeURIComponent(name);
+  } catch { /* A name with a bare % is taken literally. */ }
+  Object.assign(view, {
+    host: isService ? "" : name,
+    service: isService ? name : "",
+    words: wordsOf($("words").value),
+    state: Object.hasOwn(FILTERS, state) ? state : "",
+    sort: Object.keys(SORT_KEYS).find((known) => sort.endsWith(known)) ?? "state",
+    isDescending: sort.startsWith("-"),
+  });
+  Object.assign(cluster, { hostStatus: null, checks: new Map() });
+  $("instances").extra = 0;
+  if (name) scrollTo(0, 0);
+  refreshDetails();
+  redrawSoon();
+}
+
+function writeUrl() {
+  const sort = `${view.isDescending ? "-" : ""}${view.sort}`;
+  const parts = Object.entries({ q: $("words").value.trim(), state: view.state, sort: sort === "state" ? "" : sort });
+  const query = String(new URLSearchParams(parts.filter(([, value]) => value)));
+  history.replaceState(null, "", `${location.pathname}${query && "?"}${query}${location.hash}`);
+}
+
+let isRedrawPending = false;
+
+/** A hidden tab gets no animation frames, but its title should still show the headline. */
+function redrawSoon() {
+  if (isRedrawPending) return;
+  isRedrawPending = true;
+  if (document.hidden) setTimeout(redraw, 1000);
+  else requestAnimationFrame(redraw);
+}
+
+function redraw() {
+  isRedrawPending = false;
+  if (!cluster.hosts.size) return;
+  const isOverview = !view.host && !view.service;
+  const parts = { main: true, overview: isOverview, breadcrumb: !isOverview, host: view.host, service: view.service };
+  for (const [id, isShown] of Object.entries(parts)) $(id).hidden = !isShown;
+  write($("here"), visible(view.host ? `Host ${view.host}` : `Service ${view.service}`));
+  const { services } = assess();
+  drawAgent();
+  if (view.host) return drawHost();
+  if (view.service) return drawService(services.get(view.service));
+  drawStatus(cluster.status);
+  drawServices(services);
+  drawDuties();
+  drawHosts();
+  drawActivity();
+  drawMap();
+}
+
+const refreshStatus = poll(2, async () => {
+  const instances = cluster.instances;
+  await loadStatus();
+  if (view.service && instances !== cluster.instances) refreshDetails();
+});
+const refreshDetails = poll(5, loadDetails);
+poll(5, loadDuties);
+poll(10, async () => {
+  const info = await getJson("/v1/info");
+  if (!info.error) cluster.info = info;
+});
+poll(30, async () => onCoordinates(await getJson("/v1/coordinates")));
+
+initHosts();
+initMap();
+window.onhashchange = readUrl;
+document.onvisibilitychange = () => {
+  redraw();
+  if (!document.hidden) polls.forEach((refresh) => refresh());
+};
+$("top").hidden = false;
+readUrl();
+stayConnected();

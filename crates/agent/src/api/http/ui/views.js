@@ -1,0 +1,222 @@
+// The headline, problems, services, duties and activity, and the views of one service and of one host.
+
+const PROBLEM_CHARS_MAX = 160; // until the user expands it; a load balancer's error can fill a phone's screen
+const NAMES_MAX = 4;
+
+const hostUrl = (name) => `#${encodeURIComponent(name)}`;
+// A slash in a host name is encoded, so the two kinds of fragments cannot collide.
+const SERVICE_PREFIX = "#/services/";
+const serviceUrl = (name) => `${SERVICE_PREFIX}${encodeURIComponent(name)}`;
+const hostLink = (name) => (cluster.hosts.has(name) ? anchor(hostUrl(name), "", untrusted(name)) : untrusted(name));
+
+function hostLinks(names) {
+  const more = names.length - NAMES_MAX;
+  return [joined(names.slice(0, NAMES_MAX).map(hostLink), ", "), more > 0 && make("span", "quiet", ` and ${count(more)} more`)];
+}
+
+function drawHeadline(headline, tone) {
+  const text = visible(connection.lostSince ? `No response from this agent since ${moment(connection.lostSince)}.` : headline);
+  const shownTone = connection.lostSince ? "critical" : tone;
+  if ($("headline").textContent !== text) announce("headline", text);
+  write($("headline"), text);
+  document.title = `${text} · ${visible(cluster.self)}`;
+  fill($("verdict-icon"), [shownTone], () => {
+    const shape = TONE_SHAPES[shownTone];
+    $("verdict-icon").className = shownTone;
+    const path = `<path fill='${getComputedStyle($("verdict-icon")).color}' fill-rule='evenodd' d='${SHAPES[shape]}'/>`;
+    $("icon").href = `data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='-8 -8 16 16'>${path}</svg>`;
+    return icon(shape);
+  });
+}
+
+/** The headline and the problems of the cluster, or of one host. */
+function drawStatus(status) {
+  const { headline = "Loading…", error, verdict, faults = [] } = status ?? {};
+  const isCritical = verdict === "unsure" || faults.some(({ weight }) => weight === "bad");
+  drawHeadline(error ?? headline, isCritical ? "critical" : faults.length ? "warning" : verdict ? "healthy" : "neutral");
+  drawProblems(faults);
+}
+
+// ---- Problems ----
+
+const expandedProblems = new Set();
+
+function drawProblems(list) {
+  $("problems-card").hidden = !list.length;
+  const sorted = list.map((problem) => ({ ...problem, look: severity(problem) })).sort(byTone);
+  const prepare = (problem) => {
+    const id = `${problem.kind} ${problem.subject} ${problem.hosts[0]}`;
+    return { ...problem, id, isCut: problem.text.length > PROBLEM_CHARS_MAX && !expandedProblems.has(id) };
+  };
+  fillList($("problems"), sorted, problemItem, { limit: 5, prepare });
+}
+
+function problemItem(problem) {
+  const { id, isCut, remedy, look: status } = problem;
+  const text = localTimes(problem.text);
+  const expand = () => {
+    expandedProblems.add(id);
+    redrawSoon();
+  };
+  return make("li", `problem ${status.tone}`, badge(status), make("div", "",
+    make("p", "", make("b", "", problemSubject(problem)), " ", untrusted(isCut ? truncate(text, PROBLEM_CHARS_MAX) : text),
+      isCut && [" ", button("Show all", expand)]),
+    remedy && make("p", "quiet small", "Remedy: ", withCommands(remedy))));
+}
+
+/** Links to the service or the host, or to the rows of several failed hosts. */
+function problemSubject(problem) {
+  const { kind, subject, hosts } = problem;
+  if (SERVICE_KINDS.includes(kind)) return anchor(serviceUrl(subjectName(problem)), "link", untrusted(subject));
+  if (hosts.length === 1) return anchor(hostUrl(hosts[0]), "link", untrusted(subject));
+  if (kind !== "failed") return untrusted(subject);
+  return anchor(`?${new URLSearchParams({ state: "failed", ...(subject.includes("=") && { q: subject }) })}`, "link", untrusted(subject));
+}
+
+/** Remedies put commands in single quotes. */
+const withCommands = (text) => text.split(/\B'([^']+)'\B/)
+  .map((part, index) => (index % 2 ? make("code", "", untrusted(part)) : visible(part)));
+
+// ---- Services ----
+
+/** One segment for each instance, or for each colour if there are many. */
+function healthBar(tones) {
+  const segments = tones.flatMap(([tone, number]) =>
+    (tones.some(([, many]) => many > 8) ? [[tone, number]] : Array(number).fill([tone, 1])));
+  return make("span", "bar", segments.map(([tone, number]) => Object.assign(make("span", tone), { style: `flex: ${number}` })));
+}
+
+/** The instances that are not healthy, as in "web2 unhealthy, 12 drained". */
+function notServing(instances) {
+  const groups = groupBy(instances.filter(({ state }) => state !== "well"), ({ state, look: { label } }) =>
+    (state === "failed" ? "failed" : label));
+  return [...groups].map(([label, group]) =>
+    `${group.length > 2 ? count(group.length) : group.map(({ host }) => host).join(", ")} ${label.toLowerCase()}`);
+}
+
+function drawServices(services) {
+  const sorted = [...services.values()].sort((a, b) => byTone(a, b) || compare(a.name, b.name));
+  const prepare = ({ name, look: status, instances, healthy, changed }) => ({
+    name, status, age: ago(changed), ratio: `${count(healthy)}/${count(instances.length)} healthy`,
+    tones: TONES.toReversed().map((tone) => [tone, instances.filter((one) => one.look.tone === tone).length])
+      .filter(([, number]) => number),
+    detail: instances.length ? notServing(instances).join("; ") : "No host offers it",
+  });
+  const create = ({ name, status, age, ratio, tones, detail }) => row(
+    ["name", anchor(serviceUrl(name), "", untrusted(name))], ["", badge(status)], ["", healthBar(tones), ratio],
+    ["quiet small", detail && untrusted(detail)], ["end quiet", age]);
+  $("services-card").hidden = !sorted.length && !cluster.instancesError;
+  write($("services-summary"), sorted.length ? count(sorted.length) : "");
+  fillList($("services"), sorted, create, { limit: 12, prepare, empty: `Services are unknown. ${cluster.instancesError}` });
+}
+
+function drawService(service) {
+  const { instances = [], healthy = 0, look: status } = service ?? {};
+  const unknown = cluster.status ? cluster.instancesError || `No host offers the service ${view.service}.` : "Loading…";
+  drawHeadline(service ? `${view.service}: ${count(healthy)}/${count(instances.length)} healthy` : unknown, status?.tone ?? "neutral");
+  drawProblems(problemsOf(SERVICE_KINDS, view.service));
+  write($("instances-summary"), count(instances.length));
+  const prepare = (instance) => {
+    const check = cluster.checks.get(instance.host);
+    const result = (check?.state === instance.state && check.result) || "";
+    // The result of a failing check repeats the reason.
+    const why = result && instance.state === "ill" ? "" : instance.why;
+    const hostTags = cluster.hosts.get(instance.host)?.tags ?? [];
+    const tags = Object.entries(instance.tags).map((tag) => tag.join("="))
+      .filter((tag) => !hostTags.includes(tag) && !tag.startsWith("port="));
+    return { ...instance, tags, why, result, age: ago(instance.changed) };
+  };
+  const create = ({ host, look: shown, address, port, tags, why, result, age }) => row(
+    ["name", hostLink(host)], ["", badge(shown)],
+    ["quiet", untrusted(`${address.includes(":") ? `[${address}]` : address}:${port}`), tags.length > 0
+      && make("small", "", untrusted(tags.join(" ")))],
+    ["", why && make("p", "quiet", untrusted(capitalize(localTimes(why)))), result && make("p", "output", untrusted(localTimes(result)))],
+    ["end quiet", age]);
+  const limit = Math.min(50, instances.filter(({ state }) => state !== "failed").length + 3);
+  fillList($("instances"), instances, create, { limit, prepare, empty: "No instances." });
+}
+
+// ---- Duties ----
+
+function drawDuties() {
+  const { duties, voters } = cluster.duties;
+  $("duties-card").hidden = !voters.length;
+  const sorted = duties.map((duty) => ({ ...duty, look: dutyLook(duty) })).sort(byTone);
+  const prepare = (duty) => ({ ...duty, holders: duty.holders.map((holder) => ({ ...holder, seconds: duration(holder.seconds) })) });
+  const leader = ({ node, seconds, lease }) =>
+    Object.assign(make("span", "", hostLink(node), make("span", "quiet small", ` for ${seconds}`)), { title: `Fencing token ${lease}` });
+  const create = ({ name, look: status, holders, waiting, why, stuck = [] }) => row(
+    ["name", untrusted(name)], ["", badge(status)],
+    ["", holders.length ? joined(holders.map(leader), ", ") : make("span", "quiet", "None")],
+    ["", waiting.length ? hostLinks(waiting) : make("span", "quiet", "None"),
+      [why, ...stuck.map((one) => `stuck on ${one.node}: ${one.why}`)].map((text) => text
+        && make("small", "", untrusted(capitalize(text))))]);
+  fillList($("duties"), sorted, create, { limit: 8, prepare, empty: "No duties are running or waiting." });
+  fill($("voters"), [voters], voterSummary);
+}
+
+function voterSummary(voters) {
+  const [voting, needed] = [voters.filter(({ votes }) => votes).length, Math.floor(voters.length / 2) + 1];
+  const quorum = voting < needed ? look("critical", "No quorum") : look(voting < voters.length ? "warning" : "healthy", "Quorum");
+  return [
+    badge(quorum), make("span", "quiet", `${voting} of ${plural(voters.length, "voter")}, ${needed} needed`),
+    make("span", "chips", voters.map(({ node, votes }) =>
+      chip(hostUrl(node), node, votes ? look("healthy", "Voting") : look("warning", "Not voting")))),
+    ...voters.filter(({ votes }) => !votes).map(({ node, why }) => make("p", "quiet small", untrusted(`${node} is not voting: ${why}`))),
+  ];
+}
+
+// ---- Activity ----
+
+/** The agent counts times back from now, so their seconds jitter between requests; minutes keep the elements stable. */
+const withMinute = (item) => ({ ...item, time: moment(new Date(item.time)).slice(0, -3) });
+const sentence = ({ name, text }) => [make("b", "", hostLink(name)), " ", untrusted(localTimes(text))];
+const timedItem = (time, content) => make("li", "timed", make("time", "", time), make("span", "", content));
+
+function drawActivity() {
+  const { changes = [], last, services, duties, ...others } = cluster.status?.lists ?? {};
+  const notes = Object.values(others).flat();
+  $("notes-card").hidden = !notes.length;
+  fillList($("notes"), notes, (note) => make("li", "", sentence(note)), { limit: 5 });
+  fillList($("changes"), changes, (change) => timedItem(change.time, sentence(change)),
+    { limit: 12, prepare: withMinute, empty: "No changes." });
+  $("events-card").hidden = !cluster.events.length;
+  fillList($("events"), cluster.events, ({ time, kind, name, payload }) =>
+    timedItem(time, [make("span", "quiet", `${kind} `), make("b", "", untrusted(name)), " ", untrusted(truncate(payload ?? "", 200))]),
+  { limit: 6, prepare: withMinute });
+}
+
+const card = (title, content) => make("section", "card", make("header", "", make("h2", "", title)), content);
+const pairs = (entries) => make("dl", "pairs", entries.map(([name, value]) => [make("dt", "", name), make("dd", "", value)]));
+const titleOf = (key) => visible(capitalize(key.replaceAll("_", " ")));
+
+function drawHost() {
+  drawStatus(cluster.hostStatus);
+  const { instances = [] } = cluster.hosts.get(view.host) ?? {};
+  const lists = Object.entries(cluster.hostStatus?.lists ?? {}).map(([key, items]) => [key, items.map((item) => ({
+    // The evidence of a failure spans seconds.
+    ...(!item.time ? item : key === "evidence" ? { ...item, time: moment(new Date(item.time)) } : withMinute(item)),
+    status: key === "services" && instances.find(({ service }) => service === item.name)?.look,
+  }))]);
+  const term = ({ name, status }) => (status ? chip(serviceUrl(name), name, status) : untrusted(name));
+  fill($("host"), lists, ([key, items]) => card(titleOf(key), items[0].time
+    ? make("ol", "feed", items.map((item) => timedItem(item.time, sentence(item))))
+    : pairs(items.map((item) => [term(item), untrusted(localTimes(item.text))]))));
+}
+
+function drawAgent() {
+  const { serf = {}, runtime = {}, dropped = {} } = cluster.info ?? {};
+  write($("whose"), visible(`on ${cluster.self}`));
+  $("about-card").hidden = !cluster.info;
+  const drops = Object.values(dropped).reduce((sum, number) => sum + (Number(number) || 0), 0);
+  write($("about-summary"), visible([
+    runtime.version,
+    serf.encrypted === "false" && "gossip is not encrypted",
+    Number(serf.health_score) > 0 && `slow to respond (health score ${serf.health_score}, 0 is best)`,
+    drops > 0 && `${plural(drops, "message")} dropped or refused`,
+  ].filter(Boolean).join(" · ")));
+  const sections = Object.entries(cluster.info ?? {}).filter(([, facts]) => Object.keys(facts).length);
+  fill($("about"), sections, ([key, facts]) => make("section", "", make("h3", "", titleOf(key)),
+    pairs(Object.entries(facts).map(([name, value]) => [untrusted(name), untrusted(value)]))));
+}
+
