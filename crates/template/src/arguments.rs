@@ -3,6 +3,7 @@
 use crate::limits::{DEPTH, QUOTED, WIDTH};
 use minijinja::value::{Kwargs, ValueKind, from_args};
 use minijinja::{Error, ErrorKind, Value};
+use std::fmt::{self, Write};
 
 /// One argument, if it was given.
 pub(crate) struct Argument {
@@ -63,7 +64,20 @@ pub(crate) fn invalid(why: impl Into<String>) -> Error {
 
 /// The error for a value that is not of the `wanted` kind.
 pub(crate) fn unfit(value: &Value, wanted: &str) -> Error {
-    invalid(format!("is {}, which is no {wanted}", quoted(&value.to_string())))
+    let mut start = Start(String::new());
+    // The error only says that the value goes on.
+    let _ = write!(start, "{value}");
+    invalid(format!("is {}, which is no {wanted}", quoted(&start.0)))
+}
+
+/// The start of a text that may be endless.
+struct Start(String);
+
+impl Write for Start {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.extend(text.chars().take(QUOTED + 1));
+        if self.0.chars().count() > QUOTED { Err(fmt::Error) } else { Ok(()) }
+    }
 }
 
 pub(crate) fn quoted(text: &str) -> String {
@@ -103,5 +117,9 @@ pub(crate) fn pairs(value: &Value) -> Result<Vec<(Value, Value)>, Error> {
 
 /// The depth one level further down.
 pub(crate) fn deeper(depth: usize) -> Result<usize, Error> {
-    if depth < DEPTH { Ok(depth + 1) } else { Err(invalid("is nested too deeply")) }
+    if depth < DEPTH {
+        Ok(depth + 1)
+    } else {
+        Err(invalid(format!("is nested too deeply: the limit is {DEPTH} levels; join lists with +")))
+    }
 }

@@ -1,7 +1,7 @@
 //! Faults of a template in the words of its author: the line, the expression, the reason, and a remedy.
 
 use crate::arguments::quoted;
-use crate::{foreign, operators};
+use crate::{budget, foreign, operators};
 use minijinja::{Error, ErrorKind};
 use std::fmt;
 use std::ops::Range;
@@ -30,7 +30,7 @@ pub enum Cause {
     Comparison,
     /// A value does not fit its use.
     Value,
-    /// The steps are used up.
+    /// A limit is exceeded: steps, work, memory or output.
     Steps,
 }
 
@@ -57,7 +57,9 @@ impl Fault {
                 (Cause::Undefined, part, "uses a value that is not defined".to_owned())
             }
             ErrorKind::UndefinedError => (Cause::Undefined, part, "is not defined".to_owned()),
-            ErrorKind::OutOfFuel => (Cause::Steps, part, "takes too long".to_owned()),
+            ErrorKind::OutOfFuel => {
+                (Cause::Steps, part, error.detail().unwrap_or(budget::TOO_LONG).to_owned())
+            }
             ErrorKind::InvalidOperation if why.starts_with(operators::MISMATCH) => {
                 (Cause::Comparison, part, why)
             }

@@ -2,7 +2,7 @@
 //!
 //! The engine is `minijinja`. This crate knows nothing of members or files. A template may change its own lists while it
 //! runs, but nothing of that outlives the run, and it reads no file, clock or environment. Invariant: equal text and equal
-//! values make equal output, in a bounded number of steps.
+//! values make equal output, within bounds on work, memory and output.
 //!
 //! ```
 //! use villein_template::{Template, context};
@@ -13,13 +13,17 @@
 //! ```
 
 mod arguments;
+mod arithmetic;
+mod budget;
 mod containers;
+mod costs;
 mod fault;
 mod filters;
 mod foreign;
 mod header;
 mod limits;
 mod lists;
+mod methods;
 mod operators;
 mod rewrite;
 mod run;
@@ -32,7 +36,7 @@ pub use minijinja::{Value, context, value};
 use self::header::Header;
 use self::rewrite::Rewritten;
 use self::run::Run;
-use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use minijinja::{AutoEscape, Environment, State, UndefinedBehavior};
 use std::collections::BTreeSet;
 
 /// Name of the only template in an environment.
@@ -72,8 +76,11 @@ impl Template {
         environment.set_debug(false);
         header.apply(&mut environment);
         operators::add(&mut environment);
-        containers::add(&mut environment);
+        arithmetic::add(&mut environment);
         filters::add(&mut environment);
+        containers::add(&mut environment);
+        environment.set_unknown_method_callback(methods::call);
+        count_output(&mut environment);
         let added = environment.add_template_owned(NAME, rewritten.text.clone());
         added.map_err(|error| Fault::of(&error, &source, None))?;
         let ends_with_tag = header.ends_with_tag(&source);
@@ -83,6 +90,7 @@ impl Template {
     }
 
     /// Fills the template in with the entries of the map `values`, in at most `steps` steps of the engine.
+    /// Operators and filters may do work in proportion to `steps`.
     pub fn fill(&mut self, values: &Value, steps: u64) -> Result<Filled, Fault> {
         self.environment.set_fuel(Some(steps));
         let template = self.environment.get_template(NAME).expect("it was added");
@@ -91,10 +99,16 @@ impl Template {
         })?;
         // A value at the very end that brings its own newline, as YAML does, makes no empty line.
         let text = done.output().strip_suffix('\n').filter(|text| text.ends_with('\n') && self.ends_with_tag);
-        Ok(Filled {
-            text: text.unwrap_or(done.output()).replace('\n', &self.newline),
-            remarks: Run::of(done.state()).remarks(),
-        })
+        let text = text.unwrap_or(done.output());
+        let length = text.len() + text.matches('\n').count() * (self.newline.len() - 1);
+        budget::check_output(length).map_err(|error| Fault::of(&error, &self.source, None))?;
+        Ok(Filled { text: text.replace('\n', &self.newline), remarks: Run::of(done.state()).remarks() })
+    }
+
+    /// The keys that the text names in this variable, as in `variable.key` or `variable['key']`, each with its line.
+    pub fn keys_of<'a>(&'a self, variable: &'a str) -> impl Iterator<Item = (&'a str, usize)> {
+        let keys = self.rewritten.keys.iter().filter(move |(of, _)| of == variable);
+        keys.map(|(_, (key, line))| (key.as_str(), *line))
     }
 
     /// Parts of the text that do not do what they seem to.
@@ -126,4 +140,15 @@ impl Template {
         })
         .collect()
     }
+}
+
+/// Counts what is printed, because what macros and blocks capture never reaches a writer.
+fn count_output(environment: &mut Environment<'_>) {
+    environment.add_function("__text", |state: &State, bytes: usize| Run::of(state).budget.print(bytes));
+    environment.set_formatter(|out, state, value| {
+        let budget = &Run::of(state).budget;
+        let size = budget.measure([value])?;
+        budget.print(if value.as_object().is_some() { size.printed() } else { size.bytes })?;
+        minijinja::escape_formatter(out, state, value)
+    });
 }

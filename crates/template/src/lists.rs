@@ -5,10 +5,17 @@ use minijinja::{Error, ErrorKind, State, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Makes a dictionary of these lists, which has the list `other` for every other name.
+/// Makes a dictionary of these lists, which has the list `other` for every other name. The operator `in` finds
+/// another name only if `other` has items.
 pub fn lists(known: BTreeMap<String, Vec<Value>>, other: Vec<Value>) -> Value {
     let known = known.into_iter().map(|(name, list)| (name, Value::from(list))).collect();
     Value::from_object(Lists { known, other: other.into() })
+}
+
+/// Whether a dictionary of [`lists`] has this name; `None` if it is another value. The engine would find every name.
+pub(crate) fn has(lists: &Value, name: &Value) -> Option<bool> {
+    let lists = lists.downcast_object_ref::<Lists>()?;
+    Some(name.as_str().is_some_and(|name| lists.known.contains_key(name) || lists.other.is_true()))
 }
 
 #[derive(Debug)]
@@ -24,6 +31,10 @@ impl Object for Lists {
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
         Enumerator::Values(self.known.keys().map(Value::from).collect())
+    }
+
+    fn enumerator_len(self: &Arc<Self>) -> Option<usize> {
+        Some(self.known.len())
     }
 
     /// Otherwise `items` would be taken for the name of a list.

@@ -4,7 +4,11 @@
 //! to ask whether it is greater or less than one is an error.
 
 use crate::arguments::{invalid, is_list, items, quoted};
+use crate::containers::adopt;
 use crate::filters::numbers::number;
+use crate::limits::SCAN;
+use crate::run::Run;
+use crate::{costs, lists};
 use minijinja::value::Rest;
 use minijinja::{Environment, Error, FormatStyle, State, Value, format_filter};
 
@@ -55,6 +59,10 @@ pub(crate) fn check_defined<'a>(
 }
 
 pub(crate) fn holds(state: &State, left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
+    let budget = &Run::of(state).budget;
+    if !operator.ends_with("in") {
+        costs::comparison(budget, left, right)?;
+    }
     let equals = |right: &Value| alike(left, right).is_ok_and(|(left, right)| left == right);
     let order = || {
         alike(left, right).map(|(left, right)| left.cmp(&right)).map_err(|text| {
@@ -69,8 +77,12 @@ pub(crate) fn holds(state: &State, left: &Value, operator: &str, right: &Value) 
         ">" => order()?.is_gt(),
         ">=" => order()?.is_ge(),
         "not in" => !holds(state, left, "in", right)?,
-        _ if is_list(right) => right.try_iter()?.any(|item| equals(&item)),
-        _ => minijinja::tests::is_in(state, left, right)?,
+        _ if is_list(right) => costs::search(budget, right, left, equals)?.is_some(),
+        _ => {
+            budget.work(budget.measure([left])?.printed(), SCAN)?;
+            budget.work(right.as_str().map_or(0, str::len), 2)?;
+            lists::has(right, left).map_or_else(|| minijinja::tests::is_in(state, left, right), Ok)?
+        }
     })
 }
 
@@ -89,9 +101,11 @@ fn modulo(state: &State, left: &Value, right: &Value) -> Result<Value, Error> {
         if !format.contains('%') {
             return Err(invalid("divides a text: write | int behind the text"));
         }
+        let budget = &Run::of(state).budget;
+        costs::format(budget, FormatStyle::Printf, format, budget.measure([right])?)?;
         let values = if is_list(right) { items(right)? } else { vec![right.clone()] };
         check_defined(state, &values)?;
-        return format_filter(FormatStyle::Printf, format, &values).map(Value::from);
+        return adopt(budget, format_filter(FormatStyle::Printf, format, &values)?.into());
     }
     if [left, right].iter().any(|value| value.is_number() && !value.is_integer()) {
         return Ok((f64::try_from(left.clone())? % f64::try_from(right.clone())?).into());

@@ -4,13 +4,17 @@
 //! becomes `__modulo(a, b)`, `{}` becomes `__dict({})`, and in a template that calls a method such as `append`, `[]`
 //! becomes `__list([])`. The engine's own parser finds the places.
 //!
+//! The same means puts `~`, `+`, `*`, subscripts and literal text under the [`budget`](crate::budget).
+//!
 //! Invariant: every line keeps its number, and text outside of tags stays.
 
 use crate::containers::CHANGING;
 use crate::header::Header;
-use minijinja::Error;
-use minijinja::machinery::ast::{BinOpKind, Call, CallArg, Expr, Macro, Stmt};
+use crate::limits::{CHAIN, UNCOUNTED_TEXT};
+use crate::methods::METERED;
+use minijinja::machinery::ast::{BinOp, BinOpKind, Call, CallArg, Expr, Macro, Stmt};
 use minijinja::machinery::{Span, Token, parse, tokenize};
+use minijinja::{Error, ErrorKind};
 use std::ops::Range;
 
 /// A name with the line in which it is used.
@@ -22,12 +26,17 @@ pub(crate) struct Rewritten {
     /// Places in the source with their replacements, in their order.
     edits: Vec<(Range<usize>, String)>,
     pub(crate) variables: Vec<Use>,
+    /// Variables, each with a key that is looked up in it.
+    pub(crate) keys: Vec<(String, Use)>,
     pub(crate) filters: Vec<Use>,
     pub(crate) tests: Vec<Use>,
 }
 
 impl Rewritten {
     pub(crate) fn of(source: &str, header: &Header) -> Result<Rewritten, Error> {
+        check_chains(
+            tokenize(source, false, header.syntax.clone(), header.whitespace).map_while(Result::ok),
+        )?;
         let tree = parse(source, crate::NAME, header.syntax.clone(), header.whitespace)?;
         let tokens: Vec<_> =
             tokenize(source, false, header.syntax.clone(), header.whitespace).collect::<Result<_, _>>()?;
@@ -36,9 +45,11 @@ impl Rewritten {
         );
         let mut walk = Walk { source, tokens: &tokens, changes, found: Rewritten::default() };
         walk.statement(&tree);
+        walk.count_text(header.syntax.block_delimiters());
         let mut found = walk.found;
-        // The sort is stable: of two calls that begin at one place, the outer one was found first.
-        found.edits.sort_by_key(|(place, _)| (place.start, place.end));
+        // The sort is stable: of two calls that begin at one place, the outer one was found first. A method binds
+        // more tightly than whatever else ends at its place.
+        found.edits.sort_by_key(|(place, new)| (place.start, place.end, !new.starts_with('.')));
         let mut copied = 0;
         for (place, new) in &found.edits {
             found.text.extend([&source[copied..place.start], new]);
@@ -93,8 +104,9 @@ impl<'a> Walk<'a> {
             Stmt::Set(it) => {
                 let all = place(it.span());
                 let sign = self.outermost(&all).find(|(token, _)| matches!(token, Token::Assign));
-                if let Some((_, sign)) = sign.filter(|_| self.changes) {
-                    self.insert(sign.end, " __list((");
+                let is_list = self.changes || matches!(it.expr, Expr::List(_));
+                if let Some((_, sign)) = sign.filter(|_| is_list || !matches!(it.target, Expr::Var(_))) {
+                    self.insert(sign.end, if is_list { " __list((" } else { " __stored((" });
                     self.insert(all.end, "))");
                 }
                 self.expression(&it.expr);
@@ -144,12 +156,17 @@ impl<'a> Walk<'a> {
             Expr::Const(_) => {}
             Expr::Var(it) => self.found.variables.push((it.id.to_owned(), line)),
             Expr::Slice(it) => {
+                self.meter_subject(&all);
+                self.insert(all.end, &format!(".{METERED}()"));
                 self.all([&it.expr].into_iter().chain(&it.start).chain(&it.stop).chain(&it.step));
             }
             Expr::UnaryOp(it) => self.expression(&it.expr),
             Expr::BinOp(it) => {
-                use BinOpKind::{Eq, Gt, Gte, In, Lt, Lte, Ne, Rem};
+                use BinOpKind::{Add, Concat, Eq, Gt, Gte, In, Lt, Lte, Mul, Ne, Rem};
                 match it.op {
+                    Concat => return self.chain(it, &all, "__concat", |token| matches!(token, Token::Tilde)),
+                    Add => return self.chain(it, &all, "__add", |token| matches!(token, Token::Plus)),
+                    Mul => return self.chain(it, &all, "__multiply", |token| matches!(token, Token::Mul)),
                     Eq | Ne | Lt | Lte | Gt | Gte | In => self.comparison(&all),
                     Rem => self.modulo(&all),
                     _ => {}
@@ -169,13 +186,25 @@ impl<'a> Walk<'a> {
                 self.found.tests.push((it.name.to_owned(), line));
                 self.all([&it.expr].into_iter().chain(it.args.iter().map(argument)));
             }
-            Expr::GetAttr(it) => self.expression(&it.expr),
-            Expr::GetItem(it) => self.all([&it.expr, &it.subscript_expr]),
+            Expr::GetAttr(it) => {
+                self.key(&it.expr, Some(it.name), line);
+                self.expression(&it.expr);
+            }
+            Expr::GetItem(it) => {
+                match &it.subscript_expr {
+                    Expr::Const(key) => self.key(&it.expr, key.value.as_str(), line),
+                    _ => self.meter_subject(&all),
+                }
+                self.all([&it.expr, &it.subscript_expr]);
+            }
             Expr::Call(it) => self.call(it),
             Expr::List(it) => {
                 // Tuples are lists for the parser, also those without parentheses, whose place begins at their second item.
                 let is_whole = it.items.first().is_none_or(|first| place(first.span()).end > all.start);
-                if self.changes && is_whole && self.source[all.start..].starts_with('[') {
+                let start = &self.source[all.start..];
+                let is_constant = it.items.iter().all(|item| matches!(item, Expr::Const(_)));
+                let may_change = self.changes && start.starts_with('[');
+                if is_whole && (may_change || !is_constant && start.starts_with(['[', '('])) {
                     self.wrap(&all, "__list");
                 }
                 self.all(&it.items);
@@ -209,6 +238,64 @@ impl<'a> Walk<'a> {
         }
     }
 
+    fn key(&mut self, of: &Expr<'_>, key: Option<&str>, line: usize) {
+        if let (Expr::Var(variable), Some(key)) = (of, key) {
+            self.found.keys.push((variable.id.to_owned(), (key.to_owned(), line)));
+        }
+    }
+
+    /// Makes one call of `a ~ b ~ c`. Nested calls would copy `a` twice, and the parser limits their depth.
+    fn chain(
+        &mut self,
+        last: &BinOp<'_>,
+        all: &Range<usize>,
+        function: &str,
+        is_sign: fn(&Token<'_>) -> bool,
+    ) {
+        let (mut operands, mut left) = (vec![&last.right], &last.left);
+        while let Expr::BinOp(it) = left
+            && std::mem::discriminant(&it.op) == std::mem::discriminant(&last.op)
+            && place(it.span()).start == all.start
+        {
+            operands.push(&it.right);
+            left = &it.left;
+        }
+        let signs: Vec<_> = self.outermost(all).filter(|(token, _)| is_sign(token)).collect();
+        self.wrap(all, function);
+        self.found
+            .edits
+            .extend(signs.into_iter().rev().take(operands.len()).map(|(_, sign)| (sign, ",".to_owned())));
+        self.expression(left);
+        operands.into_iter().rev().for_each(|operand| self.expression(operand));
+    }
+
+    /// Meters the value before the brackets that end at this place.
+    fn meter_subject(&mut self, all: &Range<usize>) {
+        let tokens: Vec<_> = self.outermost(all).collect();
+        if let [.., (subject, place), _] = &tokens[..]
+            && !matches!(subject, Token::Int(_) | Token::Float(_))
+        {
+            self.insert(place.end, &format!(".{METERED}()"));
+        }
+    }
+
+    /// Announces the literal text that follows each statement. The call goes before the end of the statement's tag, which
+    /// so keeps its effect on white space.
+    fn count_text(&mut self, (open, close): (&str, &str)) {
+        let mut bytes = 0;
+        for pair in self.tokens.windows(2).rev() {
+            match &pair[1].0 {
+                Token::TemplateData(text) => bytes += text.len(),
+                Token::BlockEnd if bytes > UNCOUNTED_TEXT => {
+                    let call = format!(" {close}{open} if __text({bytes}) {close}{open} endif ");
+                    self.insert(place(pair[0].1).end, &call);
+                }
+                Token::BlockStart => bytes = 0,
+                _ => {}
+            }
+        }
+    }
+
     fn modulo(&mut self, all: &Range<usize>) {
         if let Some((_, sign)) = self.outermost(all).filter(|(token, _)| matches!(token, Token::Mod)).last() {
             self.wrap(all, "__modulo");
@@ -238,6 +325,27 @@ impl<'a> Walk<'a> {
     fn insert(&mut self, at: usize, text: &str) {
         self.found.edits.push((at..at, text.to_owned()));
     }
+}
+
+/// Refuses an expression whose syntax tree is so deep that it could overflow the stack.
+fn check_chains<'a>(tokens: impl Iterator<Item = (Token<'a>, Span)>) -> Result<(), Error> {
+    let (mut length, mut outer) = (0, Vec::new());
+    for (token, span) in tokens {
+        length += 1;
+        match token {
+            Token::VariableStart | Token::BlockStart | Token::TemplateData(_) => length = 0,
+            Token::ParenOpen | Token::BracketOpen | Token::BraceOpen => outer.push(length),
+            Token::ParenClose | Token::BracketClose | Token::BraceClose => length = outer.pop().unwrap_or(0),
+            Token::Comma => length = outer.last().copied().unwrap_or(0),
+            _ => {}
+        }
+        if length > CHAIN {
+            let line = span.start_line;
+            let why = format!("the expression in line {line} has more than {CHAIN} parts: split it with set");
+            return Err(Error::new(ErrorKind::InvalidOperation, why));
+        }
+    }
+    Ok(())
 }
 
 fn place(span: Span) -> Range<usize> {

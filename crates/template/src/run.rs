@@ -1,16 +1,21 @@
 //! State that filters share while a template is filled in once.
 
 use crate::arguments::invalid;
+use crate::budget::Budget;
 use crate::containers::locked;
-use crate::limits::{EXPRESSIONS, REMARKS};
+use crate::limits::{COPY, EXPRESSIONS, REMARKS, SCAN};
 use minijinja::value::Object;
 use minijinja::{Error, State};
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-#[derive(Debug, Default)]
+/// Sizes of a compiled regular expression, in bytes, between which its cost is told apart. The last is the library's limit.
+const EXPRESSION_SIZES: [usize; 4] = [8 << 10, 96 << 10, 1 << 20, 10 << 20];
+
+#[derive(Debug)]
 pub(crate) struct Run {
+    pub(crate) budget: Budget,
     remarks: Mutex<BTreeSet<String>>,
     expressions: Mutex<BTreeMap<String, Arc<Regex>>>,
 }
@@ -19,7 +24,11 @@ impl Object for Run {}
 
 impl Run {
     pub(crate) fn of(state: &State) -> Arc<Run> {
-        state.get_or_set_temp_object("run", Run::default)
+        state.get_or_set_temp_object("run", || Run {
+            budget: Budget::new(state),
+            remarks: Mutex::default(),
+            expressions: Mutex::default(),
+        })
     }
 
     pub(crate) fn remark(&self, text: String) {
@@ -39,12 +48,22 @@ impl Run {
         if let Some(regex) = known.get(&pattern) {
             return Ok(regex.clone());
         }
-        let regex = Arc::new(Regex::new(&pattern).map_err(|error| {
+        // The expressions that are kept are few, so only the others are paid for.
+        let is_kept = known.len() < EXPRESSIONS;
+        self.budget.work(pattern.len(), 8 * COPY)?;
+        let mut compiled = Err(regex::Error::CompiledTooBig(0));
+        for size in &EXPRESSION_SIZES[if is_kept { 3 } else { 0 }..] {
+            if matches!(compiled, Err(regex::Error::CompiledTooBig(_))) {
+                self.budget.work(if is_kept { 0 } else { *size }, SCAN)?;
+                compiled = RegexBuilder::new(&pattern).size_limit(*size).build();
+            }
+        }
+        let regex = Arc::new(compiled.map_err(|error| {
             let why = error.to_string();
             let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
             invalid(format!("cannot be matched with '{pattern}': {why}"))
         })?);
-        if known.len() < EXPRESSIONS {
+        if is_kept {
             known.insert(pattern, regex.clone());
         }
         Ok(regex)

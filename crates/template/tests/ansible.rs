@@ -100,6 +100,29 @@ const SMALL: &[(&str, &str)] = &[
         "{% set j = joiner() %}{% set c = cycler('x', 'y') %}{% for i in 'abc' %}{{ j() }}{{ c.next() }}{% endfor %}.",
         "x, y, x.",
     ),
+    ("{{ ['b', 'A', 'C'] | max }}{{ ['b', 'C'] | min }}{{ ['b', 'C'] | max(case_sensitive=true) }}", "Cbb"),
+    ("{{ 1234 | round(-2) }} {{ -1270 | round(-2) }} {{ 7 | round(-3) }}", "1200 -1300 0"),
+    (
+        "{{ 'a.b.c'.rsplit('.', 1) | join('|') }} {{ ' a b  c '.rsplit(none, 1) | join('|') }} {{ 'a=b=c'.partition('=') | join('|') }} {{ 'a'.rpartition('=') | join('|') }}",
+        "a.b|c  a b|c a|=|b=c ||a",
+    ),
+    (
+        "{{ 'web1'.removeprefix('web') }} {{ 'a.lan'.removesuffix('.lan') }} {{ 'a'.ljust(3) }}{{ 'b'.rjust(3, '.') }} {{ '-7'.zfill(4) }} <{{ 'a'.center(3) }}>",
+        "1 a a  ..b -007 < a >",
+    ),
+    ("{{ 'a' | extract({'a': {'b': [7]}}, ['b', 0]) }}{{ 'a' | extract({'a': {'b': 8}}, 'b') }}", "78"),
+    (
+        "{{ '1.0.0-rc.2' is version('1.0.0', '<', version_type='semver') }} {{ '1.0.0-2' is version('1.0.0-a', '<', version_type='semver') }} {{ '1.2' is version('1.2.0', '==', strict=true) }} {{ '1.2b1' is version('1.2', '>', strict=true) }}",
+        "True True True False",
+    ),
+    (
+        "{% set s, l = 'abc', [1, 2] %}{{ s[1:] ~ s[-1] * 2 ~ (s + 'd')[l[0]:][:2] }} {{ l * 2 + l[1:] }} {{ 1 + 2 - 1 + 0.5 * 2 * true }}",
+        "bcccbc [1, 2, 1, 2, 2] 3.0",
+    ),
+    (
+        "{% for i in [1, 2] -%}  a text of more than sixteen bytes {%- else %}another text of that length{% endfor %}.",
+        "a text of more than sixteen bytesa text of more than sixteen bytes.",
+    ),
     ("{{ 'x' | comment('cblock') }}{{ 'x' | comment(decoration='; ') }}", "/*\n *\n * x\n *\n */;\n; x\n;"),
     ("{{ \"it's\" | quote | length > 4 }} {{ 'a b' | quote }} {{ '' | quote }}", "True 'a b' ''"),
 ];

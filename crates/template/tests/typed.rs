@@ -70,6 +70,21 @@ fn filters_of_villein_and_odd_values() {
             "{{ ['10.1.0.1', '11.0.0.1', '::1'] | ipaddr('10.0.0.0/8') | join }} {{ '::1' | ipv4 }}",
             "10.1.0.1 False",
         ),
+        (
+            "{{ ['10.0.0.1:80', 'fd00::1/64', 'fe80::1%eth0', '[::1]', 'a:b'] | ipwrap | join(' ') }}",
+            "10.0.0.1:80 [fd00::1]/64 [fe80::1%eth0] [::1] a:b",
+        ),
+        (
+            "{{ [m] | map(attribute='address') | join }}",
+            " ! map asks for the attribute 'address', which no item has*",
+        ),
+        ("{{ [m] | map(attribute='tags.x') | join }}{{ [m] | map(attribute='x', default=1) | join }}", "1"),
+        (
+            "{{ '{\"ms\": 300000, %s}' % 1 }} {{ '{{a: 300000}} {}%99999'.format(1) }}",
+            "{\"ms\": 300000, 1} {a: 300000} 1%99999",
+        ),
+        ("{{ m.name ~ m.x ~ 1 }}", "1: 'm.name ~ m.x ~ 1' uses a value that is not defined"),
+        ("{{ m.tags[m.name] }}", "1: 'm.tags[m.name]' is not defined"),
         ("{{ {'b': 1, 'a': none} | tojson }} {{ ['a'] }} {{ none }}", r#"{"a":null,"b":1} ["a"] None"#),
         ("{% set l = [] %}{{ l.append([l]) }}", "1: 'l.append([l])' puts a value into itself"),
         (
@@ -142,6 +157,10 @@ fn expression() -> impl Strategy<Value = String> {
             "A % 3",
             "A*B",
             "A+B",
+            "A-B",
+            "((A)~(B))|length",
+            "[A,B][y-y:][-y]",
+            "(A,B)[3-y]",
             "(A)",
             "A and B",
             "(not A)",

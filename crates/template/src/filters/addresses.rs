@@ -4,7 +4,7 @@ use super::{Collection, Outcome};
 use crate::arguments::{invalid, is_list, items, text, unfit};
 use crate::operators::check_defined;
 use minijinja::{State, Value};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 pub(super) fn add(to: &mut Collection<'_>) {
     to.filter("port", port);
@@ -27,7 +27,9 @@ fn ipwrap(state: &State, value: &Value) -> Outcome {
     let wrap = |value: &Value| {
         check_defined(state, [value])?;
         let text = value.to_string();
-        Ok(Value::from(if text.contains(':') && !text.starts_with('[') { format!("[{text}]") } else { text }))
+        let (address, prefix) = text.split_at(text.find('/').unwrap_or(text.len()));
+        let is_v6 = address.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
+        Ok(Value::from(if is_v6 { format!("[{address}]{prefix}") } else { text }))
     };
     if is_list(value) { items(value)?.iter().map(wrap).collect() } else { wrap(value) }
 }

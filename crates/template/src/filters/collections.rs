@@ -2,11 +2,14 @@
 //! the same.
 
 use super::{Arguments, Collection, Outcome};
-use crate::arguments::{Argument, bind, deeper, defined, invalid, is_list, is_map, items, pairs};
-use crate::containers::dictionary;
-use crate::limits::ITEMS;
+use crate::arguments::{Argument, bind, deeper, defined, invalid, is_list, is_map, items, pairs, quoted};
+use crate::budget::{Budget, SLOT};
+use crate::containers::{adopt, dictionary, extended};
+use crate::costs::{self, length};
+use crate::limits::{COPY, ITEMS, VISIT};
 use crate::operators::holds;
-use minijinja::value::Kwargs;
+use crate::run::Run;
+use minijinja::value::{Kwargs, ValueKind};
 use minijinja::{Error, ErrorKind, State, Value, filters};
 use std::collections::BTreeSet;
 
@@ -14,7 +17,12 @@ pub(super) fn add(to: &mut Collection<'_>) {
     to.filter("combine", combine);
     to.filter("dict2items", dict_to_items);
     to.filter("items2dict", items_to_dict);
-    to.filter("extract", |key: &Value, container: &Value| container.get_item(key));
+    to.filter("extract", extract);
+    to.filter("chain", |state: &State, first: Value, others: Arguments| {
+        // The engine would keep all dictionaries, and search them at each lookup.
+        let all = filters::chain(state, first, others)?;
+        if is_map(&all) { pairs(&all).map(dictionary) } else { Ok(all) }
+    });
     to.filter("flatten", |value: &Value, arguments: Arguments| {
         let [levels, skips_nulls] = bind(&arguments, ["levels", "skip_nulls"])?;
         flatten(value, levels.count(usize::MAX)?, skips_nulls.flag(true), 0)
@@ -59,7 +67,10 @@ fn add_naming(to: &mut Collection<'_>) {
         ("selectattr", Value::from_function(filters::selectattr), 2),
         ("rejectattr", Value::from_function(filters::rejectattr), 2),
     ] {
-        to.environment.add_filter(name, move |state: &State, arguments: Arguments| {
+        to.filter(name, move |state: &State, arguments: Arguments| {
+            if name == "map" {
+                check_attribute(state, &arguments);
+            }
             inner.call(state, &arguments).map_err(|error| {
                 match (error.kind(), error.detail(), arguments.get(place)) {
                     (kind @ ErrorKind::UnknownFilter, None, Some(name)) => {
@@ -73,6 +84,27 @@ fn add_naming(to: &mut Collection<'_>) {
             })
         });
     }
+}
+
+/// Warns if `map` asks for an attribute that no item has, because the result would be empty texts.
+fn check_attribute(state: &State, arguments: &[Value]) {
+    let [list, named] = arguments else { return };
+    let has = |value: &Value, key: &str| value.get_attr(key).is_ok_and(|found| !found.is_undefined());
+    let path = named.get_attr("attribute").unwrap_or_default();
+    let Some(key) = path.as_str().and_then(|path| path.split('.').next()) else { return };
+    let lacks = |item: Value| is_map(&item) && !has(&item, key);
+    if !has(named, "default") && length(list) > 0 && list.try_iter().is_ok_and(|mut all| all.all(lacks)) {
+        let why = "which no item has: correct the name, or add default=''";
+        Run::of(state).remark(format!("map asks for the attribute {}, {why}", quoted(key)));
+    }
+}
+
+fn extract(key: &Value, container: &Value, arguments: Arguments) -> Outcome {
+    let more = match bind(&arguments, ["morekeys"])?[0].some() {
+        Some(keys) if is_list(keys) => items(keys)?,
+        key => Vec::from_iter(key.cloned()),
+    };
+    more.iter().try_fold(container.get_item(key)?, |value, key| value.get_item(key))
 }
 
 /// The items of both lists, each once, that `keeps` accepts. It hears whether an item is in the first and in the second.
@@ -118,25 +150,44 @@ fn product(lists: Arguments) -> Outcome {
     Ok(rows.into())
 }
 
-fn combine(arguments: Arguments) -> Outcome {
+fn combine(state: &State, arguments: Arguments) -> Outcome {
     let (named, sources): (Vec<Value>, Vec<Value>) = arguments.iter().cloned().partition(Value::is_kwargs);
     let [recursive, lists] = bind(&named, ["recursive", "list_merge"])?;
     let (recursive, lists) = (recursive.flag(false), lists.text("replace")?);
-    flatten(&sources.into(), 1, true, 0)?
-        .iter()
-        .try_fold(dictionary([]), |old, new| merged(&old, new, (recursive, &lists), 0))
+    let budget = &Run::of(state).budget;
+    sources.iter().filter(|source| is_list(source)).try_for_each(|list| budget.work(length(list), VISIT))?;
+    match &flatten(&sources.into(), 1, true, 0)?[..] {
+        [] => Ok(dictionary([])),
+        [only] => extended(budget, only, Vec::new()),
+        [first, rest @ ..] => {
+            rest.iter().try_fold(first.clone(), |old, new| merged(budget, &old, new, (recursive, &lists), 0))
+        }
+    }
 }
 
-fn merged(old: &Value, new: &Value, (recursive, lists): (bool, &str), depth: usize) -> Outcome {
-    let mut entries = pairs(old)?;
+fn merged(
+    budget: &Budget,
+    old: &Value,
+    new: &Value,
+    (recursive, lists): (bool, &str),
+    depth: usize,
+) -> Outcome {
+    let mut entries = Vec::new();
     for (key, mut value) in pairs(new)? {
-        let before = old.get_item(&key)?;
+        let before = defined(old)?.get_item(&key)?;
         if recursive && is_map(&before) && is_map(&value) {
-            value = merged(&before, &value, (recursive, lists), deeper(depth)?)?;
+            value = merged(budget, &before, &value, (recursive, lists), deeper(depth)?)?;
         } else if is_list(&before) && is_list(&value) {
+            budget.room(length(&before) + length(&value), 2 * SLOT)?;
+            budget.work(length(&before) + length(&value), COPY)?;
             let (mut before, after) = (items(&before)?, items(&value)?);
-            before.retain(|item| !(lists.ends_with("_rp") && after.contains(item)));
-            value = Value::from(match lists {
+            if lists.ends_with("_rp") {
+                for item in std::mem::take(&mut before) {
+                    let place = costs::search(budget, &value, &item, |other| *other == item)?;
+                    before.extend(place.is_none().then_some(item));
+                }
+            }
+            let both = Value::from(match lists {
                 "replace" => after,
                 "keep" => before,
                 "append" | "append_rp" => [before, after].concat(),
@@ -147,10 +198,11 @@ fn merged(old: &Value, new: &Value, (recursive, lists): (bool, &str), depth: usi
                     ));
                 }
             });
+            value = adopt(budget, both)?;
         }
         entries.push((key, value));
     }
-    Ok(dictionary(entries))
+    extended(budget, old, entries)
 }
 
 fn field_names(arguments: &[Value]) -> Outcome<[Value; 2]> {
@@ -194,9 +246,20 @@ fn sum(state: &State, list: Value, arguments: Arguments) -> Outcome {
 }
 
 fn extreme(state: &State, list: Value, arguments: &[Value], choose: fn(&State, Value) -> Outcome) -> Outcome {
-    let [attribute] = bind(arguments, ["attribute"])?;
+    // Jinja2 has `case_sensitive` first, but earlier releases took the attribute in that place.
+    let is_named = arguments.first().is_none_or(|first| first.kind() != ValueKind::Bool);
+    let [attribute, is_exact] = if is_named {
+        bind(arguments, ["attribute", "case_sensitive"])?
+    } else {
+        let [is_exact, attribute] = bind(arguments, ["case_sensitive", "attribute"])?;
+        [attribute, is_exact]
+    };
     let all = items(&list)?;
     let keys = attributes(state, all.clone().into(), &attribute)?;
+    let folded = |key: Value| {
+        key.as_str().filter(|_| !is_exact.flag(false)).map(str::to_lowercase).map_or(key, Value::from)
+    };
+    let keys: Value = keys.try_iter()?.map(folded).collect();
     let best = choose(state, keys.clone())?;
     Ok(keys.try_iter()?.zip(all).find_map(|(key, item)| (key == best).then_some(item)).unwrap_or_default())
 }

@@ -10,8 +10,9 @@ mod patterns;
 mod texts;
 pub(crate) mod words;
 
+use crate::costs;
 use minijinja::value::{FunctionArgs, FunctionResult, Rest};
-use minijinja::{Environment, Error, Value, functions::Function};
+use minijinja::{Environment, Error, State, Value, filters, functions::Function, tests};
 
 /// Arguments behind the value, for [`bind`](crate::arguments::bind).
 type Arguments = Rest<Value>;
@@ -19,8 +20,10 @@ type Arguments = Rest<Value>;
 type Outcome<T = Value> = Result<T, Error>;
 
 pub(crate) fn add(environment: &mut Environment<'static>) {
-    minijinja_contrib::add_to_environment(environment);
-    environment.add_function("cycler", |items: Arguments| minijinja_contrib::globals::cycler(items.0));
+    environment.add_function("joiner", minijinja_contrib::globals::joiner);
+    // It would print every variable, whatever its size. Jinja2 has no such function.
+    environment.remove_global("debug");
+    add_unchanged(&mut Collection { environment, prefixes: &[""] });
     let mut builtin = Collection { environment, prefixes: &["", "ansible.builtin."] };
     for add in [collections::add, data::add, numbers::add, patterns::add, texts::add, words::add] {
         add(&mut builtin);
@@ -28,7 +31,28 @@ pub(crate) fn add(environment: &mut Environment<'static>) {
     addresses::add(&mut Collection { prefixes: &["", "ansible.utils.", "ansible.netcommon."], ..builtin });
 }
 
-/// Adds filters and tests by their short names and by their full names in Ansible.
+/// Puts the filters and tests of the engine under the budget. The other tests take constant time.
+fn add_unchanged(to: &mut Collection<'_>) {
+    macro_rules! unchanged {
+        ($from:path: $($name:ident)*) => {{
+            use $from as from;
+            $(to.filter(stringify!($name), from::$name);)*
+        }};
+    }
+    unchanged!(filters: safe escape lower upper title capitalize length dictsort items reverse trim lines default abs attr);
+    unchanged!(filters: first last sort list string batch slice groupby pprint format urlencode);
+    unchanged!(minijinja_contrib::filters: pluralize filesizeformat striptags);
+    to.filter("e", filters::escape);
+    to.filter("count", filters::length);
+    to.filter("d", filters::default);
+    to.test("startingwith", tests::is_startingwith);
+    to.test("endingwith", tests::is_endingwith);
+    to.test("lower", tests::is_lower);
+    to.test("upper", tests::is_upper);
+    to.test("sameas", tests::is_sameas);
+}
+
+/// Adds filters and tests by their short names and by their full names in Ansible. Each pays its [`costs`].
 struct Collection<'a> {
     environment: &'a mut Environment<'static>,
     prefixes: &'static [&'static str],
@@ -37,21 +61,31 @@ struct Collection<'a> {
 impl Collection<'_> {
     fn filter<R: FunctionResult, A: for<'a> FunctionArgs<'a>>(
         &mut self,
-        name: &str,
-        filter: impl Function<R, A> + Copy,
+        name: &'static str,
+        filter: impl Function<R, A>,
     ) {
+        let filter = Value::from_function(filter);
         for prefix in self.prefixes {
-            self.environment.add_filter(format!("{prefix}{name}"), filter);
+            let filter = filter.clone();
+            self.environment
+                .add_filter(format!("{prefix}{name}"), move |state: &State, arguments: Arguments| {
+                    costs::call(state, name, &filter, &arguments)
+                });
         }
     }
 
     fn test<R: FunctionResult, A: for<'a> FunctionArgs<'a>>(
         &mut self,
-        name: &str,
-        test: impl Function<R, A> + Copy,
+        name: &'static str,
+        test: impl Function<R, A>,
     ) {
+        let test = Value::from_function(test);
         for prefix in self.prefixes {
-            self.environment.add_test(format!("{prefix}{name}"), test);
+            let test = test.clone();
+            self.environment
+                .add_test(format!("{prefix}{name}"), move |state: &State, arguments: Arguments| {
+                    costs::call(state, name, &test, &arguments)
+                });
         }
     }
 }

@@ -79,6 +79,12 @@ fn round(value: Value, arguments: Arguments) -> Outcome {
     let [precision, method] = bind(&arguments, ["precision", "method"])?;
     let precision = precision.some().cloned().map(i32::try_from).transpose()?;
     let cut = match method.text("common")?.as_str() {
+        "common" if value.is_integer() && precision.is_some_and(|digits| digits < 0) => {
+            let unit = 10_i128.pow(precision.unwrap_or(0).unsigned_abs().min(30));
+            let number = i128::from(i64::try_from(value)?);
+            let rounded = (number + number.signum() * (unit / 2)) / unit * unit;
+            return Ok(i64::try_from(rounded).map_or_else(|_| rounded.into(), Value::from));
+        }
         "common" => return filters::round(value, precision),
         "ceil" => f64::ceil,
         "floor" => f64::floor,
@@ -97,7 +103,14 @@ fn ternary(value: &Value, arguments: Arguments) -> Outcome {
 }
 
 fn version(state: &State, value: &Value, arguments: Arguments) -> Outcome<bool> {
-    let [other, operator] = bind(&arguments, ["version", "operator"])?;
+    let [other, operator, is_strict, scheme] =
+        bind(&arguments, ["version", "operator", "strict", "version_type"])?;
+    let parts = match scheme.text(if is_strict.flag(false) { "strict" } else { "loose" })?.as_str() {
+        "loose" => parts,
+        "strict" => strict_parts,
+        "semver" | "semantic" => semantic_parts,
+        _ => return Err(invalid("has an unknown version_type: write loose, strict or semver")),
+    };
     let operator = match operator.text("eq")?.as_str() {
         "=" => "==".to_owned(),
         "<>" => "!=".to_owned(),
@@ -111,6 +124,45 @@ fn version(state: &State, value: &Value, arguments: Arguments) -> Outcome<bool> 
         Some((own, other)) if own.kind() != other.kind() => Err(unfit(value, "version of the same form")),
         _ => state.perform_test(&operator, &[(own.cmp(&other) as i8).into(), 0.into()]),
     }
+}
+
+/// The parts of `1.2`, `1.2.3` or `1.2.3b4`, in their order of precedence.
+fn strict_parts(version: &Value) -> Outcome<Vec<Value>> {
+    let text = text(version)?;
+    let (release, early) = text.split_at(text.find(['a', 'b']).unwrap_or(text.len()));
+    let stage = match early.split_at_checked(1) {
+        Some((letter, number)) => number.parse().ok().map(|number| [u64::from(letter == "b"), number]),
+        None => Some([2, 0]),
+    };
+    match (numbers(release).as_deref(), stage) {
+        (Some(&[major, minor, ref patch @ ..]), Some([stage, number])) if patch.len() <= 1 => {
+            Ok([major, minor, patch.first().copied().unwrap_or(0), stage, number].map(Value::from).into())
+        }
+        _ => Err(unfit(version, "strict version such as 1.2.3")),
+    }
+}
+
+/// The parts of `1.2.3-rc.1+build`, in their order of precedence.
+fn semantic_parts(version: &Value) -> Outcome<Vec<Value>> {
+    let text = text(version)?;
+    let text = text.split('+').next().unwrap_or_default();
+    let (release, early) =
+        text.split_once('-').map_or((text, None), |(release, early)| (release, Some(early)));
+    let release = numbers(release).filter(|all| all.len() == 3);
+    let release = release.ok_or_else(|| unfit(version, "semantic version such as 1.2.3"))?;
+    let mut parts: Vec<Value> =
+        release.into_iter().chain([u64::from(early.is_none())]).map(Value::from).collect();
+    for word in early.into_iter().flat_map(|early| early.split('.')) {
+        // Numbers come before words.
+        parts.extend(
+            word.parse::<u64>().map_or_else(|_| [1.into(), word.into()], |number| [0.into(), number.into()]),
+        );
+    }
+    Ok(parts)
+}
+
+fn numbers(text: &str) -> Option<Vec<u64>> {
+    text.split('.').map(|number| number.parse().ok()).collect()
 }
 
 /// The numbers and words of a version.

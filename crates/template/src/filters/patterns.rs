@@ -2,6 +2,8 @@
 
 use super::{Arguments, Collection, Outcome};
 use crate::arguments::{Argument, bind, text};
+use crate::budget::SLOT;
+use crate::limits::VISIT;
 use crate::run::Run;
 use minijinja::{Error, ErrorKind, State, Value};
 use regex::{Captures, Regex};
@@ -41,7 +43,12 @@ fn replace(state: &State, value: &Value, arguments: Arguments) -> Outcome<String
     let [pattern, new, ignores_case, multiline, count] =
         bind(&arguments, ["pattern", "replacement", "ignorecase", "multiline", "count"])?;
     let regex = compiled(state, &pattern, &ignores_case, &multiline)?;
-    Ok(regex.replacen(&text(value)?, count.count(0)?, replacement(&new.text("")?, &regex)?).into_owned())
+    let (value, new) = (text(value)?, replacement(&new.text("")?, &regex)?);
+    // Matches do not overlap, so each reference to a group repeats the text once at most.
+    let budget = &Run::of(state).budget;
+    budget.text(regex.find_iter(&value).count(), new.len())?;
+    budget.text(new.matches("${").count(), value.len())?;
+    Ok(regex.replacen(&value, count.count(0)?, new).into_owned())
 }
 
 /// Translates Python's `\1` and `\g<name>` to `${1}` and `${name}`.
@@ -101,5 +108,11 @@ fn find_all(state: &State, value: &Value, arguments: Arguments) -> Outcome {
         let group = |number| Value::from(found.get(number).map_or("", |group| group.as_str()));
         if found.len() <= 2 { group(found.len() - 1) } else { (1..found.len()).map(group).collect() }
     };
-    Ok(compiled(state, &pattern, &ignores_case, &multiline)?.captures_iter(&text(value)?).map(told).collect())
+    let (regex, value) = (compiled(state, &pattern, &ignores_case, &multiline)?, text(value)?);
+    let groups = regex.find_iter(&value).count().saturating_mul(regex.captures_len());
+    let budget = &Run::of(state).budget;
+    budget.room(groups, 2 * SLOT)?;
+    budget.work(groups, VISIT)?;
+    budget.text(regex.captures_len(), value.len())?;
+    Ok(regex.captures_iter(&value).map(told).collect())
 }
