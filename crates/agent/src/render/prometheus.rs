@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
-/// no member can pretend to be another target, and no tag hides a label that an alarm chooses by.
-const RESERVED: [&str; 6] = ["name", "job", "instance", "status", "duty", "fault"];
+/// no member can pretend to be another target, and no tag hides a label that an alert selects by.
+const RESERVED: [&str; 7] = ["name", "job", "instance", "status", "duty", "fault", "change"];
 
 /// Writes the members with this port.
 pub(super) fn render(members: &[Host], port: u16) -> Contents {
@@ -66,14 +66,17 @@ mod tests {
     #[test]
     fn a_member_is_a_group() {
         let members = [
-            host("a", "10.0.0.1", &[("role", "web"), ("my-zone", "é\n")]),
+            host("a", "10.0.0.1", &[("role", "web"), ("change", "7"), ("my-zone", "é\n")]),
             host("b", "fe80::1", &[("__address__", "evil:1"), ("job", "x"), ("9", "y"), ("name", "z")]),
         ];
         let contents = render(&members, 9100);
         assert_eq!(contents.members, 2);
         let read: Value = serde_json::from_slice(&contents.bytes).expect("it is JSON");
         assert_eq!(read[0]["targets"][0], "10.0.0.1:9100");
-        assert_eq!(read[0]["labels"].to_string(), r#"{"name":"a","my_zone":"é\n","role":"web"}"#);
+        assert_eq!(
+            read[0]["labels"].to_string(),
+            r#"{"name":"a","tag_change":"7","my_zone":"é\n","role":"web"}"#
+        );
         assert_eq!(read[1]["targets"][0], "[fe80::1]:9100");
         let labels = r#"{"name":"b","tag_9":"y","tag_address__":"evil:1","tag_job":"x","tag_name":"z"}"#;
         assert_eq!(read[1]["labels"].to_string(), labels);
