@@ -214,6 +214,9 @@ pub const TEMPLATE_STEPS: u64 = 5_000_000;
 /// Steps of a template for one member alone, at least, while the members are sought at which it fails.
 pub const TEMPLATE_STEPS_ALONE: u64 = 10_000;
 
+/// Steps of the attempts with several members in that search, together.
+pub(crate) const TEMPLATE_SEARCH_STEPS: u64 = 4 * TEMPLATE_STEPS;
+
 /// Further attempts in that search, and the members in all of them together: about a second of work.
 pub const TEMPLATE_TRIALS: (usize, usize) = (64, 100_000);
 

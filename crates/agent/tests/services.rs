@@ -325,3 +325,38 @@ fn handlers_that_name_it_hear_of_each_change() {
     );
     assert!(contains(get(&mut cluster, "/v1/events").as_bytes(), b"\"type\":\"service-change\""));
 }
+
+#[test]
+fn keep_last_keeps_the_servers_of_one_service_but_never_drained_ones() {
+    let mut cluster = site(&[]);
+    let mut config = config_of("lb2", 9);
+    config.node.native = true;
+    let lb = cluster.add_extended(config);
+    let templates = [("/both.j2", BOTH), ("/db.j2", "{{ services.db | length }}")];
+    cluster.hosts[lb].files = templates.map(|(path, text)| (path.to_owned(), text.into())).into();
+    cluster.begin(lb);
+    cluster.join(lb, 0);
+    let text = r#"{"files": [{"path": "/both", "template": "/both.j2", "keep_last": true},
+                             {"path": "/db", "template": "/db.j2", "keep_last": true}]}"#;
+    let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }];
+    cluster.give(lb, Input::ConfigRead(Ok(files.into())));
+    let both = |cluster: &Cluster| cluster.hosts[lb].files["/both"].to_string();
+    for at in [1, 2] {
+        cluster.hosts[at].ports.insert(80, ILL);
+    }
+    cluster.pass(SECOND * 10);
+    assert_eq!(both(&cluster), "s1:80 s2:80 |s1:5432 s2:5432 |");
+    let printed = &cluster.hosts[lb].printed;
+    assert_eq!(printed.matches("keeps the last instances").count(), 1, "{printed}");
+    assert!(printed.contains("file /both keeps the last instances of web"), "{printed}");
+    answer(&mut cluster, 1, &drain("web", false, 0));
+    answer(&mut cluster, 1, &heed("web", false));
+    assert_eq!(both(&cluster), "s2:80 |s1:5432 s2:5432 |", "the drain barrier has waited for it");
+    answer(&mut cluster, 2, &drain("db", false, 0));
+    cluster.pass(SECOND * 3);
+    assert_eq!(both(&cluster), "s2:80 |s1:5432 |", "other services are still followed");
+    cluster.hosts[1].ports.insert(80, OK);
+    answer(&mut cluster, 1, &drain("web", true, 0));
+    cluster.pass(SECOND * 5);
+    assert_eq!(both(&cluster), "s1:80 |s1:5432 |");
+}

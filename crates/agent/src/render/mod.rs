@@ -6,6 +6,7 @@
 mod ansible;
 pub(crate) mod duties;
 pub(crate) mod hosts;
+pub(crate) mod keep_last;
 pub(crate) mod members;
 pub(crate) mod prometheus;
 pub(crate) mod selector;

@@ -4,6 +4,7 @@ use super::Form;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::model::service;
+use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeSet;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
@@ -54,6 +55,13 @@ impl Choice {
         }
     }
 
+    /// Whether the expressions match this member, or would if it had not failed.
+    pub(super) fn matches_when_alive(&self, member: &Member) -> bool {
+        self.filter.matches_record(member)
+            || member.status == "failed"
+                && self.filter.matches_record(&Member { status: "alive".into(), ..member.clone() })
+    }
+
     /// Chooses for a file of this form. `rtt_ms` tells the distance to a member.
     pub fn of<'a>(
         &self,
@@ -61,7 +69,8 @@ impl Choice {
         members: impl IntoIterator<Item = &'a Member>,
         mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
     ) -> Chosen {
-        let wants_services = matches!(form, Form::Template(template) if template.text.contains("services"));
+        let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
+        let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
         // A template can show a distance without naming it, as with `to_json`.
         let wants_rtt = matches!(form, Form::Template(_));
         let (mut chosen, mut taken) = (Chosen::default(), BTreeSet::new());
@@ -76,8 +85,14 @@ impl Choice {
             };
             chosen.members.extend(self.member(member).map(&mut host));
             for service in if wants_services { service::of(&member.tags) } else { Vec::new() } {
-                let member = Some(service.on(member)).filter(|member| self.filter.matches_record(member));
-                chosen.services.extend(member.map(|member| (service.name, host(member))));
+                let mut member = service.on(member);
+                if self.filter.matches_record(&member) {
+                    chosen.services.push((service.name, host(member)));
+                } else if wants_all && self.matches_when_alive(&member) {
+                    // A failed host contributes only the name of its service.
+                    member.tags.insert(UNAVAILABLE_TAG.into(), "failed".into());
+                    chosen.services.push((service.name, host(member)));
+                }
             }
         }
         // The figures of a live member would count for a failed one whose address it has, also if it is not chosen.

@@ -7,9 +7,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::config::{Config, Machine, RecordedConfig};
+use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::extension::SourcesExtension;
 use villein_agent::io::{Caller, Clock, Conn, ConnEvent, Input};
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
+use villein_core::internal::Snapshot;
 use villein_core::member::{Status, WireAddr};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -100,6 +103,14 @@ impl Cluster {
     /// Makes one more agent, which has not started.
     pub(crate) fn add(&mut self, config: Config, restored: Restored) -> usize {
         self.add_seeded(config, restored, seed_of(self.hosts.len()))
+    }
+
+    /// Makes one more agent, whose reloads apply the keys that were added after release 0.3.0.
+    pub(crate) fn add_extended(&mut self, config: Config) -> usize {
+        let (addr, seed) = (config.advertised(), seed_of(self.hosts.len()));
+        let agent =
+            new_extended(config, SourcesExtension::default(), seed, Snapshot::parse(b"", true), self.now);
+        self.world.add(agent, addr, Scripted::answering()).index()
     }
 
     pub(super) fn add_seeded(&mut self, config: Config, restored: Restored, seed: [u8; 32]) -> usize {

@@ -39,6 +39,8 @@ pub struct FileRule {
     pub(crate) source: Source,
     pub(crate) choice: Choice,
     pub(crate) at_least: usize,
+    /// Whether a service without a healthy instance keeps its last ones.
+    pub(crate) keep_last: bool,
     pub(crate) settle: Duration,
 }
 
@@ -91,6 +93,8 @@ pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule
         .map_err(|why| Diagnostic::fatal("mode", why))?;
     let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
     let source = source(spec)?;
+    let keep_last = new_keys.file_keep_last == Some(true);
+    reject_unused(spec, &[("keep_last", keep_last && matches!(source, Source::Format(_)))])?;
     let at_least = usize::try_from(spec.at_least.unwrap_or(1));
     let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
     let filter = Filter::new(&chosen(spec, &source)).map_err(|why| Diagnostic::fatal("tags", why))?;
@@ -106,6 +110,7 @@ pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule
         settle: Duration::from_nanos(
             settle.map_err(|_| Diagnostic::fatal("settle", "must not be negative"))?,
         ),
+        keep_last,
         source,
         spec: spec.clone(),
         new_keys: new_keys.clone(),
@@ -292,6 +297,8 @@ mod tests {
             assert_eq!(found, key, "{why}");
             assert!(why.contains(told), "{why}");
         }
-        assert!(FileRule::new(&template).is_ok());
+        let keep_last = NewEntryKeys { file_keep_last: Some(true), ..NewEntryKeys::default() };
+        assert!(parse(&template, &keep_last).is_ok_and(|rule| rule.keep_last));
+        assert!(parse(&hosts(), &keep_last).is_err_and(|error| error.key == "keep_last"));
     }
 }

@@ -1,6 +1,6 @@
 //! One generated file: its contents, its state, and what is logged about it.
 
-use super::loaded::Loaded;
+use super::loaded::{Loaded, mentions};
 use super::report::{Blocker, FileReport, FileState, HoldReason, counted};
 use super::round::{Change, End, fingerprint};
 use super::{Lost, departed};
@@ -9,10 +9,11 @@ use crate::cx::Cx;
 use crate::io::Clock;
 use crate::limits::LEFT_OUT_NAMED;
 use crate::model::host::{Distances, Host};
+use crate::render::selector::Chosen;
 use crate::render::template::Template;
-use crate::render::{Contents, Form, hosts, prometheus};
+use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
@@ -115,9 +116,7 @@ impl GeneratedFile {
                 member.status != Status::Left.name() || departed::may_return(&member.name, node)
             });
         }
-        self.distances
-            .steady(chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)));
-        let mut contents = form.render_chosen(&chosen, &Host::of(&node.local_member(), node), now)?;
+        let mut contents = self.render(&form, &mut chosen, now, cx)?;
         if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
             let mut lost = self.lost.names.clone();
             let back = cx.node.members().filter(|member| member.status != Status::Failed);
@@ -138,6 +137,52 @@ impl GeneratedFile {
             self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect());
         }
         Ok(contents.bytes)
+    }
+
+    /// Renders the chosen hosts, and those that `keep_last` adds to them.
+    fn render(
+        &mut self,
+        form: &Form,
+        chosen: &mut Chosen,
+        now: Option<&[u8]>,
+        cx: &mut Cx<'_>,
+    ) -> Result<Contents, String> {
+        let (node, choice) = (cx.node, &self.rule.choice);
+        let me = Host::of(&node.local_member(), node);
+        let mut kept = BTreeMap::new();
+        if self.rule.keep_last {
+            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..]);
+        }
+        kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
+        let services = chosen.services.iter_mut().map(|(_, host)| host);
+        self.distances.steady(chosen.members.iter_mut().chain(services).chain(kept.values_mut().flatten()));
+        let without = (!kept.is_empty()).then(|| form.render_chosen(chosen, &me, now));
+        keep_last::add(choice, chosen, &kept);
+        let contents = form.render_chosen(chosen, &me, now)?;
+        // A service that the template does not show is no problem of this file.
+        if without.is_some_and(|without| without.is_ok_and(|without| without.bytes == contents.bytes)) {
+            kept.clear();
+        }
+        let text = self.template.as_ref().map_or("", |template| &template.text);
+        let is_named = |name: &String| {
+            choice.service().is_some_and(|own| **own == *name.as_bytes())
+                || mentions(text.as_bytes(), name.as_bytes())
+        };
+        if kept.keys().any(is_named) {
+            kept.retain(|name, _| is_named(name));
+        }
+        self.report_kept(kept.into_iter().map(|(name, hosts)| (name, hosts.len())).collect(), cx);
+        Ok(contents)
+    }
+
+    fn report_kept(&mut self, kept: Vec<(String, usize)>, cx: &mut Cx<'_>) {
+        let is_new = |name: &String| !self.report.kept.iter().any(|(known, _)| known == name);
+        for (service, _) in kept.iter().filter(|(name, _)| is_new(name)) {
+            let text =
+                format!("file {} keeps the last instances of {service}: none is healthy", self.shown());
+            cx.log(Level::Warn, "agent", &text);
+        }
+        self.report.kept = kept;
     }
 
     /// Whether the last round has left the file as it should be.

@@ -54,7 +54,7 @@ impl Loaded {
 }
 
 /// Whether the text has this word, and not only as a part of a longer one, such as `web1` in `web10`.
-fn mentions(text: &[u8], word: &[u8]) -> bool {
+pub(super) fn mentions(text: &[u8], word: &[u8]) -> bool {
     let is_boundary =
         |at: Option<usize>| !at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
     let is_word = |(at, window): (usize, &[u8])| {

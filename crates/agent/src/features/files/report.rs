@@ -21,6 +21,8 @@ pub(crate) struct FileReport {
     pub(crate) failure: Option<(Instant, String)>,
     /// Members that its contents lack, and warnings of its template.
     pub(crate) warnings: Vec<String>,
+    /// Services without a healthy instance for which `keep_last` has put instances into it, with their number.
+    pub(crate) kept: Vec<(String, usize)>,
 }
 
 /// Outcome of an attempt to write a file.

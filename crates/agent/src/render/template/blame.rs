@@ -3,16 +3,20 @@
 //! A member is left out only if the template works without it and fails with it. Invariant: the search is bounded, and a
 //! template that works for no member is itself at fault.
 
-use super::{Seen, VARIABLES, values};
-use crate::limits::{TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
-use villein_template::{Cause, Fault, Filled, Template, Value};
+use super::{Scope, Seen, VARIABLES, values};
+use crate::limits::{TEMPLATE_SEARCH_STEPS, TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
+use villein_template::{Cause, Fault, Filled, Template};
 
 /// Output of a template, and the places of the members that it lacks, each with its fault.
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
 
 /// Fills a template in with all members that it can take.
-pub(super) fn fill(template: &mut Template, members: &[Seen<'_>], me: &Value) -> Result<Outcome, Fault> {
-    match template.fill(&values(members.to_vec(), me, Vec::new()), TEMPLATE_STEPS) {
+pub(super) fn fill(
+    template: &mut Template,
+    members: &[Seen<'_>],
+    scope: &Scope<'_>,
+) -> Result<Outcome, Fault> {
+    match template.fill(&values(members.to_vec(), scope), TEMPLATE_STEPS) {
         Ok(filled) => Ok((filled, Vec::new())),
         Err(fault) if members.len() < 2 || !may_be_of_a_member(&fault) => Err(fault),
         // A misspelt variable in a branch is not the fault of the members that take it.
@@ -23,7 +27,14 @@ pub(super) fn fill(template: &mut Template, members: &[Seen<'_>], me: &Value) ->
         }
         Err(fault) => {
             let trials = TEMPLATE_TRIALS.0.min(TEMPLATE_TRIALS.1 / members.len());
-            let mut search = Search { template, members, me, trials };
+            let mut search = Search {
+                template,
+                members,
+                scope,
+                trials,
+                steps: TEMPLATE_STEPS_ALONE,
+                steps_left: TEMPLATE_SEARCH_STEPS,
+            };
             search.add_to_the_sound().or_else(|| search.take_one_away(&fault)).ok_or(fault)
         }
     }
@@ -36,22 +47,33 @@ fn may_be_of_a_member(fault: &Fault) -> bool {
 struct Search<'a> {
     template: &'a mut Template,
     members: &'a [Seen<'a>],
-    me: &'a Value,
+    scope: &'a Scope<'a>,
     /// Attempts with several members that are left.
     trials: usize,
+    /// Steps that each of them may take, and that are left for all. An attempt that fails does not report its steps, so each
+    /// counts in full, and the allowance grows only as far as the template needs.
+    steps: u64,
+    steps_left: u64,
 }
 
 impl Search<'_> {
     /// Fills the template in with the members at these places. `None` if the search must end.
     fn fill(&mut self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
         let members = places.iter().map(|&place| self.members[place].clone()).collect();
-        Some(self.template.fill(&values(members, self.me, Vec::new()), steps))
+        Some(self.template.fill(&values(members, self.scope), steps))
             .filter(|result| result.as_ref().err().is_none_or(may_be_of_a_member))
     }
 
     fn trial(&mut self, places: &[usize]) -> Option<Result<Filled, Fault>> {
         self.trials = self.trials.checked_sub(1)?;
-        self.fill(places, TEMPLATE_STEPS)
+        loop {
+            self.steps_left = self.steps_left.checked_sub(self.steps)?;
+            if let Some(result) = self.fill(places, self.steps) {
+                self.trials = self.trials.min((self.steps_left / self.steps) as usize);
+                return Some(result);
+            }
+            self.steps = (self.steps < TEMPLATE_STEPS).then(|| TEMPLATE_STEPS.min(2 * self.steps))?;
+        }
     }
 
     /// Begins with the members for which the template works alone, and adds the others in ever smaller groups: they may

@@ -2,7 +2,7 @@
 //!
 //! Invariant: nothing counts as a fault that the real members could make right.
 
-use super::{KEYS, Template, VARIABLES, member, values};
+use super::{KEYS, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
 use std::sync::Arc;
@@ -31,14 +31,15 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     let me = made_up(1);
     let both = vec![me.clone(), made_up(2)];
     let members = both.iter().map(|host| (None, host.clone())).collect();
-    if let Err(fault) = compiled.fill(&values(members, &me, both), TEMPLATE_STEPS) {
-        match fault.cause {
+    match compiled.fill(&values(members, &Scope { me, unknown: both, ..Scope::default() }), TEMPLATE_STEPS) {
+        Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
+        Err(fault) => match fault.cause {
             Cause::Undefined if !is_misspelt(&fault) => {}
             Cause::Undefined if template.text.contains("from_json") => {}
             Cause::Value | Cause::Comparison if PARSERS.iter().any(|name| template.text.contains(name)) => {}
             Cause::Comparison => remarks.push(template.describe(&fault)),
             _ => return Err(template.describe(&fault)),
-        }
+        },
     }
     Ok(remarks)
 }

@@ -11,15 +11,15 @@ pub use villein_template::shell_word;
 
 use super::Contents;
 use crate::model::host::Host;
-use crate::model::service::SERVICES;
+use crate::model::service::{self, SERVICES};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
-const VARIABLES: [&str; 4] = ["members", "services", "self", "ansible_managed"];
+const VARIABLES: [&str; 5] = ["members", "services", "all_services", "self", "ansible_managed"];
 
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
@@ -63,7 +63,18 @@ impl Template {
     /// Remarks about the text, whatever the members are.
     fn warnings(&self, compiled: &villein_template::Template) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
-        compiled.remarks().iter().map(|text| self.warning(text)).chain(unknown).collect()
+        let names = compiled.keys_of("services").chain(compiled.keys_of("all_services"));
+        let impossible = names.filter(|(name, _)| !service::is_name(name.as_bytes())).map(|(name, line)| {
+            let meant = name.replace('_', "-");
+            let remedy = if service::is_name(meant.as_bytes()) {
+                format!("write services['{meant}']")
+            } else {
+                "names have letters, digits and '-'".to_owned()
+            };
+            let why = format!("is always an empty list, because no service can have this name: {remedy}");
+            self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why })
+        });
+        compiled.remarks().iter().map(|text| self.warning(text)).chain(unknown).chain(impossible).collect()
     }
 
     fn warning(&self, text: &str) -> String {
@@ -116,14 +127,27 @@ fn member(host: &Host, tags: &Value) -> Value {
 /// A host as a template sees it, in the list of this service or else in `members`.
 type Seen<'a> = (Option<&'a str>, Value);
 
-/// The variables of a template. `unknown` is the list of a service that nobody offers.
-fn values(hosts: Vec<Seen<'_>>, me: &Value, unknown: Vec<Value>) -> Value {
+/// What a template sees whichever hosts it gets.
+#[derive(Default)]
+struct Scope<'a> {
+    me: Value,
+    /// Names of the services that have an instance, in any state.
+    offered: BTreeSet<&'a str>,
+    /// The list of a service that nobody offers.
+    unknown: Vec<Value>,
+}
+
+/// The variables of a template.
+fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     let (mut members, mut services) = (Vec::new(), BTreeMap::<String, Vec<Value>>::new());
     for (service, host) in hosts {
         service.map_or(&mut members, |name| services.entry(name.to_owned()).or_default()).push(host);
     }
-    let services = villein_template::lists(services, unknown);
-    context! { members => Value::from(members), services, self => me, ansible_managed => "Ansible managed" }
+    let mut all: BTreeMap<_, _> = scope.offered.iter().map(|&name| (name.to_owned(), Vec::new())).collect();
+    all.extend(services.clone());
+    let [services, all_services] =
+        [services, all].map(|known| villein_template::lists(known, scope.unknown.clone()));
+    context! { members => Value::from(members), services, all_services, self => scope.me, ansible_managed => "Ansible managed" }
 }
 
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
@@ -137,13 +161,15 @@ pub(super) fn render_with(
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
+    let offered = services.iter().map(|(name, _)| name.as_str()).collect();
+    let scope = Scope { me: seen(me), offered, ..Scope::default() };
     let services = services.iter().map(|(name, host)| (Some(name.as_str()), host));
     let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
         .filter(|(_, host)| host.takes_work())
         .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());
     let all: Vec<Seen<'_>> = kept.iter().map(|(service, host)| (*service, seen(host))).collect();
     let (filled, failed) =
-        blame::fill(&mut compiled, &all, &seen(me)).map_err(|fault| template.describe(&fault))?;
+        blame::fill(&mut compiled, &all, &scope).map_err(|fault| template.describe(&fault))?;
     let mut lengths = BTreeMap::<Option<&str>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
@@ -182,8 +208,11 @@ pub(super) fn render_with(
 mod tests {
     use super::*;
     use crate::model::tags::UNAVAILABLE_TAG;
+    use crate::render::Form;
+    use crate::render::selector::Choice;
     use crate::render::tests::host;
     use proptest::prelude::*;
+    use villein_rpc::request::MemberFilter;
 
     fn filled(text: &str, members: &[Host]) -> Result<String, String> {
         let template = Template { name: "x.j2".to_owned(), text: text.to_owned() };
@@ -298,6 +327,37 @@ mod tests {
         let many: Vec<Host> =
             (0..900).map(|at| host("a", "10.0.0.1", &[("p", ["1", "1", "x"][at % 3])])).collect();
         assert_eq!(filled(&ports, &many), Ok("1".repeat(600)));
+    }
+
+    #[test]
+    fn only_all_services_has_those_without_a_healthy_instance() {
+        let mut members = [
+            host("a", "10.0.0.1", &[(SERVICES, "+web:80;!api:81")]),
+            host("b", "10.0.0.2", &[(SERVICES, "+db:1")]),
+        ]
+        .map(|host| host.member);
+        members[1].status = "failed".into();
+        let filter = MemberFilter { status: "alive".into(), ..MemberFilter::default() };
+        let text = "{% for all in [services, all_services] %}{% for name, hosts in all.items() %}{{ name }}={{ hosts | length }} \
+                    {% endfor %}{{ ['web', 'api', 'x'] | select('in', all) | join(',') }} {{ 'x' not in all }} {{ all.x }};{% endfor %}";
+        let form = Form::Template(template(text));
+        let chosen = Choice::new(&filter, None).expect("it is valid").of(&form, &members, |_| None);
+        let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
+        let expected = "web=1 web True [];api=0 db=0 web=1 web,api True [];";
+        assert_eq!(String::from_utf8_lossy(&contents.bytes), expected);
+    }
+
+    #[test]
+    fn a_review_warns_of_lists_that_are_always_empty() {
+        for (text, expected) in [
+            ("{{ services.node_exporter | length }}", "write services['node-exporter']"),
+            ("{{ services.web | map(attribute='address') | join }}", "'address', which no item has"),
+        ] {
+            let remarks = review(&template(text)).expect("it may work");
+            assert!(matches!(&remarks[..], [remark] if remark.contains(expected)), "{remarks:?}");
+        }
+        let guarded = "{% if 'api' in services %}{{ services.get('api') | length }}{{ self.nam }}{% endif %}";
+        assert!(review(&template(guarded)).is_err_and(|why| why.contains("did you mean name")));
     }
 
     #[test]

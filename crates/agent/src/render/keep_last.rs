@@ -1,0 +1,120 @@
+//! `keep_last`: the instances that a template still gets of a service that has no healthy one.
+//!
+//! When all checks fail together, the checks or something behind the service are the likelier cause, and a load balancer
+//! without servers is a certain outage. Nothing is remembered, so the result is the same after a restart and on every host.
+//!
+//! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept.
+
+use super::selector::{Choice, Chosen};
+use crate::model::host::Host;
+use crate::model::service::{self, Service, State};
+use crate::model::tags::UNAVAILABLE_TAG;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_rpc::response::Member;
+
+/// The instances to keep, by service. They look as if they were in service.
+pub(crate) fn instances(choice: &Choice, chosen: &Chosen, members: &[Member]) -> BTreeMap<String, Vec<Host>> {
+    let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
+    let mut served: BTreeSet<&[u8]> = in_service.map(|(name, _)| name.as_bytes()).collect();
+    if chosen.members.iter().any(Host::takes_work) {
+        served.extend(choice.service().map(|name| &**name));
+    }
+    let is_alive = |member: &Member| member.status == "alive";
+    let taken: BTreeSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
+    let mut kept = BTreeMap::<String, Vec<Host>>::new();
+    for member in members {
+        let has_failed = member.status == "failed" && !taken.contains(&member.ip());
+        if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
+            continue;
+        }
+        for service in service::of(&member.tags) {
+            if matches!(service.state, State::Well | State::Ill) && !served.contains(service.name.as_bytes())
+            {
+                let mut member = Service { state: State::Well, ..service.clone() }.on(member);
+                member.tags.remove(UNAVAILABLE_TAG.as_bytes());
+                if choice.matches_when_alive(&member) {
+                    kept.entry(service.name).or_default().push(Host { member, rtt_ms: None });
+                }
+            }
+        }
+    }
+    // A failed host may only have lost its agent, but one that answers is the better guess.
+    for hosts in kept.values_mut().filter(|hosts| hosts.iter().any(|host| is_alive(&host.member))) {
+        hosts.retain(|host| is_alive(&host.member));
+    }
+    kept
+}
+
+/// Whether the host is in service, or its tag names only failing checks. A tag that was cut short may hide a drain.
+fn is_out_only_for_checks(member: &Member) -> bool {
+    member.tags.get(UNAVAILABLE_TAG.as_bytes()).is_none_or(|reasons| {
+        reasons
+            .to_string()
+            .split("; ")
+            .all(|reason| reason.starts_with("check ") && reason.ends_with(" fails"))
+    })
+}
+
+/// Adds kept instances to the lists of their services. Templates do not see the other entries there.
+pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &BTreeMap<String, Vec<Host>>) {
+    for (name, hosts) in kept {
+        if choice.service().is_some_and(|own| **own == *name.as_bytes()) {
+            chosen.members.clone_from(hosts);
+        }
+        chosen.services.extend(hosts.iter().map(|host| (name.clone(), host.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::service::SERVICES;
+    use crate::render::Form;
+    use crate::render::template::Template;
+    use crate::render::tests::host;
+    use villein_rpc::request::MemberFilter;
+
+    /// Each member is its status, the sign of its service `web`, and why it is out of service. All have a healthy `api`.
+    fn rendered(service: Option<&str>, text: &str, members: &[(&str, char, &str)]) -> String {
+        let member = |(at, &(status, sign, out)): (usize, &(&str, char, &str))| {
+            let services = format!("{sign}web:80;+api:81");
+            let tags = [(SERVICES, services.as_str()), (UNAVAILABLE_TAG, out)];
+            let ip = format!("10.0.0.{}", at % 3);
+            let member = host(&at.to_string(), &ip, &tags[..if out.is_empty() { 1 } else { 2 }]).member;
+            Member { status: status.into(), ..member }
+        };
+        let members: Vec<Member> = members.iter().enumerate().map(member).collect();
+        let filter = MemberFilter { status: "alive".into(), ..MemberFilter::default() };
+        let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
+        let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
+        let mut chosen = choice.of(&form, &members, |_| None);
+        let kept = instances(&choice, &chosen, &members);
+        add(&choice, &mut chosen, &kept);
+        let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
+        String::from_utf8(contents.bytes).expect("it is text")
+    }
+
+    #[test]
+    fn only_instances_that_nobody_took_out_are_kept() {
+        let (healthy, failing, drained) = (("alive", '+', ""), ("alive", '!', ""), ("alive", '-', ""));
+        for (members, expected) in [
+            (&[healthy, failing][..], "0"),
+            (&[failing, failing], "01"),
+            (&[failing, drained, ("alive", '!', "drained")], "0"),
+            (&[drained, drained], ""),
+            (
+                &[("alive", '+', "check a fails; check b fails"), ("alive", '+', "drained; check a fails")],
+                "0",
+            ),
+            (&[("alive", '!', "shuts down; check a fails"), ("alive", '!', "yes"), ("alive", '?', "")], ""),
+            (&[("left", '+', ""), ("leaving", '!', "")], ""),
+            (&[("failed", '+', ""), ("failed", '-', ""), ("failed", '+', "drained")], "0"),
+            (&[("failed", '+', ""), failing], "1"),
+            (&[("failed", '+', ""), ("failed", '+', ""), drained, drained], "1"),
+        ] {
+            let names = |list: &str| format!("{{{{ {list} | map(attribute='name') | join }}}}");
+            assert_eq!(rendered(None, &names("services.web"), members), expected, "{members:?}");
+            assert_eq!(rendered(Some("web"), &names("members"), members), expected, "{members:?}");
+        }
+    }
+}
