@@ -151,6 +151,6 @@ pub mod work {
     }
 
     pub mod test {
-        pub use crate::config::entry::check::CheckKind as Test;
+        pub use crate::config::compat::Test;
     }
 }

@@ -25,6 +25,7 @@ pub mod config {
     pub mod entry {
         pub mod check {
             pub use crate::config::entry::check::*;
+            pub use crate::config::entry::http_check::HttpCheck;
         }
 
         pub mod exec {
@@ -53,6 +54,10 @@ pub mod config {
 
         pub mod address {
             pub use crate::config::lint::address::*;
+        }
+
+        pub mod check {
+            pub use crate::config::lint::check::*;
         }
 
         pub mod command {
@@ -107,6 +112,7 @@ pub mod features {
 
 pub mod io {
     pub use crate::io::extension::*;
+    pub use crate::io::http_response::ResponseReader;
     pub use crate::io::outbox::all_actions;
 }
 

@@ -288,6 +288,19 @@ pub const HEALTH_PUBLISH_RETRY: Duration = Duration::from_secs(10);
 /// Longest pause between two runs of a check while somebody waits for its success, or a stored success is in doubt.
 pub const CHECK_AWAITED: Duration = Duration::from_secs(1);
 
+/// A check flaps if it has begun to fail so often within so many runs, which is five minutes at the default interval.
+/// Two restarts of a service in a row stay below that.
+pub(crate) const CHECK_FLAPPING: (u32, u32) = (3, 30);
+
+/// Bytes of a response that an HTTP check reads. Health pages are shorter, and an endless stream must not occupy a core.
+pub(crate) const CHECK_RESPONSE: usize = 1 << 20;
+
+/// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
+pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
+
+/// Pause after which generated files that were not writable are tested again.
+pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);
+
 /// Shortest pause between two runs of a check, and its shortest time limit. Each run is a process.
 pub const CHECK_PAUSE: Duration = Duration::from_millis(100);
 
@@ -404,6 +417,9 @@ pub const PROBLEM_TEXT: usize = 400;
 /// Time for which something that has happened counts as a fault: a write has failed, the host has stood still. An alarm
 /// has fired by then, and what goes on happens again.
 pub const FAULT_MEMORY: Duration = Duration::from_mins(10);
+
+/// The same for the snapshot. A failed write is repeated every 30 s, so two intervals without an error mean success.
+pub(crate) const SNAPSHOT_FAULT_MEMORY: Duration = Duration::from_secs(75);
 
 /// The same for a handler that has failed and has not run since.
 pub const HANDLER_FAULT_MEMORY: Duration = Duration::from_hours(1);

@@ -5,6 +5,7 @@ mod lab;
 use lab::cluster::{Cluster, config_of};
 use lab::{contains, handlers};
 use villein_agent::config::{Config, FileSpec, ServiceSpec};
+use villein_agent::internal::io::ExtInput;
 use villein_agent::io::{ConfigFile, Input, ProcessEnv};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
@@ -359,4 +360,32 @@ fn keep_last_keeps_the_servers_of_one_service_but_never_drained_ones() {
     answer(&mut cluster, 1, &drain("web", true, 0));
     cluster.pass(SECOND * 5);
     assert_eq!(both(&cluster), "s1:80 |s1:5432 |");
+}
+
+#[test]
+fn local_warnings_end_with_their_cause() {
+    let mut cluster = site(&[("{{ members | length }}", Some("web"))]);
+    let mut assert_warning = |warning: &str, cause: &dyn Fn(&mut Cluster, bool)| {
+        for is_broken in [true, false] {
+            cause(&mut cluster, is_broken);
+            cluster.pass(SECOND * 8);
+            let status = get(&mut cluster, "/v1/status");
+            assert_eq!(status.contains(warning), is_broken, "{status}");
+            assert!(!status.contains("SECRET"), "{status}");
+        }
+    };
+    assert_warning("not writable: permission denied", &|cluster, is_broken| {
+        let files = is_broken.then(|| (b"/0".to_vec(), "permission denied".to_owned()));
+        cluster.give(0, ExtInput::Unwritable(files.into_iter().collect()));
+    });
+    assert_warning("held back: it would have 0 members", &|cluster, is_broken| {
+        for at in [1, 2] {
+            cluster.hosts[at].ports.insert(80, if is_broken { ILL } else { OK });
+        }
+    });
+    assert_warning("was refused", &|cluster, is_broken| {
+        let text = if is_broken { r#"{"checks": "SECRET"}"# } else { "{}" };
+        let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }];
+        cluster.give(1, Input::ConfigRead(Ok(files.into())));
+    });
 }

@@ -268,7 +268,14 @@ pub const CLOCKS_APART: Duration = Duration::from_millis(2);
 /// Attempts to read two clocks without such a delay.
 pub const CLOCK_READINGS: u32 = 5;
 
-/// Bytes of an answer to a probe that are read behind its first line. Pages about health are shorter.
+/// Listening sockets on the ports of services that one query reports. A server that binds each address has a few hundred.
+pub(crate) const LISTENERS: usize = 4096;
+
+/// Bytes of one datagram of a netlink dump. The kernel makes none that is larger.
+pub(crate) const SOCKET_DUMP: usize = 32 * 1024;
+
+/// Bytes of the body of a response that a probe of release 0.3.0 read.
+#[doc(hidden)]
 pub const PROBE_REST: u64 = 1 << 20;
 
 /// Time after which a turn takes no further arrival. One input can take longer, such as that for a large file; then the sockets

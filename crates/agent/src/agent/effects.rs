@@ -69,7 +69,7 @@ impl Agent {
             }
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
-                if departure.ending == Ending::Stop {
+                if departure.ending != Ending::Restart {
                     self.send(health::Input::StopsForGood, out);
                 }
                 self.send(duties::Input::Depart(departure), out);

@@ -64,10 +64,10 @@ impl Agent {
         }
     }
 
-    #[expect(clippy::needless_pass_by_value, reason = "no variant has data yet")]
     pub(super) fn on_extension(&mut self, input: ExtInput, out: &mut Outbox) {
         match input {
             ExtInput::Enable => (self.has_extensions, out.has_extensions) = (true, true),
+            ExtInput::Unwritable(files) => self.local.on_unwritable(files, self.clock.now),
         }
     }
 
@@ -82,6 +82,7 @@ impl Agent {
         self.drive_node(node_io::Input::Tick, out);
         with_cx!(self, out, |cx| self.catch_up.start(cx));
         with_cx!(self, out, |cx| self.history_file.start(cx));
+        with_cx!(self, out, |cx| self.local.check_writable(cx));
         self.send(cluster::Input::NodeStarted, out);
     }
 

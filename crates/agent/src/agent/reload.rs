@@ -14,6 +14,7 @@ impl Agent {
         let plan = result.map_err(str::to_owned);
         let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));
         self.doctor.settings.on_reload(plan.is_ok());
+        self.local.on_reload(plan.is_ok(), self.clock.now);
         let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
@@ -34,6 +35,7 @@ impl Agent {
                 cx.announce(notice);
             }
             self.features.reload(cx);
+            self.local.check_writable(cx);
             if let Some(tags) = plan.configured_tags {
                 self.features.handle(cluster::Input::ConfiguredTags(tags), cx);
             }

@@ -25,6 +25,7 @@ impl Agent {
         let others = [
             self.drain_expiry(),
             self.doctor.deadline(),
+            self.local.deadline(),
             self.fan_outs.deadline(),
             self.drain.deadline(),
             self.history_file.deadline(&self.history),
@@ -55,6 +56,7 @@ impl Agent {
 
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
+            self.local.on_tick(cx);
             self.drain.on_tick(&mut self.features, cx);
             self.history_file.on_tick(&self.history, &self.journal, cx);
             self.http.on_tick(cx);

@@ -1,10 +1,14 @@
-//! The configuration interface of release 0.1.0, in terms of its successors. The workspace does not use it.
+//! The configuration interface of earlier releases, in terms of its successors. The workspace does not use it.
 
 use crate::config::decode::DecodeError;
+use crate::config::entry::check::Method;
+use crate::config::entry::http_check::HttpCheck;
 use crate::config::kept::{self, KeptError};
 use std::fmt;
+use std::net::IpAddr;
 use villein_core::crypto::Keyring;
 use villein_core::member::Tags;
+use villein_core::text::Text;
 
 /// Decodes a tags file. From release 0.1.0; the successor is [`kept::kept_tags`].
 pub fn kept_tags(bytes: &[u8]) -> Result<Tags, String> {
@@ -18,6 +22,53 @@ pub fn kept_keys(bytes: &[u8]) -> Result<Keyring, String> {
 
 fn message(KeptError { what, problem }: KeptError) -> String {
     format!("{what}{}", problem.reason)
+}
+
+/// The method of a check. From release 0.3.0.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Test {
+    /// Runs this command line, which must exit with status 0.
+    Command(Text),
+    /// Connects. If there is a request, it is sent, and the response must have a status of 2xx.
+    Connect {
+        /// Name or address.
+        host: String,
+        /// Port.
+        port: u16,
+        /// HTTP request; may be empty.
+        request: String,
+    },
+    /// Looks whether something listens on this port where other hosts can reach it.
+    Listens(u16),
+}
+
+impl Test {
+    /// Parses the `check` of a service on this port. `Err` says what is wrong with it.
+    pub fn of_service(check: &[u8], port: u16) -> Result<Test, String> {
+        let (request, url) = match Method::of_service(check, port)? {
+            Method::Command(line) => return Ok(Test::Command(line)),
+            Method::Listens(port) => return Ok(Test::Listens(port)),
+            Method::Tcp(url) => (String::new(), url),
+            Method::Http(url, _) => {
+                let (slash, path) = (if url.path.starts_with('/') { "" } else { "/" }, &url.path);
+                let headers = format!("Host: {}\r\nUser-Agent: villein\r\nConnection: close", url.authority);
+                (format!("GET {slash}{path} HTTP/1.1\r\n{headers}\r\n\r\n"), url)
+            }
+        };
+        if url.host.is_empty() {
+            return Err("names no host and port".to_owned());
+        }
+        Ok(Test::Connect { host: url.host, port: url.port, request })
+    }
+
+    /// Judges what a probe has found. `Err` is one line.
+    pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
+        match self {
+            Test::Connect { request, .. } if !request.is_empty() => HttpCheck::default().judge(found),
+            Test::Listens(port) => Method::Listens(*port).judge(found, own),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Serf's message, without the path and the remedies that [`DecodeError::in_file`] adds.

@@ -8,7 +8,7 @@ pub use crate::text::suggest::nearest;
 
 use super::extension::{Extension, NewEntryKeys, NewKeys, all_settings};
 use super::lint::suspicious::lint_source;
-use super::lint::{type_hints, unknown_key};
+use super::lint::{self, type_hints, unknown_key};
 use super::table::{File, Record, Slot};
 use crate::config::entry::handler::HandlerSpec;
 use crate::text::escape;
@@ -286,6 +286,17 @@ impl Decoder {
             (Slot::Path(place), Json::Text(text)) => *place = Some(self.readable((line, name), text).into()),
             (Slot::Flag(place) | Slot::Switch(place), Json::Bool(value)) => *place = Some(value),
             (Slot::Number(place) | Slot::Positive(place), Json::Number(number)) => {
+                // A thousands separator would silently make port 8 of 8.080.
+                if number.fract() != 0.0 && name.starts_with("services[") && name.ends_with("].port") {
+                    let reason = "is not a whole number".to_owned();
+                    let remedy = "write a port without separators, such as 8080".to_owned();
+                    self.decoded.mistakes.push(Problem {
+                        line: Some(line),
+                        key: name.to_owned(),
+                        reason,
+                        remedy,
+                    });
+                }
                 *place = Some(number as i64);
             }
             // Empty text means not given.
@@ -381,6 +392,9 @@ impl Decoder {
             // A value that was meant as a key or a token is not shown.
             Slot::Secret(_) => (expected("string", value, "hidden"), "write one text in double quotes"),
             Slot::Duration(_) => (typed("string"), DURATION),
+            Slot::Text(_) if matches!(value, Json::Map(_)) && lint::general(name) == "services.check" => {
+                ("is an object, as in Consul, but must be a string".to_owned(), TEXT)
+            }
             Slot::Text(_) | Slot::Path(_) => (typed("string"), TEXT),
             Slot::Flag(_) | Slot::Switch(_) => (typed("bool"), "write true or false without quotes"),
             Slot::Number(_) | Slot::Positive(_) => (typed("int"), NUMBER),

@@ -4,7 +4,7 @@
 //! the host make a [`Config`], from which an agent is created. The agent parses that once into typed settings. Protocol
 //! defaults come from the core.
 
-mod compat;
+pub(crate) mod compat;
 #[doc(hidden)]
 pub mod decode;
 pub(crate) mod diagnostic;

@@ -374,7 +374,7 @@ settings! {
         port: Positive {},
         /// Tags of the service, which count more than those of the host
         tags: Tags {},
-        /// Command, http://HOST:PORT/PATH or tcp://HOST:PORT that succeeds while the service is well; without it something must listen at the port
+        /// Command, http://HOST:PORT/PATH or tcp://HOST:PORT that succeeds while the service is healthy; an empty HOST is this host. Without a check, something must listen on the port
         check: Text {},
         /// Pause between two checks
         every_ns: Duration { key: "every", default: "10s" },
@@ -442,6 +442,20 @@ pub(super) mod added {
         "Files": {
             /// When the checks of all instances of a service fail, keep its last instances in `services`, except drained ones
             file_keep_last: Flag { key: "files.keep_last", default: "false" },
+        }
+        "Checks": {
+            /// Successes in a row after which the host is in service again
+            check_successes: Positive { key: "checks.successes", default: "1" },
+        }
+        "Services": {
+            /// Successes in a row after which the service is in service again
+            service_successes: Positive { key: "services.successes", default: "1" },
+            /// Headers of an HTTP check, such as `Host`
+            service_headers: Tags { key: "services.headers" },
+            /// Statuses that an HTTP check accepts, such as "200-399,401"
+            service_statuses: Text { key: "services.statuses", default: "200-299" },
+            /// A failing check is normal on this host, and is not reported as a problem
+            service_may_fail: Flag { key: "services.may_fail", default: "false" },
         }
         "Duties": {
             /// Example for the unit tests

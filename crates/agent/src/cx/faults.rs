@@ -1,8 +1,8 @@
 //! Recent faults of the agent process that belong to no single feature: failed writes of its state, and overload.
 //!
-//! Nothing reports that they are over, so each counts for [`FAULT_MEMORY`] after it was last seen.
+//! A failed write counts until a later one succeeds. No fault counts for longer than [`FAULT_MEMORY`] after it was last seen.
 
-use crate::limits::FAULT_MEMORY;
+use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 
@@ -54,6 +54,11 @@ impl Faults {
 
     /// The faults that still count, each with its age.
     pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = (Duration, &Fault)> {
-        self.0.values().map(move |(at, fault)| (now.since(*at), fault)).filter(|(age, _)| *age < FAULT_MEMORY)
+        let memory = |fault: &Fault| match fault {
+            Fault::WriteFailed(StateFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
+            _ => FAULT_MEMORY,
+        };
+        let all = self.0.values().map(move |(at, fault)| (now.since(*at), fault));
+        all.filter(move |(age, fault)| *age < memory(fault))
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: an agent emits an [`ExtAction`] only after [`ExtInput::Enable`], which the released functions cannot send.
 
-use super::{Action, Input};
+use super::{Action, ChildId, Input};
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 
@@ -14,11 +14,24 @@ use std::fmt;
 pub enum ExtInput {
     /// The driver performs [`ExtAction`]s. Comes before all other inputs. It is an input so that a replay knows it too.
     Enable,
+    /// The answer to [`ExtAction::CheckWritable`]: the paths that cannot be written, each with the error.
+    Unwritable(Vec<(Vec<u8>, String)>),
 }
 
 /// Action that the released [`Action`] cannot express.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub enum ExtAction {}
+pub enum ExtAction {
+    /// List the TCP and UDP sockets that listen on these ports. It ends like a [`Probe`](super::Probe), with a line
+    /// `ADDRESS:PORT` for each. A socket on `[::]` that also accepts IPv4 has a second line with `0.0.0.0`.
+    ListListeners {
+        /// Identifies the answer.
+        id: ChildId,
+        /// The ports.
+        ports: Vec<u16>,
+    },
+    /// Test whether the files at these paths could be written, without changing them.
+    CheckWritable(Vec<Vec<u8>>),
+}
 
 /// Any input of an agent.
 #[derive(Clone)]

@@ -7,6 +7,7 @@
 pub(crate) mod conn;
 pub(crate) mod extension;
 mod file;
+pub(crate) mod http_response;
 pub(crate) mod outbox;
 mod probe;
 mod process_env;

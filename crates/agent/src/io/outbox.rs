@@ -222,7 +222,6 @@ impl Outbox {
 
     /// Appends an action that not every driver performs. `Err` returns it if this driver does not: nothing will answer it.
     /// A feature checks `has_extensions` beforehand to warn of a setting that needs such an action.
-    #[expect(dead_code, reason = "`ExtAction` has no variant yet")]
     pub(crate) fn extension(&mut self, action: ExtAction) -> Result<(), ExtAction> {
         if !self.has_extensions {
             return Err(action);

@@ -10,7 +10,8 @@ pub const PROBE_ANSWER: usize = 256;
 /// system's error text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Probe {
-    /// Connect over TCP. If there is a request, send it, and report the first line of the answer.
+    /// Connect over TCP. If there is a request, send it, read the whole response, and report its final status line.
+    /// A driver that reports the first line at once works too, but misjudges interim and incomplete responses.
     Connect {
         /// Name or address.
         host: String,

@@ -9,6 +9,7 @@ use villein_agent::Agent;
 use villein_agent::config::{Config, Machine, RecordedConfig};
 use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::extension::SourcesExtension;
+use villein_agent::internal::io::AnyInput;
 use villein_agent::io::{Caller, Clock, Conn, ConnEvent, Input};
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
@@ -144,7 +145,7 @@ impl Cluster {
     }
 
     /// Gives an agent one input, and performs everything that follows from it.
-    pub(crate) fn give(&mut self, place: usize, input: Input<'_>) {
+    pub(crate) fn give<'a>(&mut self, place: usize, input: impl Into<AnyInput<'a>>) {
         self.count_step();
         let host = self.id(place);
         self.world.give(host, input);

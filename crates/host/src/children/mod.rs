@@ -137,15 +137,27 @@ impl Children {
 
     /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
     pub(crate) fn probe(&self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
-        self.has_room()?;
         let probe = probe.clone();
+        self.start_probe(id, move || probe::perform(&probe))
+    }
+
+    /// Lists the sockets that listen on these ports, as a probe.
+    pub(crate) fn list_listeners(&self, id: ChildId, ports: Vec<u16>) -> Result<(), String> {
+        self.start_probe(id, move || probe::listeners(&ports, ToString::to_string))
+    }
+
+    fn start_probe(
+        &self,
+        id: ChildId,
+        probe: impl FnOnce() -> Result<Vec<u8>, String> + Send + 'static,
+    ) -> Result<(), String> {
+        self.has_room()?;
         self.start_thread(move |shared, _place| {
-            probe::perform(&probe, |found| {
-                let status = ChildStatus::Exited(found.is_err().into());
-                let output = found.unwrap_or_else(String::into_bytes);
-                let output_total = output.len() as u64;
-                let _ = shared.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
-            });
+            let found = probe();
+            let status = ChildStatus::Exited(found.is_err().into());
+            let output = found.unwrap_or_else(String::into_bytes);
+            let output_total = output.len() as u64;
+            let _ = shared.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
         })
     }
 

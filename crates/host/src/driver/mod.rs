@@ -35,7 +35,7 @@ use std::sync::{
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::internal::agent;
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtInput, all_actions};
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, ProcessEnv, Socket,
 };
@@ -484,7 +484,16 @@ impl Machine {
     fn perform(&mut self, action: &AnyAction<'_>, net: &mut impl Net) -> Option<u8> {
         match *action {
             AnyAction::Released(ref action) => self.perform_released(action, net),
-            AnyAction::Extension(action) => match *action {},
+            AnyAction::Extension(ExtAction::ListListeners { id, ports }) => {
+                if let Err(why) = self.children.list_listeners(*id, ports.clone()) {
+                    self.answers.push(without_output(*id, ChildStatus::NotStarted(why)));
+                }
+                None
+            }
+            AnyAction::Extension(ExtAction::CheckWritable(paths)) => {
+                self.writers.check_writable(paths.clone());
+                None
+            }
         }
     }
 

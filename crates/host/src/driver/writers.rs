@@ -19,12 +19,14 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 use villein_agent::config::File;
-use villein_agent::internal::io::AnyInput;
+use villein_agent::internal::io::{AnyInput, ExtInput};
 use villein_agent::io::{
     ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
     Sink, StoreOp,
@@ -48,6 +50,8 @@ pub struct Writers {
     reads: Option<Worker<FileJob>>,
     /// Thread for the files that other programs read too. They may lie on slow disks of other hosts.
     shared: Option<Worker<FileJob>>,
+    /// Thread that tests whether those files are writable.
+    tests: Option<Worker<Vec<Vec<u8>>>>,
     sinks: Sinks,
     feeds: BTreeMap<Sink, Feed>,
     errors: Option<Console>,
@@ -124,6 +128,7 @@ impl Writers {
             saves: None,
             reads: None,
             shared: None,
+            tests: None,
             sinks,
             feeds: BTreeMap::new(),
             errors: None,
@@ -149,6 +154,27 @@ impl Writers {
     /// returned.
     pub fn work_on(&mut self, id: FileId, path: &Path, op: FileOp<'_>) -> Option<Arrival> {
         submit(&mut self.shared, FileJob::Shared(id, path.to_owned(), OwnedFileOp::of(op)), &self.inbox)
+    }
+
+    /// Tests whether these files could be written. Without room for the job there is no answer, and the last one stands.
+    pub(crate) fn check_writable(&mut self, paths: Vec<Vec<u8>>) {
+        let inbox = self.inbox.clone();
+        let error = |path: Vec<u8>| {
+            let why = files::check_access(Path::new(OsStr::from_bytes(&path))).err()?;
+            Some((path, why))
+        };
+        let start = || {
+            Worker::<Vec<Vec<u8>>>::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
+                while let Some(paths) = jobs.next() {
+                    let _ = inbox.put_any_blocking(ExtInput::Unwritable(
+                        paths.into_iter().filter_map(error).collect(),
+                    ));
+                }
+            })
+        };
+        if let Ok(worker) = started(&mut self.tests, start) {
+            let _ = worker.submit(paths);
+        }
     }
 
     /// Changes the snapshot file. A failure arrives later, or is returned at once.

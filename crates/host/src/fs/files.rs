@@ -156,6 +156,12 @@ pub fn check_savable(path: &Path) -> Result<(), String> {
         .map_err(|errno| path_error("open", path, &errno.into()))
 }
 
+/// Like [`check_savable`], but does not open a file whose permissions suffice. Programs that watch it would take that
+/// for a change.
+pub(crate) fn check_access(path: &Path) -> Result<(), String> {
+    access(path, AccessFlags::W_OK).or_else(|_| check_savable(path))
+}
+
 /// Checks that the file itself is writable. A read-only file could still be replaced, but its owner wants it to stay as
 /// it is.
 pub(crate) fn check_writable(path: &Path, target: &Path) -> Result<(), String> {

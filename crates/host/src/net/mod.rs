@@ -8,6 +8,7 @@ pub(crate) mod datagrams;
 mod hosts;
 pub(crate) mod interface;
 pub(crate) mod listener;
+pub(crate) mod listening;
 pub(crate) mod multicast;
 pub(crate) mod peer_uid;
 pub(crate) mod resolve;

@@ -8,7 +8,9 @@ use crate::net::bind;
 use crate::os::accounts::{user_named, user_numbered};
 use crate::os::machine;
 use nix::unistd::Uid;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::Path;
 use villein_agent::config::File;
 use villein_agent::config::decode::{Problem, decode};
 use villein_agent::config::origin::Origins;
@@ -28,9 +30,12 @@ pub(super) fn of(file: &File, extension: &Extension, is_here: bool) -> Vec<Diagn
     }
     let node_name = file.node_name.clone().or_else(|| Some(machine::host_name().into()));
     let mut found = lint::lint(&File { node_name, ..file.clone() }, extension);
-    found.extend(
-        of_machine(file, extension).into_iter().map(|problem| Diagnostic::of(Severity::Warning, problem)),
-    );
+    // A mistake in the text of a check explains why its program is not found.
+    let explained: BTreeSet<String> =
+        found.iter().map(|one| one.key.clone()).filter(|key| lint::check::is_check(key)).collect();
+    let unexplained =
+        of_machine(file, extension).into_iter().filter(|problem| !explained.contains(&problem.key));
+    found.extend(unexplained.map(|problem| Diagnostic::of(Severity::Warning, problem)));
     found
 }
 
@@ -75,7 +80,8 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
     };
     let what =
         if key.starts_with("event_handlers") { format!("event handler '{text}' ") } else { String::new() };
-    Some(Flaw::new(format!("{what}cannot run: {why}"), "").at(key))
+    let remedy = lint::check::as_http_path(key, text).filter(|_| !Path::new(text).exists());
+    Some(Flaw::new(format!("{what}cannot run: {why}"), remedy.unwrap_or_default()).at(key))
 }
 
 fn user(name: &Text) -> Option<Flaw> {

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
-use villein_agent::internal::config::lint::command::Line;
+use villein_agent::internal::config::lint::command::{Line, required_programs};
 use villein_agent::internal::config::lint::shebang::{self, Needed};
 use villein_rpc::system::os_words;
 
@@ -18,7 +18,7 @@ const INTERPRETERS: [(&str, bool); 5] =
 
 /// Reason why a command line cannot run.
 pub(super) fn of_line(line: &Line) -> Option<String> {
-    line.programs().iter().find_map(|words| why_not(words))
+    required_programs(line).iter().find_map(|words| why_not(words))
 }
 
 /// Reason why a program cannot run with these arguments.

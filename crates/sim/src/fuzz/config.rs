@@ -47,6 +47,12 @@ fn check_value(text: &str) {
         assert_ne!(meant.as_deref(), Some(text));
     }
     assert!(lint::name::names(text).iter().all(|name| !name.is_empty()));
+    for port in [None, Some(8080)] {
+        let flaw = |text: &str| villein_agent::internal::config::lint::check::flaw(text, port);
+        let meant = flaw(text)
+            .and_then(|flaw| serde_json::from_str::<String>(flaw.remedy.strip_prefix("write ")?).ok());
+        assert_eq!(meant.and_then(|meant| flaw(&meant)), None);
+    }
     assert!(Line::read(text).programs().iter().all(|words| !words.is_empty()));
     let line = Line::read(&format!("x {}", quoted(&format!(" {text}"))));
     assert!(line.flaw.is_none() && line.programs() == [["x", &format!(" {text}")]], "{line:?}");

@@ -69,6 +69,8 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
         "+web:8080:version:1.4%20b;!db:5432;-a:1;?b:2",
         "http://[::1]:80/health?a#b",
         "tcp://localhost:1",
+        "HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        "200-399,4xx",
         "HTTP/1.1 503 No\r\n",
         "127.0.0.1\n::1\n",
     ];

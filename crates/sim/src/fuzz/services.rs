@@ -1,16 +1,30 @@
-//! Services: the input is the tag of another member, the `check` of an operator, and the answer of a server.
+//! Services: the input is the tag of another member, the `check` of an operator, and the response of a server.
 
-use villein_agent::internal::config::entry::check::CheckKind;
+use villein_agent::internal::config::entry::check::{HttpCheck, Method};
+use villein_agent::internal::io::ResponseReader;
 use villein_agent::internal::model::service::{read, write};
 
-/// Checks that what is read of a tag is written and read the same, that a request has its five lines, and that a reason is one.
+/// Checks that what is read of a tag is written and read the same, that no text adds a line to a request, that a reason
+/// is one line, and that a response means the same however it is split.
 pub fn services(bytes: &[u8]) {
-    let services = read(bytes);
+    let (services, own) = (read(bytes), [10, 0, 0, 1].into());
     assert_eq!(read(write(&services).as_bytes()), services);
-    if let Ok(CheckKind::Connect { request, .. }) = CheckKind::of_service(bytes, 1) {
-        assert!(request.is_empty() || request.lines().count() == 5, "{request}");
+    if let Ok(Method::Http(url, http)) = Method::of_service(bytes, 1) {
+        assert_eq!(http.request(&url, own).lines().count(), 6);
     }
-    for test in [CheckKind::of_service(b"http://a", 1).expect("it is a URL"), CheckKind::Listens(1)] {
-        assert!(!test.judge_finding(bytes, [10, 0, 0, 1].into()).is_err_and(|why| why.contains('\n')));
+    let plain = Method::of_service(b"http://a", 1).expect("it is a URL");
+    let configured =
+        [HttpCheck::new(&[("A".into(), bytes.into())], None), HttpCheck::new(&[], Some(&bytes.into()))];
+    for http in configured.into_iter().flatten() {
+        assert!(matches!(&plain, Method::Http(url, _) if http.request(url, own).lines().count() <= 7));
     }
+    for method in [plain, Method::Listens(1)] {
+        assert!(!method.judge(bytes, own).is_err_and(|why| why.contains('\n')));
+    }
+    let (mut whole, mut split) = (ResponseReader::default(), ResponseReader::default());
+    whole.feed(bytes);
+    for part in bytes.chunks(3) {
+        split.feed(part);
+    }
+    assert_eq!(whole.finish(), split.finish());
 }

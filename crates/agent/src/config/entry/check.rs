@@ -2,48 +2,51 @@
 //!
 //! The driver only performs the probe. The request and the interpretation of the response are defined here.
 
+use super::http_check::HttpCheck;
 use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;
 use crate::config::extension::Extension;
 use crate::config::extension::NewEntryKeys;
 use crate::config::table::CheckSpec;
 use crate::limits::CHECK_PAUSE;
-use crate::text::escape;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
 /// The method of a check.
 #[derive(Clone, Debug, PartialEq)]
-pub enum CheckKind {
-    /// Runs this command line, which must end with 0.
+pub enum Method {
+    /// Runs this command line, which must exit with status 0.
     Command(Text),
-    /// Connects. If there is a request, it is sent, and the answer must have a status of 2xx.
-    Connect {
-        /// Name or address.
-        host: String,
-        /// Port.
-        port: u16,
-        /// Request of HTTP; may be empty.
-        request: String,
-    },
-    /// Looks whether something listens at this port where other hosts can reach it.
+    /// Connects.
+    Tcp(Url),
+    /// Sends a `GET` request.
+    Http(Url, HttpCheck),
+    /// Asks the kernel whether something listens on this port.
     Listens(u16),
 }
 
-impl CheckKind {
-    /// Reads the `check` of a service at this port. `Err` says what is wrong with it.
-    pub fn of_service(check: &[u8], port: u16) -> Result<CheckKind, String> {
+/// The parts of the URL of a check.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Url {
+    /// Host and port as they were written.
+    pub(crate) authority: String,
+    /// Name or address; empty for the address of this host.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// Path and query; may be empty.
+    pub(crate) path: String,
+}
+
+impl Method {
+    /// Parses the `check` of a service on this port. `Err` says what is wrong with it.
+    pub fn of_service(check: &[u8], port: u16) -> Result<Method, String> {
         let text = String::from_utf8_lossy(check.trim_ascii());
         let url = text
             .split_once("://")
             .filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphabetic()));
         let Some((scheme, rest)) = url else {
-            return Ok(if text.is_empty() {
-                CheckKind::Listens(port)
-            } else {
-                CheckKind::Command(check.into())
-            });
+            return Ok(if text.is_empty() { Method::Listens(port) } else { Method::Command(check.into()) });
         };
         let is_http = scheme.eq_ignore_ascii_case("http");
         if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
@@ -64,26 +67,19 @@ impl CheckKind {
         if !is_http && path.len() > 1 {
             return Err("has a path, which only http:// asks for".to_owned());
         }
-        let (host, port) = host_and_port(authority, if is_http { 80 } else { port })
-            .ok_or_else(|| format!("names no host and port: write {scheme}://127.0.0.1:{port}"))?;
-        let slash = if path.starts_with('/') { "" } else { "/" };
-        let head = format!(
-            "GET {slash}{path} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: villein\r\nConnection: close\r\n\r\n"
-        );
-        Ok(CheckKind::Connect {
-            host: host.to_owned(),
-            port,
-            request: if is_http { head } else { String::new() },
-        })
+        let (host, port) = host_and_port(authority, if is_http && !authority.is_empty() { 80 } else { port })
+            .ok_or_else(|| format!("names no host and port: write \"{scheme}://:{port}{path}\""))?;
+        let url = Url { authority: authority.to_owned(), host: host.to_owned(), port, path: path.to_owned() };
+        Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
     }
 
-    /// Judges what a probe has found. `Err` is one line.
-    pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
+    /// Judges the output of a probe on the host with the address `own`. `Err` is one line.
+    pub fn judge(&self, output: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
-            CheckKind::Connect { request, .. } if !request.is_empty() => http_status(found),
-            CheckKind::Listens(port) => {
-                let all: Vec<IpAddr> =
-                    String::from_utf8_lossy(found).lines().filter_map(|ip| ip.parse().ok()).collect();
+            Method::Http(_, http) => http.judge(output),
+            Method::Listens(port) => {
+                let all = listeners(output, *port);
+                // Another address than `own` may be reached through NAT, so it is only a warning in `status`.
                 match all.first() {
                     _ if all.iter().any(|ip| *ip == own || !ip.to_canonical().is_loopback()) => Ok(()),
                     Some(ip) => {
@@ -92,9 +88,25 @@ impl CheckKind {
                     None => Err(format!("nothing listens at port {port}")),
                 }
             }
-            _ => Ok(()),
+            Method::Command(_) | Method::Tcp(_) => Ok(()),
         }
     }
+}
+
+impl Url {
+    /// The name or address to connect to.
+    pub(crate) fn host(&self, own: IpAddr) -> String {
+        if self.host.is_empty() { own.to_string() } else { self.host.clone() }
+    }
+}
+
+/// The addresses that listen on a port, from the output of a probe for that port or for several.
+pub(crate) fn listeners(output: &[u8], port: u16) -> Vec<IpAddr> {
+    let address = |line: &str| match line.parse::<SocketAddr>() {
+        Ok(addr) => (addr.port() == port).then(|| addr.ip()),
+        Err(_) => line.parse().ok(),
+    };
+    String::from_utf8_lossy(output).lines().filter_map(address).collect()
 }
 
 fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
@@ -103,19 +115,7 @@ fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
         None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
     };
     let port = if rest.is_empty() { usual } else { rest.strip_prefix(':')?.parse().ok()? };
-    (!host.is_empty() && port > 0).then_some((host, port))
-}
-
-/// Judges the beginning of an answer of HTTP.
-fn http_status(answer: &[u8]) -> Result<(), String> {
-    let line = answer.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
-    let status = line.strip_prefix(b"HTTP/").and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1));
-    match status {
-        Some([b'2', b'0'..=b'9', b'0'..=b'9'] | [b'2', b'0'..=b'9', b'0'..=b'9', b' ', ..]) => Ok(()),
-        Some(status) => Err(escape::line(status).into_owned()),
-        None if answer.is_empty() => Err("the connection was closed without an answer".to_owned()),
-        None => Err("the answer is not HTTP".to_owned()),
-    }
+    (port > 0).then_some((host, port))
 }
 
 impl Entry for CheckSpec {
@@ -132,7 +132,7 @@ pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
     entries(specs, &Extension::default(), parse).error_pairs()
 }
 
-pub(crate) fn parse(spec: &CheckSpec, _new_keys: &NewEntryKeys) -> Result<CheckRule, Diagnostic> {
+pub(crate) fn parse(spec: &CheckSpec, new_keys: &NewEntryKeys) -> Result<CheckRule, Diagnostic> {
     let given = |key, text: &Option<Text>| {
         text.clone().filter(|text| !text.is_empty()).ok_or_else(|| Diagnostic::missing(key, "is missing"))
     };
@@ -140,8 +140,8 @@ pub(crate) fn parse(spec: &CheckSpec, _new_keys: &NewEntryKeys) -> Result<CheckR
     CheckRule::new(
         CheckTarget::Host,
         name,
-        CheckKind::Command(command),
-        [spec.every_ns, spec.timeout_ns, spec.failures],
+        Method::Command(command),
+        [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.check_successes],
     )
 }
 
@@ -167,19 +167,20 @@ impl CheckTarget {
 pub(crate) struct CheckRule {
     pub(crate) target: CheckTarget,
     pub(crate) name: String,
-    pub(crate) method: CheckKind,
+    pub(crate) method: Method,
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
     pub(crate) failures: u32,
+    pub(crate) successes: u32,
 }
 
 impl CheckRule {
-    /// Takes the keys `every`, `timeout` and `failures`. `Err` names the one that is wrong.
+    /// Takes the keys `every`, `timeout`, `failures` and `successes`. `Err` names the one that is wrong.
     pub(crate) fn new(
         target: CheckTarget,
         name: String,
-        method: CheckKind,
-        [every_ns, timeout_ns, failures]: [Option<i64>; 3],
+        method: Method,
+        [every_ns, timeout_ns, failures, successes]: [Option<i64>; 4],
     ) -> Result<CheckRule, Diagnostic> {
         let time = |key: &str, nanos: Option<i64>| {
             let time = u64::try_from(nanos.unwrap_or(10_000_000_000)).ok().map(Duration::from_nanos);
@@ -187,25 +188,28 @@ impl CheckRule {
                 .ok_or_else(|| Diagnostic::fatal(key, "must be at least 100ms"))
         };
         let (every, timeout) = (time("every", every_ns)?, time("timeout", timeout_ns)?);
-        let failures = match failures.unwrap_or(3) {
-            ..1 => return Err(Diagnostic::fatal("failures", "must be at least 1")),
-            failures => u32::try_from(failures).unwrap_or(u32::MAX),
+        let count = |key: &str, count: i64| match count {
+            ..1 => Err(Diagnostic::fatal(key, "must be at least 1")),
+            count => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
         };
-        Ok(CheckRule { target, name, method, every, timeout, failures })
+        let failures = count("failures", failures.unwrap_or(3))?;
+        let successes = count("successes", successes.unwrap_or(1))?;
+        Ok(CheckRule { target, name, method, every, timeout, failures, successes })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     #[test]
     fn a_check_is_a_url_or_a_command() {
-        let told = |text: &str| match CheckKind::of_service(text.as_bytes(), 81) {
-            Ok(CheckKind::Connect { host, port, request }) => {
-                format!("{host} {port} {}", request.replace("\r\n", "|"))
+        let own = IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 1]);
+        let told = |text: &str| match Method::of_service(text.as_bytes(), 81) {
+            Ok(Method::Http(url, http)) => {
+                format!("{} {} {}", url.host(own), url.port, http.request(&url, own).replace("\r\n", "|"))
             }
+            Ok(Method::Tcp(url)) => format!("{} {} ", url.host(own), url.port),
             other => format!("{other:?}"),
         };
         for (text, expected) in [
@@ -213,12 +217,14 @@ mod tests {
             ("curl http://x", "Ok(Command("),
             ("http://127.0.0.1:8080/health#x", "127.0.0.1 8080 GET /health HTTP/1.1|Host: 127.0.0.1:8080|"),
             (" HTTP://[::1]?a=b\n", "::1 80 GET /?a=b HTTP/1.1|Host: [::1]|"),
+            ("http://:80/", "fd00::1 80 GET / HTTP/1.1|Host: [fd00::1]:80|"),
+            ("http:///up", "fd00::1 81 GET /up HTTP/1.1|Host: [fd00::1]:81|"),
             ("tcp://localhost", "localhost 81 "),
+            ("tcp://:82", "fd00::1 82 "),
             ("https://x/", "Err(\"cannot be asked over https"),
             ("http://x/a b", "Err(\"has a space"),
             ("http://x/\r\nHost: y", "Err(\"has a space"),
             ("http://a:b@x/", "Err(\"has a user"),
-            ("http://:80/", "Err(\"names no host"),
             ("tcp://x:65536", "Err(\"names no host"),
             ("tcp://x:1/health", "Err(\"has a path"),
         ] {
@@ -227,30 +233,15 @@ mod tests {
     }
 
     #[test]
-    fn findings_are_judged() {
-        let (http, listens) =
-            (CheckKind::of_service(b"http://x", 1).expect("it is a URL"), CheckKind::Listens(1));
-        for (test, found, expected) in [
-            (&http, "HTTP/1.0 204\r\n", ""),
-            (&http, "HTTP/1.1 503 Service Unavailable\r\nA: b", "503 Service Unavailable"),
-            (&http, "HTTP/1.1 2000 OK", "2000 OK"),
-            (&http, "SSH-2.0 200 OK", "the answer is not HTTP"),
-            (&listens, "::1\n::\n", ""),
-            (&listens, "127.0.0.2\n", ""),
-            (&listens, "127.0.0.1\n", "port 1 is open only at 127.0.0.1, where no other host reaches it"),
-            (&listens, "", "nothing listens at port 1"),
+    fn the_default_check_needs_a_listener_beyond_loopback() {
+        for (found, expected) in [
+            ("::1\n::\n", ""),
+            ("127.0.0.2:1\n", ""),
+            ("127.0.0.1:1\n0.0.0.0:2\n", "port 1 is open only at 127.0.0.1, where no other host reaches it"),
+            ("[::]:2\n", "nothing listens at port 1"),
         ] {
-            let why = test.judge_finding(found.as_bytes(), [127, 0, 0, 2].into()).err();
+            let why = Method::Listens(1).judge(found.as_bytes(), [127, 0, 0, 2].into()).err();
             assert_eq!(why.unwrap_or_default(), expected);
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn no_url_adds_a_line_to_its_request(rest in "[a-z:/?#\\[\\]@ \r\n0-9é]{0,20}") {
-            if let Ok(CheckKind::Connect { request, .. }) = CheckKind::of_service(format!("http://{rest}").as_bytes(), 1) {
-                prop_assert_eq!((request.matches('\n').count(), request.matches(' ').count()), (5, 5));
-            }
         }
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod duty;
 pub(crate) mod exec;
 pub(crate) mod file;
 pub(crate) mod handler;
+pub(crate) mod http_check;
 pub(crate) mod join;
 pub(crate) mod service;
 

@@ -2,7 +2,8 @@
 
 use super::Entry;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::entry::check::{CheckKind, CheckRule, CheckTarget};
+use crate::config::entry::check::{CheckRule, CheckTarget, Method};
+use crate::config::entry::http_check::HttpCheck;
 use crate::config::extension::NewEntryKeys;
 use crate::config::table::ServiceSpec;
 use crate::model::service::{Service, State, is_name};
@@ -14,6 +15,8 @@ use villein_core::text::Text;
 pub(crate) struct ServiceRule {
     pub(crate) service: Service,
     pub(crate) check: CheckRule,
+    /// Whether a failing check is normal on this host.
+    pub(crate) may_fail: bool,
 }
 
 impl Entry for ServiceSpec {
@@ -27,7 +30,7 @@ impl Entry for ServiceSpec {
     }
 }
 
-pub(crate) fn parse(spec: &ServiceSpec, _new_keys: &NewEntryKeys) -> Result<ServiceRule, Diagnostic> {
+pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<ServiceRule, Diagnostic> {
     let name = spec.name.as_ref().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
     if !is_name(name) {
@@ -40,10 +43,23 @@ pub(crate) fn parse(spec: &ServiceSpec, _new_keys: &NewEntryKeys) -> Result<Serv
         let reason = "has a tag that the agent sets: leave out port, villein_out and villein_services";
         return Err(Diagnostic::fatal("tags", reason));
     }
-    let method = CheckKind::of_service(spec.check.as_deref().unwrap_or_default(), port)
-        .map_err(|why| Diagnostic::fatal("check", why))?;
-    let timing = [spec.every_ns, spec.timeout_ns, spec.failures];
-    let check = CheckRule::new(CheckTarget::Service, name.to_string(), method, timing)?;
+    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.service_successes];
+    let check =
+        CheckRule::new(CheckTarget::Service, name.to_string(), method(spec, new_keys, port)?, timing)?;
     let tags = spec.tags.iter().cloned().collect();
-    Ok(ServiceRule { service: Service { name: name.to_string(), port, tags, state: State::Unknown }, check })
+    let service = Service { name: name.to_string(), port, tags, state: State::Unknown };
+    Ok(ServiceRule { service, check, may_fail: new_keys.service_may_fail == Some(true) })
+}
+
+fn method(spec: &ServiceSpec, new_keys: &NewEntryKeys, port: u16) -> Result<Method, Diagnostic> {
+    let (headers, statuses) = (&new_keys.service_headers, new_keys.service_statuses.as_ref());
+    let needs_http =
+        |key| Diagnostic::fatal(key, "needs an HTTP check: leave it out, or begin 'check' with http://");
+    match Method::of_service(spec.check.as_deref().unwrap_or_default(), port) {
+        Err(why) => Err(Diagnostic::fatal("check", why)),
+        Ok(Method::Http(url, _)) => Ok(Method::Http(url, HttpCheck::new(headers, statuses)?)),
+        Ok(_) if !headers.is_empty() => Err(needs_http("headers")),
+        Ok(_) if statuses.is_some_and(|text| !text.is_empty()) => Err(needs_http("statuses")),
+        Ok(method) => Ok(method),
+    }
 }

@@ -5,6 +5,7 @@
 
 use super::{Flaw, name, tilde};
 use crate::config::entry::exec;
+use std::ops::Range;
 use villein_core::character::{self, is_blank, plain};
 
 /// Words that a shell understands without a program, separated by spaces.
@@ -20,19 +21,23 @@ const KEYWORDS: [&str; 10] = ["if", "for", "while", "until", "case", "function",
 pub struct Line {
     /// The first mistake in the text.
     pub flaw: Option<Flaw>,
-    tokens: Vec<Token>,
+    pub(super) tokens: Vec<Token>,
+    /// The bytes of each token in the text.
+    pub(super) spans: Vec<Range<usize>>,
+    /// Whether the tokens cover the whole text.
+    pub(super) is_complete: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Token {
+pub(super) enum Token {
     Word(Word),
     Operator(String),
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Word {
+pub(super) struct Word {
     /// The word without its quotation marks.
-    text: String,
+    pub(super) text: String,
     /// Whether the shell may make another text of it.
     is_expanded: bool,
 }
@@ -46,22 +51,33 @@ impl Line {
             line.flaw = Some(Flaw::new(reason, "leave it out"));
             return line;
         }
-        let mut rest = text;
-        while let Some(after) = line.token(rest.trim_start_matches([' ', '\t'])) {
-            rest = after;
+        let mut rest = text.trim_start_matches([' ', '\t']);
+        while let Some(after) = line.token(rest) {
+            line.spans.resize(line.tokens.len(), text.len() - rest.len()..text.len() - after.len());
+            rest = after.trim_start_matches([' ', '\t']);
         }
+        line.is_complete = rest.is_empty() || rest.starts_with('#');
         line
     }
 
     /// Programs that the line runs in any case, each with its arguments as far as they are known.
     pub fn programs(&self) -> Vec<Vec<&str>> {
+        self.first_programs(false)
+    }
+
+    fn first_programs(&self, looks_past_exit: bool) -> Vec<Vec<&str>> {
         let is_operator =
             |token: &Token, test: fn(&str) -> bool| matches!(token, Token::Operator(text) if test(text));
         let ends = |token: &Token| is_operator(token, |text| text != "|" && !text.contains(['<', '>']));
         let (first, rest) =
             self.tokens.split_at(self.tokens.iter().position(ends).unwrap_or(self.tokens.len()));
         // The line defines a function, or has an answer to a program that is missing.
-        if rest.first().is_some_and(|next| is_operator(next, |text| text.starts_with('(') || text == "||")) {
+        let only_fails = looks_past_exit && is_or_fail(rest);
+        if !only_fails
+            && rest
+                .first()
+                .is_some_and(|next| is_operator(next, |text| text.starts_with('(') || text == "||"))
+        {
             return Vec::new();
         }
         let commands = first.split(|token| is_operator(token, |text| text == "|"));
@@ -124,6 +140,22 @@ impl Line {
         }
         self.tokens.push(Token::Word(word));
         Some(&text[end..])
+    }
+}
+
+/// The programs without which a line fails: those of [`Line::programs`], also before `|| exit 1`.
+pub fn required_programs(line: &Line) -> Vec<Vec<&str>> {
+    line.first_programs(true)
+}
+
+/// Whether these tokens are `|| exit 1` or the like, which only pass a failure on.
+pub(super) fn is_or_fail(tokens: &[Token]) -> bool {
+    match tokens {
+        [Token::Operator(or), Token::Word(word)] => or == "||" && matches!(&*word.text, "exit" | "false"),
+        [Token::Operator(or), Token::Word(word), Token::Word(status)] => {
+            or == "||" && word.text == "exit" && status.text != "0"
+        }
+        _ => false,
     }
 }
 

@@ -5,6 +5,7 @@
 //! only clients that may read the log get its text. Invariant: a lint never changes a setting or shows a key or a token.
 
 pub(crate) mod address;
+pub(crate) mod check;
 pub(crate) mod command;
 pub(crate) mod expression;
 pub(crate) mod name;
@@ -18,7 +19,7 @@ use self::suspicious::lint_invisible_ends;
 use crate::config::File;
 use crate::config::decode::Problem;
 use crate::config::diagnostic::{Diagnostic, Severity};
-use crate::config::entry::check::CheckKind;
+use crate::config::entry::check::Method;
 use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
 use crate::config::extension::Extension;
@@ -127,8 +128,8 @@ pub fn all_values(file: &File, extension: &Extension) -> Vec<Value> {
         };
         match slot {
             Slot::Text(Some(text))
-                if key.starts_with("services[")
-                    && !matches!(CheckKind::of_service(text, 1), Ok(CheckKind::Command(_))) => {}
+                if general(key) == "services.check"
+                    && !matches!(Method::of_service(text, 1), Ok(Method::Command(_))) => {}
             Slot::Text(Some(text)) => add(key.to_owned(), text),
             Slot::Path(Some(path)) => add(key.to_owned(), path.as_os_str().as_encoded_bytes()),
             Slot::Texts(texts) => (0..).zip(texts).for_each(|(at, text)| add(format!("{key}[{at}]"), text)),
@@ -187,6 +188,7 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
         let flaw = command::without_draft(&spec.check.as_ref()?.to_string(), spec.path.as_ref()?.to_str()?)?;
         Some(correction(flaw.at(&format!("files[{at}].check"))))
     }));
+    found.extend(check::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(of_services(file, extension).map(|flaw| warning(flaw.at("services"))));
     found
 }

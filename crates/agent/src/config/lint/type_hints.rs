@@ -3,8 +3,9 @@
 //! A function returns `None` if the intent is unclear; the decoder then describes the type. Invariant: a suggestion has the
 //! type that its key requires.
 
+use crate::config::entry::check::Method;
 use crate::config::lint::name::{listed, names};
-use crate::config::lint::{Kind, address, command, general};
+use crate::config::lint::{Kind, address, check, command, general};
 use crate::config::table::{CheckSpec, DutySpec, FileSpec, Record, ServiceSpec, Slot};
 use crate::text::json::{Entry, Json};
 
@@ -24,6 +25,9 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         Slot::Files(_) => records::<FileSpec>(value, "template")?,
         Slot::Checks(_) => records::<CheckSpec>(value, "command")?,
         Slot::Duties(_) => records::<DutySpec>(value, "run")?,
+        Slot::Services(_) if matches!(value, Json::Text(_)) => {
+            return Some(format!("{} in a list", of_object(key, value)));
+        }
         Slot::Services(_) => records::<ServiceSpec>(value, "check")?,
         Slot::Secret(_) | Slot::Number(_) | Slot::Positive(_) => return None,
     };
@@ -34,6 +38,16 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
 pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
     let meant = match (general(key).as_str(), Kind::of(key), value) {
         ("event_handlers.timeout", ..) => return of_duration(value),
+        ("services.check", _, Json::Map(entries)) => return Some(of_consul_check(entries)),
+        ("services.check", _, Json::Bool(_)) => {
+            return Some(
+                "write \"\" or leave it out, to check that something listens on the port".to_owned(),
+            );
+        }
+        ("services.check", _, Json::Number(port)) if is_port(*port) => format!("tcp://:{port}"),
+        (_, _, Json::List(_)) if let Some(line) = of_docker_check(value).filter(|_| check::is_check(key)) => {
+            line
+        }
         ("files.mode", _, Json::Number(number)) => mode(*number as u32)?,
         (_, Some(Kind::Address(purpose)), Json::Number(_)) => address::meant(&word(value)?, purpose)?,
         (key, kind, Json::List(_) | Json::Map(_)) => match (words(value).as_deref(), kind) {
@@ -45,7 +59,9 @@ pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
                 return Some(format!("write one command line: {}", listed(&[line])));
             }
             (Some(words), Some(Kind::Choice | Kind::TagChoice)) => words.join("|"),
-            (Some(words), _) if matches!(key, "tags" | "event_handlers.filter") => words.join(","),
+            (Some(words), _) if matches!(key, "tags" | "event_handlers.filter" | "services.statuses") => {
+                words.join(",")
+            }
             _ => return Some("write one text in double quotes".to_owned()),
         },
         _ => return None,
@@ -74,6 +90,60 @@ pub(crate) fn of_object(key: &str, value: &Json) -> String {
         _ => None,
     };
     format!("write {}", meant.as_deref().unwrap_or("an object, with its keys between { and }"))
+}
+
+fn is_port(number: f64) -> bool {
+    (1.0..65536.0).contains(&number) && number.fract() == 0.0
+}
+
+fn command_line(words: &[String]) -> String {
+    words.iter().map(|word| command::quoted(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// The command line for the `test` of a Compose file.
+fn of_docker_check(value: &Json) -> Option<String> {
+    match words(value)?.split_first()? {
+        (first, rest @ [_, ..]) if first == "CMD" => Some(command_line(rest)),
+        (first, [line]) if first == "CMD-SHELL" => Some(line.clone()),
+        _ => None,
+    }
+}
+
+/// Remedy for a check that is written as an object, as in Consul.
+fn of_consul_check(entries: &[Entry]) -> String {
+    let value = |key: &str| {
+        entries.iter().find(|entry| entry.key.eq_ignore_ascii_case(key.as_bytes())).map(|entry| &entry.value)
+    };
+    let of_url = |url: String| {
+        if url.starts_with("https") { format!("curl -fsS {}", command::quoted(&url)) } else { url }
+    };
+    let check = (value("http").and_then(word).map(of_url))
+        .or_else(|| Some(format!("tcp://{}", word(value("tcp")?)?)))
+        .or_else(|| Some(command_line(&words(value("args")?)?)));
+    let Some(check) = check else {
+        return "write a command, or a URL that begins with http:// or tcp://".to_owned();
+    };
+    let mut pairs = vec![format!("\"check\": {}", listed(&[check]))];
+    for (theirs, ours) in [
+        ("interval", "every"),
+        ("timeout", "timeout"),
+        ("failures_before_critical", "failures"),
+        ("success_before_passing", "successes"),
+    ] {
+        pairs.extend(value(theirs).map(|value| format!("\"{ours}\": {}", written(value))));
+    }
+    format!("write {} in the service itself", pairs.join(", "))
+}
+
+/// The keys of a service for the one value that stands beside its name: a port or a check.
+fn of_service(value: &Json) -> Vec<String> {
+    let port = match word(value).map(|text| (text.parse::<u16>(), Method::of_service(text.as_bytes(), 0))) {
+        Some((Ok(port), _)) => return vec![format!("\"port\": {port}")],
+        Some((_, Ok(Method::Http(url, _) | Method::Tcp(url)))) => url.port.to_string(),
+        _ => "PORT".to_owned(),
+    };
+    let check = matches!(value, Json::Text(_)).then(|| format!("\"check\": {}", written(value)));
+    [format!("\"port\": {port}")].into_iter().chain(check).collect()
 }
 
 fn of_duration(value: &Json) -> Option<String> {
@@ -140,6 +210,7 @@ fn records<R: Record>(value: &Json, main: &str) -> Option<String> {
             Json::Map(inner) => inner.iter().filter(|entry| entry.key != name.as_bytes()).map(pair).collect(),
             // The object is one entry itself, and lacks only the brackets.
             _ if R::KEYS.iter().any(|setting| setting.key.as_bytes() == key) => return None,
+            other if main == "check" => of_service(other),
             other => vec![format!("\"{main}\": {}", written(other))],
         };
         Some(format!("{{{}}}", [vec![first], others].concat().join(", ")))

@@ -111,7 +111,11 @@ fn is_from_shell(line: &[u8]) -> bool {
 
 /// Last line of a failed script's output, which usually gives the reason.
 fn last_line(output: &[u8]) -> Option<&[u8]> {
-    output.rsplit(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).find(|line| !line.is_empty())
+    let lines = || output.rsplit(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+    // After a certificate error curl prints a paragraph that only points to its web site.
+    let has_epilogue = lines().any(|line| line.starts_with(b"More details here: "));
+    let of_curl = lines().find(|line| has_epilogue && line.starts_with(b"curl: ("));
+    of_curl.or_else(|| lines().find(|line| !line.is_empty()))
 }
 
 fn signal_name(signal: i32) -> String {

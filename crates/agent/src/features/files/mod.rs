@@ -16,7 +16,7 @@ mod report;
 pub(crate) mod round;
 mod schedule;
 
-pub(crate) use self::report::{Blocker, FileState, Report, counted};
+pub(crate) use self::report::{Blocker, FileState, HoldReason, Report, counted};
 
 use self::file::GeneratedFile;
 use self::groups::Groups;

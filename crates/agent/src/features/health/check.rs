@@ -1,14 +1,16 @@
 //! One check, of this host or of a service: when it runs, and what its results add up to.
 //!
-//! A check fails after several failures in a row, so that a single slow answer does no harm, and one success ends that.
-//! Before its first success one failure is enough: the service has not started yet. Invariant: one run at a time.
+//! A check fails after several failures in a row, so that a single slow answer does no harm. It recovers after the
+//! configured number of successes in a row. Before its first success one failure is enough: the service has not
+//! started yet. Invariant: one run at a time.
 
+use super::listeners::Listeners;
 use super::probe::Run;
 use crate::config::entry::check::{CheckRule, CheckTarget};
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::io::{ChildId, ChildStatus, Clock};
-use crate::limits::CHECK_AWAITED;
+use crate::limits::{CHECK_AWAITED, CHECK_FLAPPING};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -20,9 +22,13 @@ pub(super) struct Check {
     running: Option<Run>,
     /// Failures since the last success.
     failures: u32,
+    /// Successes since the last failure.
+    successes: u32,
+    /// A bit for each recent run, the latest lowest. It is set if the run failed right after a success.
+    onsets: u64,
     has_succeeded: bool,
     pub(super) is_failing: bool,
-    /// Whether the host or service stays out of service until the next success.
+    /// Whether the host or service stays out of service until the check has passed.
     pub(super) is_pending: bool,
     /// Whether the current run began too early to count for that.
     is_outdated: bool,
@@ -52,6 +58,13 @@ pub(crate) enum CheckOutcome {
         since: Instant,
         why: String,
     },
+    /// The run has succeeded, but fewer than `limit` runs in a row have.
+    Recovering {
+        successes: u32,
+        limit: u32,
+        /// Since when the check counts as failing; `None` if it only has not passed yet.
+        since: Option<Instant>,
+    },
 }
 
 impl Check {
@@ -62,6 +75,8 @@ impl Check {
             next: now,
             running: None,
             failures: 0,
+            successes: 0,
+            onsets: 0,
             has_succeeded: false,
             is_failing: false,
             is_pending: false,
@@ -82,7 +97,8 @@ impl Check {
     pub(super) fn reload(&mut self, rule: CheckRule, abandoned: &mut Vec<Command>, now: Instant) {
         if self.rule != rule {
             self.abandon(abandoned);
-            (self.rule, self.has_succeeded, self.failures, self.next) = (rule, false, 0, now);
+            self.rule = rule;
+            self.forget_runs(now);
         }
     }
 
@@ -96,13 +112,29 @@ impl Check {
 
     /// Discards earlier results, and waits for a success.
     pub(super) fn reset(&mut self, now: Instant) {
-        (self.is_pending, self.has_succeeded, self.failures, self.next) = (true, false, 0, now);
-        self.is_outdated = self.running.is_some();
+        self.forget_runs(now);
+        (self.is_pending, self.is_outdated) = (true, self.running.is_some());
+    }
+
+    fn forget_runs(&mut self, now: Instant) {
+        (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
+    }
+
+    /// Whether the check often begins to fail, even if it never fails long enough to count as failing.
+    pub(super) fn is_flapping(&self) -> bool {
+        let (onsets, runs) = CHECK_FLAPPING;
+        (self.onsets & ((1 << runs) - 1)).count_ones() >= onsets
     }
 
     /// Starts a run that is due, or gives up one that takes too long. Returns whether the state has changed. While a client
     /// waits for it, a check that has not passed runs more often.
-    pub(super) fn on_tick(&mut self, may_run: bool, is_awaited: bool, cx: &mut Cx<'_>) -> bool {
+    pub(super) fn on_tick(
+        &mut self,
+        may_run: bool,
+        is_awaited: bool,
+        listeners: &mut Listeners,
+        cx: &mut Cx<'_>,
+    ) -> bool {
         let was_running = self.running.is_some();
         let timeout = self.running.as_mut().and_then(|running| running.on_tick(cx));
         let has_changed = timeout.is_some_and(|result| self.end(result, cx));
@@ -111,7 +143,7 @@ impl Check {
         }
         if may_run && !was_running && self.next <= cx.clock.now {
             self.next = cx.clock.now + self.rule.every;
-            self.running = Some(Run::start(&self.rule.method, self.rule.timeout, cx));
+            self.running = Some(Run::start(&self.rule.method, self.rule.timeout, listeners, cx));
         }
         has_changed
     }
@@ -146,12 +178,15 @@ impl Check {
             self.next = cx.clock.now;
             return false;
         }
-        let was_failing = self.is_failing;
-        let was_pending = std::mem::take(&mut self.is_pending);
+        let (was_failing, was_pending) = (self.is_failing, self.is_pending);
+        self.onsets = self.onsets << 1 | u64::from(result.is_err() && self.successes > 0);
         if result.is_ok() {
-            (self.failures, self.has_succeeded, self.is_failing) = (0, true, false);
+            (self.failures, self.successes) = (0, self.successes.saturating_add(1));
+            if !(was_failing || was_pending) || self.successes >= self.rule.successes {
+                (self.has_succeeded, self.is_failing, self.is_pending) = (true, false, false);
+            }
         } else {
-            self.failures = self.failures.saturating_add(1);
+            (self.failures, self.successes, self.is_pending) = (self.failures.saturating_add(1), 0, false);
             self.is_failing |= !self.has_succeeded || self.failures >= self.rule.failures;
         }
         self.is_inherited &= result.is_err() && !self.is_failing;
@@ -161,16 +196,28 @@ impl Check {
         if self.is_failing != was_failing {
             self.log(&result, cx);
         }
-        let outcome = match (result, self.last.take().map(|last| last.outcome)) {
-            (Ok(()), _) => CheckOutcome::Passing,
-            (Err(why), _) if !self.is_failing => {
-                CheckOutcome::Tolerated { failures: self.failures, limit: self.rule.failures, why }
-            }
-            (Err(why), Some(CheckOutcome::Failing { since, .. })) => CheckOutcome::Failing { since, why },
-            (Err(why), _) => CheckOutcome::Failing { since: cx.clock.now, why },
+        self.last = Some(CheckResult { at: cx.clock, outcome: self.outcome(result, cx.clock.now) });
+        (self.is_failing, self.is_pending) != (was_failing, was_pending)
+    }
+
+    /// What the latest result means, after it has been counted.
+    fn outcome(&self, result: Result<(), String>, now: Instant) -> CheckOutcome {
+        let since = match self.last.as_ref().map(|last| &last.outcome) {
+            Some(
+                CheckOutcome::Failing { since, .. } | CheckOutcome::Recovering { since: Some(since), .. },
+            ) => *since,
+            _ => now,
         };
-        self.last = Some(CheckResult { at: cx.clock, outcome });
-        self.is_failing != was_failing || was_pending
+        match result {
+            Ok(()) if self.is_failing || self.is_pending => CheckOutcome::Recovering {
+                successes: self.successes,
+                limit: self.rule.successes,
+                since: self.is_failing.then_some(since),
+            },
+            Ok(()) => CheckOutcome::Passing,
+            Err(why) if self.is_failing => CheckOutcome::Failing { since, why },
+            Err(why) => CheckOutcome::Tolerated { failures: self.failures, limit: self.rule.failures, why },
+        }
     }
 
     fn log(&self, result: &Result<(), String>, cx: &mut Cx<'_>) {

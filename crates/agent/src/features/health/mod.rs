@@ -8,17 +8,19 @@
 
 mod check;
 mod checks;
+mod listeners;
 mod probe;
 mod report;
 mod saved;
 mod services;
 
 pub(crate) use self::check::{CheckOutcome, CheckResult};
-pub(crate) use self::report::{Blocker, Excess, Report};
+pub(crate) use self::report::{Blocker, Excess, ExpectedCheck, Report};
 pub(crate) use self::saved::NOT_DRAINED;
 
 use self::check::Check;
 use self::checks::Checks;
+use self::listeners::Listeners;
 use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use crate::config::Settings;
@@ -50,6 +52,7 @@ pub(crate) struct Health {
     stops_for_good: bool,
     checks: Checks,
     services: Services,
+    listeners: Listeners,
     /// Services for which the tags have no room.
     excess: Option<Excess>,
     /// Whether checks run: the agent has started, and does not leave.
@@ -142,6 +145,7 @@ impl Health {
             Input::HostShutsDown(client) => {
                 self.shuts_down = true;
                 cx.log(Level::Info, "agent", "this host takes no more work: the machine shuts down");
+                self.persist(cx);
                 self.publish_for(client, cx);
             }
             Input::StopsForGood => {
@@ -151,7 +155,13 @@ impl Health {
             Input::Awaited(is_awaited) => self.is_awaited = is_awaited,
             Input::Child(id, status, output) => {
                 self.abandoned.retain(|command| command.id != id);
-                if self.all_checks().any(|check| check.on_child(id, status, output, cx)) {
+                self.listeners.on_child(id, status, output);
+                // Several checks may share one query for the listeners.
+                let mut has_changed = false;
+                for check in self.all_checks() {
+                    has_changed |= check.on_child(id, status, output, cx);
+                }
+                if has_changed {
                     self.publish(cx);
                 }
             }
@@ -266,8 +276,11 @@ impl Health {
         }
         let mut has_changed = has_expired || !expired.is_empty();
         let (may_run, is_awaited) = (self.is_running, self.is_awaited);
-        for check in self.all_checks() {
-            has_changed |= check.on_tick(may_run, is_awaited, cx);
+        for check in self.checks.0.iter_mut().chain(self.services.checks_mut()) {
+            has_changed |= check.on_tick(may_run, is_awaited, &mut self.listeners, cx);
+        }
+        if may_run {
+            self.listeners.refresh(cx);
         }
         if has_changed || self.retry.take_if(|at| *at <= cx.clock.now).is_some() {
             self.publish(cx);
@@ -298,7 +311,8 @@ impl Health {
             boot: (!self.checks.0.is_empty() && self.checks.have_results()).then(|| boot.clone()),
             services: self.services.saved(boot),
         };
-        if self.stops_for_good {
+        // The boot ID survives a soft reboot and the restart of a container, so it does not reveal every shutdown.
+        if self.stops_for_good || self.shuts_down {
             saved.forget_results();
         }
         let mut text = saved.to_string();

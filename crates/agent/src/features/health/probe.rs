@@ -1,6 +1,7 @@
 //! One run of a health check: a command or a probe, with its timeout.
 
-use crate::config::entry::check::CheckKind;
+use super::listeners::Listeners;
+use crate::config::entry::check::Method;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
@@ -19,23 +20,40 @@ pub(super) enum Run {
 }
 
 impl Run {
-    pub(super) fn start(kind: &CheckKind, longest: Duration, cx: &mut Cx<'_>) -> Run {
-        let probe = match kind.clone() {
-            CheckKind::Command(line) => {
-                return Run::Command(Command::start(ChildOwner::Health, &line, longest, cx));
+    pub(super) fn start(
+        method: &Method,
+        longest: Duration,
+        listeners: &mut Listeners,
+        cx: &mut Cx<'_>,
+    ) -> Run {
+        let (own, until) = (cx.settings.node.addr.ip(), cx.clock.now + longest);
+        let probe = match method {
+            Method::Command(line) => {
+                return Run::Command(Command::start(ChildOwner::Health, line, longest, cx));
             }
-            CheckKind::Connect { host, port, request } => Probe::Connect { host, port, request, longest },
-            CheckKind::Listens(port) => Probe::Listeners { port },
+            Method::Tcp(url) => {
+                Probe::Connect { host: url.host(own), port: url.port, request: String::new(), longest }
+            }
+            Method::Http(url, http) => Probe::Connect {
+                host: url.host(own),
+                port: url.port,
+                request: http.request(url, own),
+                longest,
+            },
+            Method::Listens(port) => match listeners.query(cx) {
+                Some(id) => return Run::Probe { id, until, longest },
+                None => Probe::Listeners { port: *port },
+            },
         };
         let id = cx.ids.new_child(ChildOwner::Health);
         cx.out.probe(id, probe);
-        Run::Probe { id, until: cx.clock.now + longest, longest }
+        Run::Probe { id, until, longest }
     }
 
     /// The result of a run that has ended, on the host that advertises the address `own`.
     pub(super) fn result(
         &self,
-        kind: &CheckKind,
+        method: &Method,
         status: &ChildStatus,
         output: &[u8],
         own: IpAddr,
@@ -43,7 +61,7 @@ impl Run {
         match (self, status) {
             (Run::Command(command), _) => command.ended(status, output),
             (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
-            (_, ChildStatus::Exited(0)) => kind.judge_finding(output, own),
+            (_, ChildStatus::Exited(0)) => method.judge(output, own),
             _ => Err(escape::line(output).into_owned()),
         }
     }

@@ -1,10 +1,12 @@
 //! The state of the health feature, as other layers read it.
 
 use super::Health;
-use super::check::CheckResult;
+use super::check::{Check, CheckResult};
+use crate::config::entry::check::CheckTarget;
 use crate::model::drain::Drain;
 use crate::model::service::State;
 use std::fmt;
+use std::net::IpAddr;
 use villein_core::time::Instant;
 
 /// State of this host, its checks and its services.
@@ -31,6 +33,15 @@ pub(crate) enum Blocker<'a> {
     Publishing,
     /// The client waits for a drain, which has ended meanwhile.
     BackInService,
+}
+
+/// A check that is expected to pass.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExpectedCheck<'a> {
+    pub(crate) target: CheckTarget,
+    pub(crate) name: &'a str,
+    pub(crate) last: &'a CheckResult,
+    pub(crate) is_flapping: bool,
 }
 
 /// Services that are not announced, because the tags have no room for them.
@@ -85,6 +96,35 @@ impl<'a> Report<'a> {
     /// The same for the checks of services.
     pub(crate) fn services(self) -> impl Iterator<Item = (&'a str, &'a CheckResult)> {
         self.0.services.checks().filter_map(|check| Some((&*check.rule.name, check.last.as_ref()?)))
+    }
+
+    /// Whether the host is out of service on purpose, so that its services may well be stopped.
+    fn is_in_maintenance(self) -> bool {
+        self.0.drain.is_some() || self.0.shuts_down
+    }
+
+    /// The checks with a result, except those of what is drained, shuts down, or may fail.
+    pub(crate) fn expected_checks(self) -> impl Iterator<Item = ExpectedCheck<'a>> {
+        let services =
+            self.0.services.undrained().filter_map(|(check, _, may_fail)| (!may_fail).then_some(check));
+        let all = self.0.checks.0.iter().chain(services).filter(move |_| !self.is_in_maintenance());
+        all.filter_map(|check: &'a Check| {
+            let (target, name, is_flapping) = (check.rule.target, &*check.rule.name, check.is_flapping());
+            Some(ExpectedCheck { target, name, last: check.last.as_ref()?, is_flapping })
+        })
+    }
+
+    /// The healthy services whose port listens only on other addresses than `own`: name, port, and those addresses.
+    pub(crate) fn listening_elsewhere(
+        self,
+        own: IpAddr,
+    ) -> impl Iterator<Item = (&'a str, u16, Vec<IpAddr>)> {
+        let is_healthy =
+            move |check: &Check| !(check.is_failing || check.is_pending || self.is_in_maintenance());
+        let healthy = self.0.services.undrained().filter(move |(check, ..)| is_healthy(check));
+        let all = healthy
+            .map(move |(check, port, _)| (&*check.rule.name, port, self.0.listeners.elsewhere(port, own)));
+        all.filter(|(.., addresses)| !addresses.is_empty())
     }
 
     pub(crate) fn excess(self) -> Option<&'a Excess> {

@@ -25,6 +25,7 @@ struct LocalService {
     drain: Option<SavedDrain>,
     /// Whether the end of the host's drain waits for it: it was not failing when the drain began.
     is_expected: bool,
+    may_fail: bool,
 }
 
 impl Services {
@@ -35,7 +36,7 @@ impl Services {
         boot: Option<&str>,
         now: Instant,
     ) -> Services {
-        let restored = |ServiceRule { service, check: rule, .. }| {
+        let restored = |ServiceRule { service, check: rule, may_fail }| {
             let saved = saved.service(&service.name);
             let result = saved
                 .and_then(|saved| saved.result.as_ref())
@@ -45,6 +46,7 @@ impl Services {
                 is_expected: !check.is_failing,
                 service,
                 check,
+                may_fail,
                 drain: saved.and_then(|saved| saved.drain),
             }
         };
@@ -68,10 +70,10 @@ impl Services {
     /// Applies the services of the configuration. One at another port is new, but stays drained.
     pub(super) fn reload(&mut self, abandoned: &mut Vec<Command>, cx: &Cx<'_>) {
         let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
-        for ServiceRule { service, check: rule, .. } in cx.settings.dynamic.services.iter().cloned() {
+        for ServiceRule { service, check: rule, may_fail } in cx.settings.dynamic.services.iter().cloned() {
             let Some(at) = before.iter().position(|old| old.service.name == service.name) else {
                 let check = Check::restored(rule, None, now);
-                self.0.push(LocalService { service, check, drain: None, is_expected: true });
+                self.0.push(LocalService { service, check, drain: None, is_expected: true, may_fail });
                 continue;
             };
             let mut local = before.remove(at);
@@ -81,7 +83,7 @@ impl Services {
                 local.check.reset(now);
                 local.check.is_failing = false;
             }
-            self.0.push(LocalService { service, ..local });
+            self.0.push(LocalService { service, may_fail, ..local });
         }
         for mut removed in before {
             removed.check.abandon(abandoned);
@@ -94,6 +96,12 @@ impl Services {
 
     pub(super) fn checks_mut(&mut self) -> impl Iterator<Item = &mut Check> {
         self.0.iter_mut().map(|local| &mut local.check)
+    }
+
+    /// The services that are not drained, each with its check, its port, and whether it may fail.
+    pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, u16, bool)> {
+        let undrained = self.0.iter().filter(|local| local.drain.is_none());
+        undrained.map(|local| (&local.check, local.service.port, local.may_fail))
     }
 
     /// The services as others are to see them.

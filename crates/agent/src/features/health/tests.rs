@@ -75,6 +75,14 @@ fn stored_results_count_only_in_the_same_boot() {
 }
 
 #[test]
+fn a_shutdown_forgets_the_stored_results() {
+    let (mut health, mut test) = start(with_check(), "boot b1");
+    assert_eq!(health.stored, "boot b1");
+    health.handle(Input::HostShutsDown(CLIENT), &mut test.cx());
+    assert_eq!(health.stored, "");
+}
+
+#[test]
 fn a_drain_is_published_and_expires() {
     let (mut health, mut test) = start(config(), "");
     health.handle(Input::DrainHost(CLIENT, Some(Drain { until: Some(60) })), &mut test.cx());

@@ -34,6 +34,9 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
     let line = match outcome {
         CheckOutcome::Passing => format!("succeeds, last {time}"),
         CheckOutcome::Failing { why, .. } => format!("{FAILS}, last {time}: {why}"),
+        CheckOutcome::Recovering { successes, limit, .. } => {
+            format!("{successes} of {limit} successes, last {time}")
+        }
         CheckOutcome::Tolerated { failures, limit, why } => {
             format!("{failures} of {limit} failures, last {time}: {why}")
         }

@@ -1,13 +1,13 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
-use super::{connectivity, duties};
+use super::{checks, connectivity, duties};
 use crate::cx::Cx;
 use crate::cx::faults::{Fault, StateFile};
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
-use crate::features::health::{CheckOutcome, CheckResult};
-use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES};
+use crate::features::files::{FileState, HoldReason};
+use crate::io::extension::ExtAction;
+use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
-use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use crate::ops::View;
 use crate::text::escape;
 use std::collections::BTreeMap;
@@ -30,9 +30,52 @@ pub(crate) struct LocalState {
     pub(crate) bind_errors: BTreeMap<String, String>,
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
+    /// Time of the last reload, if it was refused.
+    reload_refused_at: Option<Instant>,
+    /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
+    /// next change, which is when it matters.
+    unwritable: BTreeMap<String, String>,
+    /// Time at which they are tested again.
+    next_test: Option<Instant>,
 }
 
 impl LocalState {
+    pub(crate) fn on_reload(&mut self, is_accepted: bool, now: Instant) {
+        self.reload_refused_at = (!is_accepted).then_some(now);
+    }
+
+    /// Asks the driver whether the generated files can be written.
+    pub(crate) fn check_writable(&mut self, cx: &mut Cx<'_>) {
+        let files = cx.settings.dynamic.files.iter();
+        let paths: Vec<Vec<u8>> =
+            files.map(|file| file.plan.path.as_os_str().as_encoded_bytes().to_vec()).collect();
+        if paths.is_empty() || cx.out.extension(ExtAction::CheckWritable(paths)).is_err() {
+            self.unwritable.clear();
+        }
+        self.schedule_test(cx.clock.now);
+    }
+
+    pub(crate) fn on_unwritable(&mut self, files: Vec<(Vec<u8>, String)>, now: Instant) {
+        let shown = |text: &[u8]| escape::line(text).into_owned();
+        self.unwritable =
+            files.into_iter().map(|(path, why)| (shown(&path), shown(why.as_bytes()))).collect();
+        self.schedule_test(now);
+    }
+
+    fn schedule_test(&mut self, now: Instant) {
+        self.next_test = (!self.unwritable.is_empty()).then(|| now + WRITABLE_RETRY);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.next_test
+    }
+
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if self.next_test.is_some_and(|at| at <= cx.clock.now) {
+            self.check_writable(cx);
+        }
+    }
+
     /// Warns when the configured key goes out of use.
     pub(crate) fn on_keyring_changed(&mut self, cx: &mut Cx<'_>) {
         let is_old = has_old_key(cx);
@@ -52,7 +95,8 @@ fn has_old_key(cx: &Cx<'_>) -> bool {
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let now = cx.clock.now;
     let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age)).collect();
-    all.extend(of_health(view, now));
+    all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
+    all.extend(refused_reload(view, now));
     all.extend(of_files(view, now));
     all.extend(of_handlers(view, now));
     all.sort_by(|one, other| (&one.kind, &one.subject).cmp(&(&other.kind, &other.subject)));
@@ -91,32 +135,34 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
     problem.aged(Age::Ago(age.as_secs()))
 }
 
-fn of_health(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
-    let failing = move |kind: &'static str, remedy: &'static str| {
-        move |(name, result): (&str, &CheckResult)| {
-            let CheckOutcome::Failing { since, why } = &result.outcome else { return None };
-            let problem = Problem::new(Severity::Warning, kind, "fails", remedy);
-            Some(problem.of(format!("{kind} {name}")).because(why).aged(lasting(*since, now)))
-        }
-    };
-    let health = view.features.health.report();
-    let of_check =
-        failing(kind::CHECK, "look at what it checks; the host takes work again after one success");
-    let of_service = failing(kind::SERVICE, "look at the service; it gets work again after one success");
-    let excess = health.excess().map(|excess| {
-        let problem =
-            Problem::new(Severity::Critical, kind::SETTINGS, "are not offered", TAGS_TOO_LONG_REMEDY);
-        problem.of("services").because(&excess.to_string()).aged(lasting(excess.since, now))
-    });
-    health.checks().filter_map(of_check).chain(health.services().filter_map(of_service)).chain(excess)
+/// The reason is left out, because it may quote a secret and every user may read problems.
+fn refused_reload(view: View<'_>, now: Instant) -> Option<Problem> {
+    let remedy = "correct the error that the log and 'villein validate' show, and reload the agent";
+    let problem = Problem::new(Severity::Warning, kind::SETTINGS, "was refused", remedy);
+    let age = Age::Ago(now.since(view.local.reload_refused_at?).as_secs());
+    Some(problem.of("reload").because("the previous configuration is still in force").aged(age))
 }
 
 fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.files.report().files().filter_map(move |(path, file)| {
-        let (since, why) = file.failure.as_ref()?;
-        let remedy = "correct that; the agent tries again by itself";
-        let problem = Problem::new(Severity::Critical, kind::FILE, "not written", remedy);
-        Some(problem.of(path).because(why).aged(lasting(*since, now)))
+        let problem = match (&file.failure, view.local.unwritable.get(&path), &file.state) {
+            (Some((since, why)), ..) => {
+                let remedy = "correct that; the agent tries again by itself";
+                Problem::new(Severity::Critical, kind::FILE, "not written", remedy)
+                    .because(why)
+                    .aged(lasting(*since, now))
+            }
+            (_, Some(why), _) => {
+                let remedy = "let the agent write it; otherwise its next update fails";
+                Problem::new(Severity::Warning, kind::FILE, "not writable", remedy).because(why)
+            }
+            (.., Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. }))) => {
+                let remedy = "bring its members back into service, or lower 'at_least'";
+                Problem::new(Severity::Warning, kind::FILE, "held back", remedy).because(&reason.to_string())
+            }
+            _ => return None,
+        };
+        Some(problem.of(path))
     })
 }
 
@@ -152,7 +198,9 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
         all.push(Problem::new(Severity::Critical, kind::KEY, what, NO_KEY));
     }
     if has_old_key(cx) {
-        all.push(Problem::new(Severity::Warning, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
+        // With a keyring file the key in use survives a restart, so this is the normal state after a rotation.
+        let severity = if cx.settings.keyring_file.is_some() { Severity::Info } else { Severity::Warning };
+        all.push(Problem::new(severity, kind::KEY, OLD_KEY, OLD_KEY_REMEDY));
     }
     if cx.settings.dynamic.exec.is_on() {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
@@ -186,14 +234,11 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
-        let severity = match cause {
-            Cause::Stuck => return duties::stuck(&name, &why),
-            // The check of a duty may be meant to choose among hosts. If none is left, the duty has a problem of its own.
-            Cause::CheckFails => Severity::Info,
-            Cause::CommandFails => Severity::Warning,
-        };
+        if matches!(cause, Cause::Stuck) {
+            return duties::stuck(&name, &why);
+        }
         let remedy = "correct that; the host tries again by itself";
-        Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
+        Problem::new(Severity::Warning, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
     all
 }

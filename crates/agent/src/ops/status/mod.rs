@@ -6,6 +6,7 @@
 //! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`]; what this agent sees
 //! itself is always current.
 
+mod checks;
 mod cluster;
 mod connectivity;
 pub(crate) mod details;

@@ -8,7 +8,7 @@ use crate::agents::world::Message;
 use crate::network::HostId;
 use villein_agent::internal::features::duties::guard::GUARD;
 use villein_agent::internal::features::handlers::events_file::about_child;
-use villein_agent::io::{ChildId, ChildStatus, Input, Printed, Probe, Process, Program, Spawn};
+use villein_agent::io::{ChildId, ChildStatus, Input, Printed, Process, Program, Spawn};
 use villein_core::time::{Duration, Instant};
 
 /// Process ID of a child. No two children of a world have the same.
@@ -144,14 +144,16 @@ impl SiteWorld<'_> {
         }
     }
 
-    pub(super) fn probe(&mut self, host: HostId, id: ChildId, probe: &Probe) {
-        let service =
-            Service::ALL.into_iter().find(|service| *probe == Probe::Listeners { port: service.port() });
-        let scope = Scope::Service(service.expect("services have the default check"));
-        let is_up =
-            self.hosts[host.index()].down_since(scope, self.now).is_none() || self.has(Fault::OldResult);
-        let (output, delay) = (if is_up { "0.0.0.0\n" } else { "" }, self.quick());
-        self.post(host, delay, Message::Exited(id, ChildStatus::Exited(0), output.into()));
+    pub(super) fn list_listeners(&mut self, host: HostId, id: ChildId, ports: &[u16]) {
+        let is_up = |service: &Service| {
+            self.hosts[host.index()].down_since(Scope::Service(*service), self.now).is_none()
+                || self.has(Fault::OldResult)
+        };
+        let open =
+            Service::ALL.into_iter().filter(is_up).map(Service::port).filter(|port| ports.contains(port));
+        let lines: Vec<String> = open.map(|port| format!("0.0.0.0:{port}\n")).collect();
+        let delay = self.quick();
+        self.post(host, delay, Message::Exited(id, ChildStatus::Exited(0), lines.concat().into()));
     }
 
     pub(super) fn finish_child(&mut self, id: HostId, key: ChildKey) {

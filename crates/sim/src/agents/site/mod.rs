@@ -28,7 +28,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
 use villein_agent::internal::features::duties::guard;
-use villein_agent::internal::io::ExtInput;
+use villein_agent::internal::io::{ExtAction, ExtInput};
 use villein_agent::io::{self, Action, Conn, Input, KeepOp, ProcessEnv, Socket};
 use villein_core::time::Duration;
 
@@ -79,6 +79,13 @@ impl Environment for Site<'_> {
         }
     }
 
+    fn perform_extension(world: &mut World<Self>, host: HostId, action: &ExtAction) {
+        // The disks of a site have no permissions, so every file is writable.
+        if let ExtAction::ListListeners { id, ports } = action {
+            world.list_listeners(host, *id, ports);
+        }
+    }
+
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
         match action {
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
@@ -101,7 +108,6 @@ impl Environment for Site<'_> {
             Action::Run { id, program } => world.run_program(host, id, program),
             Action::Adopt { id, process } => world.adopt(host, id, process),
             Action::Kill { id, .. } => world.kill_child(host, id),
-            Action::Probe { id, probe } => world.probe(host, id, probe),
             Action::Keep(KeepOp::Replace(_)) => {
                 world.perform(host, action);
                 world.record_running_handlers(host);

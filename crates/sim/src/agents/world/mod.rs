@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::internal::agent::begin;
-use villein_agent::internal::io::AnyInput;
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, all_actions};
 use villein_agent::io::{Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Input, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -45,6 +45,9 @@ pub trait Environment: Sized {
 
     /// Performs an action of an agent, or passes it on to [`World::perform`].
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>);
+
+    /// Performs an action that only an agent with extensions emits.
+    fn perform_extension(_: &mut World<Self>, _: HostId, _: &ExtAction) {}
 
     /// Whether a message reaches its agent.
     fn admits(_: &mut World<Self>, _: HostId, _: &Message) -> bool {
@@ -347,9 +350,12 @@ impl<E: Environment> World<E> {
         agent.finish(&mut out);
         self.schedule_tick(id);
         E::observe(self, id, input, &out);
-        for action in out.actions() {
+        for action in all_actions(&out) {
             assert_eq!(self.hosts[id.index()].exit, None, "nothing follows an exit: {action:?}");
-            E::perform(self, id, action);
+            match action {
+                AnyAction::Released(action) => E::perform(self, id, action),
+                AnyAction::Extension(action) => E::perform_extension(self, id, action),
+            }
         }
         if self.hosts[id.index()].exit.is_some() {
             self.schedule_tick(id);

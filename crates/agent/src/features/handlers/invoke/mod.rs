@@ -163,6 +163,8 @@ impl Handlers {
     /// filter, so that a changed command loses no event and runs after the script that it replaces. The events of the
     /// remaining old handlers are dropped. Running scripts go on unchanged.
     pub(super) fn replace_handlers(&mut self, handlers: &[Handler], cx: &mut Cx<'_>) {
+        self.failures
+            .retain(|program, _| handlers.iter().any(|handler| program_name(&handler.command) == *program));
         let mut before = std::mem::take(&mut self.queues);
         let mut take = |handler: &Handler, is_wanted: fn(&HandlerQueue, &Handler) -> bool| {
             let at = before.iter().position(|lane| is_wanted(lane, handler))?;

@@ -135,6 +135,8 @@ impl EventsWriter {
 
     /// Replaces the file with the records since [`begin`](EventsWriter::begin).
     pub(super) fn replace(&mut self, cx: &mut Cx<'_>) {
+        // The driver reports only failures, so the fault comes back if this write fails too.
+        cx.faults.on_written(StateFile::Events);
         if self.records.len() > EVENTS_FILE_BYTES {
             self.on_failed("there are too many", cx);
             self.records = events_file::header(self.mark);

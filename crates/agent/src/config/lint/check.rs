@@ -1,0 +1,421 @@
+//! Lints health checks that can never fail or never pass.
+//!
+//! A literal `true` or `false` is taken as intended. Invariant: a remedy that begins with `write "` holds the whole value
+//! as JSON, and that value gets no warning.
+
+use super::command::{Line, Token, is_or_fail, quoted};
+use super::name::listed;
+use super::{Flaw, general, has_variable};
+use crate::config::File;
+use crate::config::entry::check::{Method, Url};
+use std::net::IpAddr;
+use std::ops::Range;
+
+/// Programs that succeed whatever their input is.
+const FILTERS: [&str; 8] = ["cat", "cut", "head", "sort", "tail", "tee", "tr", "wc"];
+
+/// Commands that do not fail.
+const NO_OPS: [&str; 5] = [":", "echo", "logger", "printf", "true"];
+
+/// Words with which a script decides its exit status by other means than its last command.
+const CONTROL: [&str; 7] = ["exec", "exit", "kill", "return", "set", "trap", "wait"];
+
+/// Rounds of corrections for one remedy. Each removes one mistake.
+const ROUNDS: usize = 8;
+
+/// A mistake, with the value that lacks it.
+struct Mistake {
+    reason: String,
+    meant: String,
+}
+
+/// Whether a key such as `services[2].check` holds a health check.
+pub fn is_check(key: &str) -> bool {
+    matches!(general(key).as_str(), "services.check" | "checks.command" | "duties.check")
+}
+
+/// The warnings about all checks, each with its key.
+pub(super) fn lint(file: &File) -> Vec<(String, Flaw)> {
+    let services = file.services.iter().enumerate().filter_map(|(at, spec)| {
+        let (text, port) = (spec.check.as_ref()?, u16::try_from(spec.port?).ok()?);
+        // What cannot be parsed has an error already.
+        Method::of_service(text, port).is_ok().then(|| (format!("services[{at}].check"), text, Some(port)))
+    });
+    let checks = file.checks.iter().enumerate();
+    let checks =
+        checks.filter_map(|(at, spec)| Some((format!("checks[{at}].command"), spec.command.as_ref()?, None)));
+    let duties = file.duties.iter().enumerate();
+    let duties =
+        duties.filter_map(|(at, spec)| Some((format!("duties[{at}].check"), spec.check.as_ref()?, None)));
+    let all = services.chain(checks).chain(duties);
+    all.filter_map(|(key, text, port)| Some((key, flaw(&text.to_string(), port)?))).collect()
+}
+
+/// Lints one check. `port` is that of its service, if it has one; only services take URLs.
+pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
+    let Mistake { reason, mut meant } = mistake(text, port)?;
+    for _ in 0..ROUNDS {
+        let Some(next) = mistake(&meant, port) else {
+            let is_valid = match Method::of_service(meant.as_bytes(), port.unwrap_or(1)) {
+                Ok(Method::Command(_)) => Line::read(&meant).flaw.is_none(),
+                Ok(Method::Http(..) | Method::Tcp(_)) => port.is_some(),
+                Ok(Method::Listens(_)) | Err(_) => false,
+            };
+            return Some(Flaw::new(
+                reason,
+                if is_valid { format!("write {}", listed(&[meant])) } else { String::new() },
+            ));
+        };
+        meant = next.meant;
+    }
+    Some(Flaw::new(reason, ""))
+}
+
+/// The remedy for a service whose check is a path such as `/health`, and no program on this machine.
+pub fn as_http_path(key: &str, text: &str) -> Option<String> {
+    let is_path = |character: char| character.is_ascii_alphanumeric() || "/-_?=".contains(character);
+    let is_system = ["/bin/", "/etc/", "/home/", "/opt/", "/sbin/", "/srv/", "/usr/"]
+        .iter()
+        .any(|top| text.starts_with(top));
+    (general(key) == "services.check" && text.starts_with('/') && text.chars().all(is_path) && !is_system)
+        .then(|| format!("write \"http://{text}\" for an HTTP check of the service's address and port"))
+}
+
+fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
+    let text = text.trim();
+    let found = |reason: &str, meant: String| Some(Mistake { reason: reason.to_owned(), meant });
+    let is_word = !text.contains(char::is_whitespace);
+    if let Some(url) = text
+        .strip_prefix('<')
+        .and_then(|rest| rest.strip_suffix('>'))
+        .filter(|url| is_word && url.contains("://"))
+    {
+        return found("never passes, because its URL is in angle brackets", url.to_owned());
+    }
+    if let Some(rest) = text.strip_prefix("CMD ").or_else(|| text.strip_prefix("CMD-SHELL ")) {
+        return found("never passes, because CMD is a keyword of Docker and not a program", rest.to_owned());
+    }
+    if is_word && lacks_scheme(text) {
+        let scheme = if text.contains('/') { "http" } else { "tcp" };
+        return found(
+            "never passes, because a URL without a scheme is run as a command",
+            format!("{scheme}://{text}"),
+        );
+    }
+    match (Method::of_service(text.as_bytes(), port.unwrap_or(1)), port) {
+        (Ok(Method::Command(_)), _) => of_command(text),
+        (Ok(Method::Http(url, _)), Some(port)) => of_url("http", &url, port),
+        (Ok(Method::Tcp(url)), Some(port)) => of_url("tcp", &url, port),
+        (Ok(Method::Tcp(url)), None) => {
+            let command = format!("nc -z {} {}", quoted(&url.host([127, 0, 0, 1].into())), url.port);
+            found("never passes, because only services take a URL", command)
+        }
+        (Ok(Method::Http(..)) | Err(_), None) if is_word => {
+            let url = text.replacen("://:", "://127.0.0.1:", 1);
+            found("never passes, because only services take a URL", format!("curl -fsS {}", quoted(&url)))
+        }
+        (Err(_), Some(_)) if is_word && text.starts_with("https://") => {
+            // The parser refuses this itself, but the correction of another mistake may lead here.
+            found("needs curl, because the agent speaks no TLS", format!("curl -fsS {}", quoted(text)))
+        }
+        _ => None,
+    }
+}
+
+/// Whether a word is `HOST:PORT`, perhaps with a path, or a path on `localhost` or an address.
+fn lacks_scheme(word: &str) -> bool {
+    let authority = word.split(['/', '?']).next().unwrap_or_default();
+    let has_port = authority.rsplit_once(':').is_some_and(|(host, port)| {
+        port.parse::<u16>().is_ok()
+            && host.chars().all(|one| one.is_ascii_alphanumeric() || ".-:[]".contains(one))
+    });
+    has_port || word.contains('/') && (authority == "localhost" || authority.parse::<IpAddr>().is_ok())
+}
+
+fn of_url(scheme: &str, url: &Url, port: u16) -> Option<Mistake> {
+    let Url { authority, host, path, .. } = url;
+    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
+    let is_address = host.split('%').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
+    let is_name = host.chars().all(|one| one.is_ascii_alphanumeric() || "-_.".contains(one))
+        && !host.chars().all(|one| one.is_ascii_digit() || one == '.');
+    let (reason, meant) = if !(host.is_empty() || is_address || is_name) {
+        let why = if has_variable(host) {
+            "the variable in its URL is not filled in"
+        } else {
+            "its URL has no valid host"
+        };
+        (
+            format!("never passes, because {why}"),
+            format!("{scheme}://:{}{path}", if has_port { url.port } else { port }),
+        )
+    } else if has_variable(path) {
+        ("has a variable that is not filled in: write the value itself".to_owned(), String::new())
+    } else if !has_port && url.port != port {
+        // Port 443 would expect TLS.
+        let meant = if port == 443 { url.port } else { port };
+        (
+            format!("checks port 80, but the service has port {port}"),
+            format!("{scheme}://{authority}:{meant}{path}"),
+        )
+    } else {
+        return None;
+    };
+    Some(Mistake { reason, meant })
+}
+
+fn of_command(text: &str) -> Option<Mistake> {
+    let line = Line::read(text);
+    if !line.is_complete || line.flaw.is_some() {
+        return None;
+    }
+    let tokens = &line.tokens;
+    let end = (0..tokens.len()).find(|at| is_or_fail(&tokens[*at..])).unwrap_or(tokens.len());
+    let is_script = text.contains(['\n', '(', '{']) && tokens.iter().any(|token| operator(token).is_some())
+        || tokens[..end].iter().any(|token| word(token).is_some_and(|word| CONTROL.contains(&word)));
+    let script = Script { text, tokens: &tokens[..end], spans: &line.spans };
+    let masked = || script.masked().or_else(|| script.in_background()).or_else(|| script.curl_without_fail());
+    // `|| exit 0` is the one use of `exit` that hides a failure.
+    match &tokens[..] {
+        [.., or, exit, status]
+            if (operator(or), word(exit), word(status)) == (Some("||"), Some("exit"), Some("0")) =>
+        {
+            let before = &tokens[..tokens.len() - 3];
+            let is_alone = !before
+                .iter()
+                .any(|token| is_separator(token) || word(token).is_some_and(|word| CONTROL.contains(&word)));
+            is_alone
+                .then(|| script.cut(before.len(), "never fails, because it ends with '|| exit 0'".to_owned()))
+        }
+        _ if is_script => None,
+        _ => masked(),
+    }
+}
+
+/// A command line whose last command decides its exit status.
+struct Script<'a> {
+    text: &'a str,
+    tokens: &'a [Token],
+    spans: &'a [Range<usize>],
+}
+
+impl Script<'_> {
+    /// The mistake that ends when the text is cut before this token.
+    fn cut(&self, at: usize, reason: String) -> Mistake {
+        Mistake { reason, meant: self.text[..self.spans[at].start].trim_end().to_owned() }
+    }
+
+    fn replace(&self, span: Range<usize>, with: &str, reason: &str) -> Mistake {
+        Mistake {
+            reason: reason.to_owned(),
+            meant: [&self.text[..span.start], with, &self.text[span.end..]].concat(),
+        }
+    }
+
+    fn in_background(&self) -> Option<Mistake> {
+        let at = self.tokens.iter().position(|token| matches!(operator(token), Some("&" | "&>")))?;
+        let span = self.spans[at].clone();
+        if operator(&self.tokens[at]) == Some("&>") {
+            let file = self.spans.get(at + 1)?.clone();
+            let reason = "never fails where /bin/sh is dash, which takes the & of &> for a background job";
+            return Some(self.replace(
+                span.start..file.end,
+                &format!(">{} 2>&1", &self.text[file.clone()]),
+                reason,
+            ));
+        }
+        if at + 1 == self.tokens.len() {
+            return Some(self.cut(at, "never fails, because it runs in the background".to_owned()));
+        }
+        let start = self.spans[at.checked_sub(1)?].start;
+        let url = self.text[start..].split_whitespace().next()?;
+        let is_query =
+            url.contains('?') && start + url.len() > span.end && !url.contains(['\'', '"', '|', ';', '>']);
+        let mark = if url.contains('$') { '"' } else { '\'' };
+        let reason = "never fails, because the & in its URL starts a background job";
+        is_query.then(|| self.replace(start..start + url.len(), &format!("{mark}{url}{mark}"), reason))
+    }
+
+    /// Finds a last command that hides the failure of those before it.
+    fn masked(&self) -> Option<Mistake> {
+        let at = self.tokens.iter().rposition(is_separator)?;
+        let (separator, last) = (operator(&self.tokens[at])?, word(self.tokens.get(at + 1)?)?);
+        let is_guarded = self.tokens[..at].iter().any(|token| operator(token) == Some("&&"));
+        let is_masked = match separator {
+            "||" | ";" => NO_OPS.contains(&last),
+            "|" => FILTERS.contains(&last) && !is_guarded,
+            _ => false,
+        };
+        is_masked.then(|| self.cut(at, format!("never fails, because its exit status is that of '{last}'")))
+    }
+
+    fn curl_without_fail(&self) -> Option<Mistake> {
+        let words: Vec<&str> = self.tokens.iter().filter_map(word).collect();
+        let decides = |word: &&str| match word.strip_prefix("--") {
+            Some(long) => long.starts_with("fail") || long == "config",
+            None if word.starts_with('-') => word.contains(['f', 'K']),
+            None => word.split_once("://").is_some_and(|(scheme, _)| !scheme.contains("http")),
+        };
+        let is_curl =
+            words.first()?.rsplit('/').next() == Some("curl") && !self.tokens.iter().any(is_separator);
+        let (end, reason) = (self.spans[0].end, "passes on HTTP errors such as 503, because curl lacks -f");
+        (is_curl && !words.iter().any(decides)).then(|| self.replace(end..end, " -f", reason))
+    }
+}
+
+fn operator(token: &Token) -> Option<&str> {
+    if let Token::Operator(text) = token { Some(text) } else { None }
+}
+
+fn word(token: &Token) -> Option<&str> {
+    if let Token::Word(word) = token { Some(&word.text) } else { None }
+}
+
+fn is_separator(token: &Token) -> bool {
+    operator(token).is_some_and(|text| !text.contains(['<', '>']))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::decode::decode;
+    use crate::config::diagnostic::key_errors;
+    use proptest::prelude::*;
+
+    /// All errors and warnings about a configuration, as reason and remedy.
+    fn complaints(json: &str) -> Vec<(String, String)> {
+        let decoded = match decode(json.as_bytes()) {
+            Ok(decoded) => decoded,
+            Err(error) => return error.problems.into_iter().map(|one| (one.reason, one.remedy)).collect(),
+        };
+        let all = [
+            key_errors(&decoded.file, &decoded.extension),
+            crate::config::lint::lint(&decoded.file, &decoded.extension),
+        ];
+        let mistakes = decoded.mistakes.into_iter().map(|one| (one.reason, one.remedy));
+        all.concat().into_iter().map(|one| (one.reason, one.remedy)).chain(mistakes).collect()
+    }
+
+    const SERVICE: &str = r#"{"services": [{"name": "web", "port": 8080, "check": V}]}"#;
+    const HOST: &str = r#"{"checks": [{"name": "web", "command": V}]}"#;
+
+    /// Checks that a value has one complaint with these words, and that the value that it proposes has none.
+    fn assert_remedy(place: &str, value: &str, reason: &str, meant: &str) {
+        let found = complaints(&place.replace('V', value));
+        let [(why, remedy)] = &found[..] else { panic!("{value}: {found:?}") };
+        assert!(why.contains(reason) && format!("{why}: {remedy}").contains(meant), "{value}: {found:?}");
+        assert_eq!(complaints(&place.replace('V', meant)), [], "{meant}");
+    }
+
+    #[test]
+    fn each_mistake_has_a_valid_remedy() {
+        for (place, text, reason, meant) in [
+            (SERVICE, "curl -fs http://a/?b=1&c=1", "never fails", "curl -fs 'http://a/?b=1&c=1'"),
+            (SERVICE, "curl -fs http://a/ &", "never fails", "curl -fs http://a/"),
+            (SERVICE, "pg_isready &>/dev/null", "never fails", "pg_isready >/dev/null 2>&1"),
+            (SERVICE, "pg_isready || true", "never fails", "pg_isready"),
+            (SERVICE, "pg_isready || exit 0", "never fails", "pg_isready"),
+            (SERVICE, "pg_isready && echo up || echo down", "never fails", "pg_isready && echo up"),
+            (SERVICE, "curl -s a | head -1", "never fails", "curl -f -s a"),
+            (
+                SERVICE,
+                "curl -s http://a/ >/dev/null || exit 1",
+                "lacks -f",
+                "curl -f -s http://a/ >/dev/null || exit 1",
+            ),
+            (SERVICE, "http://127.0.0.1/up", "checks port 80", "http://127.0.0.1:8080/up"),
+            (SERVICE, "http://[::1]", "checks port 80", "http://[::1]:8080"),
+            (SERVICE, "http://$HOSTNAME:8081/up", "variable", "http://:8081/up"),
+            (SERVICE, "http://{{ansible_host}}:8080/", "variable", "http://:8080/"),
+            (SERVICE, "tcp://${HOST}", "variable", "tcp://:8080"),
+            (SERVICE, "http://127.0.0.1.8080/", "never passes", "http://:8080/"),
+            (SERVICE, "http://127.0.0:8080/", "never passes", "http://:8080/"),
+            (SERVICE, "http://*:8080/", "never passes", "http://:8080/"),
+            (SERVICE, "http://localhost;8080/", "never passes", "http://:8080/"),
+            (SERVICE, "http://localhost:80800/up", "names no host", "http://:8080/up"),
+            (SERVICE, "<http://localhost/>", "angle brackets", "http://localhost:8080/"),
+            (SERVICE, "<https://a/>", "angle brackets", "curl -fsS https://a/"),
+            (SERVICE, "CMD curl -f http://a/ || exit 1", "Docker", "curl -f http://a/ || exit 1"),
+            (SERVICE, "localhost:8080/up", "without a scheme", "http://localhost:8080/up"),
+            (SERVICE, "127.0.0.1:8080", "without a scheme", "tcp://127.0.0.1:8080"),
+            (HOST, "http://localhost/?a&b", "only services", "curl -fsS 'http://localhost/?a&b'"),
+            (HOST, "localhost:22", "without a scheme", "nc -z localhost 22"),
+        ] {
+            assert_remedy(place, &listed(&[text]), reason, &listed(&[meant]));
+        }
+    }
+
+    #[test]
+    fn a_value_of_the_wrong_type_has_a_valid_remedy() {
+        let (entry, all) = (r#"{"services": [{"name": "web", "port": 8080, V}]}"#, r#"{"services": V}"#);
+        for (place, value, meant) in [
+            (SERVICE, "8081", r#""tcp://:8081""#),
+            (SERVICE, "false", r#""""#),
+            (SERVICE, r#"["CMD", "curl", "-f", "http://a/"]"#, r#""curl -f http://a/""#),
+            (HOST, r#"["CMD-SHELL", "pg_isready || exit 1"]"#, r#""pg_isready || exit 1""#),
+            (
+                entry,
+                r#""check": {"http": "http://localhost:8080/up", "interval": "5s"}"#,
+                r#""check": "http://localhost:8080/up", "every": "5s""#,
+            ),
+            (entry, r#""check": {"HTTP": "https://a/"}"#, r#""check": "curl -fsS https://a/""#),
+            (
+                entry,
+                r#""check": {"tcp": "localhost:8080", "timeout": "1s"}"#,
+                r#""check": "tcp://localhost:8080", "timeout": "1s""#,
+            ),
+            (entry, r#""check": {"args": ["pg_isready", "-q"]}"#, r#""check": "pg_isready -q""#),
+            (
+                r#"{"services": [{"name": "a", "port": 1, "check": "http://:1", "statuses": V}]}"#,
+                "[200, 401]",
+                r#""200,401""#,
+            ),
+            (r#"{"services": [{"name": "a", "port": V}]}"#, "8.080", "8080"),
+            (all, r#"{"web": 8080}"#, r#"[{"name": "web", "port": 8080}]"#),
+            (
+                all,
+                r#"{"web": "http://:81/up"}"#,
+                r#"[{"name": "web", "port": 81, "check": "http://:81/up"}]"#,
+            ),
+        ] {
+            assert_remedy(place, value, "", meant);
+        }
+    }
+
+    #[test]
+    fn sound_checks_get_no_warning() {
+        for text in [
+            "true",
+            "http://:8080/up",
+            "http:///up",
+            "http://127.0.0.1:80/",
+            "http://my_app.internal.:8080/?$filter=a",
+            "tcp://[fe80::1%eth0]",
+            "curl -fsS 'http://a/?b&c' >/dev/null 2>&1",
+            "curl -s http://a/ | grep -q ok",
+            "curl -s smtp://a/",
+            "a & b & wait",
+            "set -e; pg_isready; echo up",
+            "test -f /x && exit 1 || exit 0",
+            "test -f /x || exit 0; pg_isready || exit 1; echo up",
+            "if pg_isready; then echo up; else false; fi",
+            "test \"$(pg_isready || true)\" = up",
+            "pg_isready && df | tail -1",
+            "! systemctl is-failed --quiet worker",
+        ] {
+            assert_eq!(complaints(&SERVICE.replace('V', &listed(&[text]))), [], "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_proposed_check_is_valid(
+            text in r"(CMD |<|>|http://|tcp://|curl |a|é|1|:80|\$A|/\?b|&|\|\| |true|exit 0|;| |'|\|cat|2>){1,7}",
+            port in prop::option::of(Just(8080)),
+        ) {
+            if let Some(meant) = flaw(&text, port).as_ref().and_then(|flaw| flaw.remedy.strip_prefix("write ")) {
+                let place = if port.is_some() { SERVICE } else { HOST };
+                prop_assert_eq!(complaints(&place.replace('V', meant)), [], "{}", meant);
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The addresses on which the ports of this host's services listen, according to the kernel.
+//!
+//! The default check needs them, and `status` compares them with the address that clients are given, whatever the check is.
+//! Invariant: all checks that start at the same time share one query.
+
+use crate::config::entry::check::listeners;
+use crate::cx::Cx;
+use crate::cx::ids::ChildOwner;
+use crate::io::extension::ExtAction;
+use crate::io::{ChildId, ChildStatus};
+use crate::limits::LISTENERS_PAUSE;
+use std::net::IpAddr;
+use villein_core::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct Listeners {
+    /// The latest query, until it is answered.
+    awaited: Option<ChildId>,
+    queried_at: Option<Instant>,
+    /// Output of the last query that was answered.
+    output: Vec<u8>,
+}
+
+impl Listeners {
+    /// Starts a query, or joins one that has just started. `None` if the driver is too old for it.
+    pub(super) fn query(&mut self, cx: &mut Cx<'_>) -> Option<ChildId> {
+        let now = cx.clock.now;
+        if cx.out.has_extensions && (self.awaited.is_none() || self.queried_at != Some(now)) {
+            let id = cx.ids.new_child(ChildOwner::Health);
+            let ports = cx.settings.dynamic.services.iter().map(|rule| rule.service.port).collect();
+            cx.out.extension(ExtAction::ListListeners { id, ports }).ok()?;
+            (self.awaited, self.queried_at) = (Some(id), Some(now));
+        }
+        self.awaited
+    }
+
+    /// Starts a query if the last one is old. It needs no deadline, because the checks cause ticks.
+    pub(super) fn refresh(&mut self, cx: &mut Cx<'_>) {
+        let is_old = self.queried_at.is_none_or(|at| at + LISTENERS_PAUSE <= cx.clock.now);
+        if is_old && !cx.settings.dynamic.services.is_empty() {
+            self.query(cx);
+        }
+    }
+
+    /// Handles the exit of a child, which may be the query.
+    pub(super) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8]) {
+        if self.awaited.take_if(|awaited| *awaited == id).is_some() {
+            self.output = if *status == ChildStatus::Exited(0) { output.to_vec() } else { Vec::new() };
+        }
+    }
+
+    /// The addresses on which a port listens, unless one of them serves `own`. A port without any socket may be forwarded
+    /// by the firewall.
+    pub(super) fn elsewhere(&self, port: u16, own: IpAddr) -> Vec<IpAddr> {
+        let (all, own) = (listeners(&self.output, port), own.to_canonical());
+        let serves = |ip: &IpAddr| *ip == own || ip.is_unspecified() && ip.is_ipv4() == own.is_ipv4();
+        if all.iter().any(serves) { Vec::new() } else { all }
+    }
+}

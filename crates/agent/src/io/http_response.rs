@@ -1,0 +1,163 @@
+//! Finds the end of the response to an HTTP check (RFC 9112 6.3), and keeps its final status line.
+//!
+//! A driver feeds it what it reads from the connection. The agent judges the status line. Invariant: memory is constant,
+//! and the reader finishes after [`CHECK_RESPONSE`] bytes at the latest.
+
+use super::PROBE_ANSWER;
+use crate::limits::CHECK_RESPONSE;
+
+const CUT_OFF: &str = "the connection was closed in the middle of the response";
+
+/// An incremental reader of one response. Interim responses (1xx) are skipped.
+#[derive(Debug, Default)]
+pub struct ResponseReader {
+    part: Part,
+    /// The beginning of the current line.
+    line: Vec<u8>,
+    status_line: Vec<u8>,
+    length: Option<u64>,
+    is_chunked: bool,
+    total: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Part {
+    #[default]
+    StatusLine,
+    Headers,
+    /// So many bytes of the body or of a chunk are still to come.
+    Data(u64),
+    ChunkSize,
+    ChunkEnd,
+    Trailers,
+    UntilClose,
+    Done,
+    Failed(&'static str),
+}
+
+impl ResponseReader {
+    /// Takes the next bytes. Returns whether more are needed.
+    pub fn feed(&mut self, bytes: &[u8]) -> bool {
+        for &byte in bytes {
+            self.part = match self.part {
+                Part::Done | Part::Failed(_) => break,
+                Part::StatusLine | Part::Headers if self.total == CHECK_RESPONSE => {
+                    Part::Failed("the headers of the response are too long")
+                }
+                _ if self.total == CHECK_RESPONSE => Part::Done,
+                Part::Data(1) if self.is_chunked => Part::ChunkEnd,
+                Part::Data(1) => Part::Done,
+                Part::Data(left) => Part::Data(left - 1),
+                Part::UntilClose => Part::UntilClose,
+                _ if byte == b'\n' => self.end_line(),
+                part => {
+                    self.line.extend((self.line.len() < PROBE_ANSWER).then_some(byte));
+                    part
+                }
+            };
+            self.total += 1;
+        }
+        !matches!(self.part, Part::Done | Part::Failed(_))
+    }
+
+    /// Returns the final status line, or the first line of a response that is not HTTP. Call it when no more bytes are
+    /// needed or the connection has closed. `Err` says why the response is incomplete.
+    pub fn finish(self) -> Result<Vec<u8>, &'static str> {
+        match self.part {
+            Part::Done | Part::UntilClose => Ok(self.status_line),
+            Part::Failed(why) => Err(why),
+            Part::StatusLine if !self.line.starts_with(b"HTTP/") => Ok(self.line),
+            _ => Err(CUT_OFF),
+        }
+    }
+
+    fn end_line(&mut self) -> Part {
+        let line = std::mem::take(&mut self.line);
+        let line = line.trim_ascii();
+        match self.part {
+            Part::StatusLine => {
+                (self.status_line, self.length, self.is_chunked) = (line.to_vec(), None, false);
+                if status(line).is_some() { Part::Headers } else { Part::Done }
+            }
+            Part::Headers if line.is_empty() => self.body(),
+            Part::Headers => self.header(&String::from_utf8_lossy(line).to_ascii_lowercase()),
+            Part::ChunkSize => {
+                let size = String::from_utf8_lossy(line);
+                match u64::from_str_radix(size.split(';').next().unwrap_or_default().trim(), 16) {
+                    Ok(0) => Part::Trailers,
+                    Ok(size) => Part::Data(size),
+                    Err(_) => Part::Failed("the response has an invalid chunk"),
+                }
+            }
+            Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
+            Part::ChunkEnd => Part::Failed("the response has an invalid chunk"),
+            Part::Trailers if line.is_empty() => Part::Done,
+            part => part,
+        }
+    }
+
+    fn header(&mut self, line: &str) -> Part {
+        match line.split_once(':') {
+            Some(("content-length", value)) => self.length = value.trim().parse().ok(),
+            Some(("transfer-encoding", value)) => self.is_chunked = value.ends_with("chunked"),
+            _ => {}
+        }
+        Part::Headers
+    }
+
+    fn body(&self) -> Part {
+        match (status(&self.status_line), self.length) {
+            (Some(101 | 204 | 304), _) => Part::Done,
+            (Some(100..200), _) => Part::StatusLine,
+            _ if self.is_chunked => Part::ChunkSize,
+            (_, Some(0)) => Part::Done,
+            (_, Some(length)) => Part::Data(length),
+            (_, None) => Part::UntilClose,
+        }
+    }
+}
+
+/// The status code in a status line.
+pub(crate) fn status(line: &[u8]) -> Option<u16> {
+    let code = line.strip_prefix(b"HTTP/")?.split(|byte| *byte == b' ').nth(1)?;
+    str::from_utf8(code).ok().filter(|code| code.len() == 3)?.parse().ok().filter(|code| *code >= 100)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn an_endless_response_ends() {
+        for (head, endless, expected) in [
+            ("HTTP/1.1 200 OK\r\n\r\n", "data", Ok(b"HTTP/1.1 200 OK".to_vec())),
+            ("", "HTTP/1.1 102 Processing\r\n\r\n", Err("the headers of the response are too long")),
+        ] {
+            let mut reader = ResponseReader::default();
+            reader.feed(head.as_bytes());
+            while reader.feed(endless.as_bytes()) {}
+            assert_eq!(reader.finish(), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_framed_response_is_complete_exactly_at_its_last_byte(
+            interim in 0..3_usize,
+            chunks in prop::collection::vec("[a0\r\n]{1,20}", 0..4),
+            is_chunked: bool,
+        ) {
+            let mut text = "HTTP/1.1 103 Early Hints\r\nContent-Length: 9\r\n\r\n".repeat(interim) + "HTTP/1.1 200 OK\r\n";
+            if is_chunked {
+                let framed: Vec<String> = chunks.iter().map(|chunk| format!("{:x};a=b\r\n{chunk}\r\n", chunk.len())).collect();
+                text.extend(["Transfer-Encoding: chunked\r\n\r\n", &framed.concat(), "0\r\nA: b\r\n\r\n"]);
+            } else {
+                text.extend(["content-LENGTH: ", &chunks.concat().len().to_string(), "\r\n\r\n", &chunks.concat()]);
+            }
+            let mut reader = ResponseReader::default();
+            let end = text.bytes().position(|byte| !reader.feed(&[byte]));
+            prop_assert_eq!((end, reader.finish()), (Some(text.len() - 1), Ok(b"HTTP/1.1 200 OK".to_vec())));
+        }
+    }
+}
