@@ -160,6 +160,12 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
                 let remedy = "bring its members back into service, or lower 'at_least'";
                 Problem::new(Severity::Warning, kind::FILE, "held back", remedy).because(&reason.to_string())
             }
+            _ if !file.kept.is_empty() => {
+                let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
+                let why = format!("it keeps the last instances of {}", listed(&services));
+                let remedy = "bring an instance back into service";
+                Problem::new(Severity::Warning, kind::FILE, "held back", remedy).because(&why)
+            }
             _ => return None,
         };
         Some(problem.of(path))
