@@ -8,6 +8,8 @@ rule_files:
 
 scrape_configs:
   - job_name: villein
+    # Tags of hosts become labels, and must not replace those of the agent's metrics, such as "version".
+    honor_labels: true
     authorization: {type: Bearer, credentials: TOKEN}
     http_sd_configs:
       - url: http://127.0.0.1:7380/v1/targets?port=7381

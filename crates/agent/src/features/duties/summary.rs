@@ -22,8 +22,8 @@ pub(crate) struct Summary {
     pub(crate) starting_voters: BTreeSet<Text>,
     /// Duties without a holder that are in the middle of a normal failover.
     pub(crate) failing_over: BTreeSet<Text>,
-    /// Duties that have a leader and have lost their last standby, with the reasons of the hosts.
-    pub(crate) without_standby: BTreeMap<Text, String>,
+    /// Duties that have a leader and have lost their last standby, with the hosts that cannot run them and their reasons.
+    pub(crate) without_standby: BTreeMap<Text, (Vec<Text>, String)>,
 }
 
 /// Offers by duty and host.
@@ -71,7 +71,7 @@ String::new()
             explain(&mut duty, offers, is_vacant);
             summary
                 .without_standby
-                .extend(lost_standby(&duty, offers, cx).map(|why| (duty.name.clone(), why)));
+                .extend(lost_standby(&duty, offers, cx).map(|lost| (duty.name.clone(), lost)));
         }
         if is_vacant && offers.get(&duty.name).is_none_or(has_candidate) {
             summary.failing_over.insert(duty.name.clone());
@@ -97,16 +97,17 @@ fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
 }
 
 /// Why no host can take over from the leader. A duty of a single host has no standby to lose, and a drain is planned.
-fn lost_standby(duty: &Duty, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> Option<String> {
+fn lost_standby(duty: &Duty, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> Option<(Vec<Text>, String)> {
     let others = || offers.iter().filter(|(node, _)| duty.holders.iter().all(|holder| holder.node != **node));
     let is_drained = |node: &Text| {
         let out =
             cx.node.member(node).and_then(|member| member.tags.get(UNAVAILABLE_TAG.as_bytes()).cloned());
         out.is_some_and(|why| is_drain(&why.to_string()))
     };
-    let mut broken = others().filter(|(node, _)| !is_drained(node)).peekable();
+    let broken = || others().filter(|(node, _)| !is_drained(node));
+    let hosts: Vec<Text> = broken().map(|(node, _)| node.clone()).collect();
     let has_standby = others().any(|(_, offer)| offer.why.is_empty());
-    (!duty.holders.is_empty() && !has_standby && broken.peek().is_some()).then(|| reasons_of(broken))
+    (!duty.holders.is_empty() && !has_standby && !hosts.is_empty()).then(|| (hosts, reasons_of(broken())))
 }
 
 /// `on web1, web2: REASON; on web3: OTHER`

@@ -26,10 +26,11 @@ pub(super) fn problems(
             "start the agents of the voters, or repair the network to them; no duty runs without a quorum";
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
     }
-    for (name, why) in without_standby {
+    for (name, (hosts, why)) in without_standby {
         let remedy = "repair a standby; if the leader fails now, the duty has none";
         let problem = Problem::new(Severity::Warning, kind::STANDBY, "no standby", remedy);
-        found.push((own(), problem.of(name.to_string()).because(why)));
+        let problem = problem.of(name.to_string()).because(why);
+        found.extend(hosts.iter().map(|host| (host.clone(), problem.clone())));
     }
     for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
         if holders.is_empty() && !failing_over.contains(name) && !is_passing {

@@ -1,5 +1,6 @@
 //! The view of one member: its faults, what it is and does, its changes of a day, and the evidence of its last failure.
 
+use super::services::STATES;
 use super::cluster::{of_member, unresponsive};
 use super::history::History;
 use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
@@ -81,14 +82,15 @@ pub(super) fn describe(
     )
 }
 
-/// The services of a member, with what it has said of their `checks`.
+/// The services of a member, with what it has said of their `checks`. The web UI shows what follows the semicolon.
 fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
     let line = |one: Instance| {
         let check = checks
             .iter()
             .find(|check| check.name == *one.service)
             .map(|check| format!("; its check {}", check.text));
-        item(one.service, format!("port {}, {}{}", one.addr.port(), one.state, check.unwrap_or_default()))
+        let state = STATES.iter().find(|(state, _)| one.state == *state).map_or(&*one.state, |(_, word)| word);
+        item(one.service.clone(), format!("port {}, {state}{}", one.addr.port(), check.unwrap_or_default()))
     };
     instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
 }

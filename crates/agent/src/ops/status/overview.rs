@@ -143,7 +143,8 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
         ),
         (_, subject) => (subject.to_owned(), format!("on {}: {}", listed(&hosts), finding.text())),
     };
-    let hosts = if is_of_cluster { Vec::new() } else { hosts };
+    // The other problems of the cluster are found by this agent, which is not to blame for them.
+    let hosts = if is_of_cluster && finding.kind != kind::STANDBY { Vec::new() } else { hosts };
     let (weight, kind, remedy) =
         (finding.severity.word().into(), finding.kind.as_str().into(), finding.remedy.as_str().into());
     StatusFault {
