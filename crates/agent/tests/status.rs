@@ -1,4 +1,4 @@
-//! States of a cluster, and for each the words of `status`, its verdict, the page's headline, and the alarms.
+//! States of a cluster, and for each the words of `status`, its verdict, the web UI's headline, and the alerts.
 
 mod lab;
 
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::Command;
 use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec, ServiceSpec};
-use villein_agent::io::{ChildStatus, Input, Printed, Service, Signal};
+use villein_agent::io::{ChildStatus, ConfigFile, Input, Printed, Service, Signal};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
@@ -125,6 +125,24 @@ fn with_shop(file_for: Option<&str>) -> Cluster {
     after(cluster, 20, |all| (1..3).for_each(|at| _ = all.hosts[at].ports.insert(80, "0.0.0.0\n")))
 }
 
+fn reload(cluster: &mut Cluster, at: usize, text: &str) {
+    let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }];
+    cluster.give(at, Input::ConfigRead(Ok(files.into())));
+}
+
+/// `web7` joins the hosts of `shop` with this configuration.
+fn with_seventh(text: &str) -> Cluster {
+    after(with_shop(None), 60, |all| {
+        let mut config = config_of("web7", 7);
+        config.node.native = true;
+        let at = all.add_extended(config);
+        all.hosts[at].files.insert("/shop.j2".to_owned(), "{{ services.shop | length }}".into());
+        all.begin(at);
+        all.join(at, 0);
+        reload(all, at, text);
+    })
+}
+
 fn stop_shop(cluster: &mut Cluster, hosts: &[usize]) {
     for at in hosts {
         cluster.hosts[*at].ports.clear();
@@ -176,8 +194,9 @@ fn guard_says(cluster: &mut Cluster, at: usize, state: Ability, why: &str) {
     cluster.request(at, CLIENT, 2, &Request::LockState(told));
 }
 
-fn with_new_key() -> Cluster {
+fn with_new_key(has_keyring_file: bool) -> Cluster {
     let cluster = cluster(|at, config| {
+        config.keyring_file = has_keyring_file.then(|| "/keyring".into());
         let key = Key::from_bytes(b"0123456789abcdef").expect("it has the length of one");
         config.node.keyring = Keyring::new(key, []).ok();
         config.sources.merged.encrypt_key = (at < 2).then(|| KEYS[0].as_bytes().to_vec().into());
@@ -203,7 +222,7 @@ fn alone(seeks: bool) -> Cluster {
     after(Cluster::new([config]), 5, |cluster| cluster.local_client(0, CLIENT))
 }
 
-/// A state: its name, how it comes about, what `web1` says, and the alarms. `…` stands for any text.
+/// A state: its name, how it comes about, what `web1` says, and the alerts. `…` stands for any text.
 type Row = (&'static str, fn() -> Cluster, &'static str, &'static [&'static str]);
 
 const WELL: &[Row] = &[
@@ -268,6 +287,24 @@ const WELL: &[Row] = &[
         &[],
     ),
     (
+        "an instance that is declared to fail",
+        || with_seventh(r#"{"services": [{"name": "shop", "port": 80, "may_fail": true}]}"#),
+        "Nothing is wrong. All 7 hosts are alive.\nOut of service: web7 …\nServices: shop 2/3 healthy",
+        &[],
+    ),
+    (
+        "a completed key rotation",
+        || with_new_key(true),
+        "Nothing is wrong. All 6 hosts are alive.\nNotes: 2 hosts on web1 and web2: the key in the configuration …",
+        &[],
+    ),
+    (
+        "a reload is accepted after a refused one",
+        || after(after(with_seventh("{}"), 1, |all| reload(all, 6, "{")), 1, |all| reload(all, 6, "{}")),
+        "Nothing is wrong. All 7 hosts are alive.\nServices: shop 2/2 healthy",
+        &[],
+    ),
+    (
         "a service has been gone for long",
         || shop_leaves(None, 660),
         "Nothing is wrong. All 4 hosts are alive.",
@@ -297,6 +334,48 @@ const FAULTS: &[Row] = &[
         || after(with_shop(None), 60, |all| stop_shop(all, &[1])),
         "1 warning. All 6 hosts are alive.\nservice shop | on web2: …\nServices: shop 1/2 healthy",
         &["HostFault"],
+    ),
+    (
+        "an instance flaps",
+        || {
+            (0..3).fold(with_shop(None), |cluster, _| {
+                let failed = after(cluster, 15, |all| stop_shop(all, &[1]));
+                after(failed, 15, |all| _ = all.hosts[1].ports.insert(80, "0.0.0.0\n"))
+            })
+        },
+        "1 warning. All 6 hosts are alive.\nservice shop | on web2: flaps: …\nServices: shop 2/2 healthy",
+        &["HostFault"],
+    ),
+    (
+        "an instance listens on another address",
+        || after(with_shop(None), 20, |all| _ = all.hosts[1].ports.insert(80, "172.17.0.1\n")),
+        "1 warning. All 6 hosts are alive.\nservice shop | on web2: listens only on 172.17.0.1:80, but clients are sent to 127.0.0.2:80\nServices: shop 2/2 healthy",
+        &["HostFault"],
+    ),
+    (
+        "a reload is refused",
+        || plain(5, |all| reload(all, 2, "{")),
+        "1 warning. All 6 hosts are alive.\nreload | on web3: was refused 5 s ago: the previous configuration is still in force",
+        &["HostFault"],
+    ),
+    (
+        "a file is held back",
+        || {
+            with_seventh(
+                r#"{"files": [{"path": "/shop.json", "format": "json", "service": "shop", "at_least": 3}]}"#,
+            )
+        },
+        "1 warning. All 7 hosts are alive.\nshop.json | on web7: held back: …\nServices: shop 2/2 healthy",
+        &["HostFault"],
+    ),
+    (
+        "a file keeps the last instances",
+        || {
+            let text = r#"{"files": [{"path": "/shop.cfg", "template": "/shop.j2", "keep_last": true}]}"#;
+            after(with_seventh(text), 60, |all| stop_shop(all, &[1, 2]))
+        },
+        "1 critical problem, 2 warnings. All 7 hosts are alive.\nshop | no healthy instance: 2 unhealthy\nshop.cfg | on web7: held back: it keeps the last instances of shop\nservice shop | …\nServices: shop 0/2 healthy",
+        &["ServiceDown"],
     ),
     (
         "all instances fail",
@@ -444,8 +523,8 @@ const FAULTS: &[Row] = &[
         &["HostDown"],
     ),
     (
-        "an old key in the files",
-        with_new_key,
+        "a new key that no keyring file keeps",
+        || with_new_key(false),
         "1 warning. All 6 hosts are alive.\n2 hosts | on web1 and web2: the key in the configuration is not the one in use, so a new host would not get in",
         &["HostFault"],
     ),
@@ -551,7 +630,7 @@ fn series(cluster: &mut Cluster) -> Vec<Value> {
     let is_target = |name: &str| {
         node.member(name.as_bytes()).is_some_and(|member| ["alive", "failed"].contains(&member.status.name()))
     };
-    // An agent that is restarted is back before an alarm is due.
+    // An agent that is restarted is back before an alert is due.
     let is_back_soon =
         |name: &str| node.absence(name.as_bytes()) == Some(villein_core::member::Absence::Restarting);
     let targets: Vec<(usize, String)> = (0..cluster.hosts.len())
@@ -584,21 +663,21 @@ fn series(cluster: &mut Cluster) -> Vec<Value> {
     series
 }
 
-/// A test for `promtool`: exactly these alarms fire at each of these minutes.
+/// A test for `promtool`: exactly these alerts fire at each of these minutes.
 fn case(name: &str, series: Vec<Value>, expected: &[(u32, &[&str])]) -> Value {
-    let test = |(minute, alarms): &(u32, &[&str])| {
-        let samples: Vec<Value> = alarms
+    let test = |(minute, alerts): &(u32, &[&str])| {
+        let samples: Vec<Value> = alerts
             .iter()
-            .map(|alarm| json!({"labels": format!("{{alertname=\"Villein{alarm}\"}}"), "value": 1}))
+            .map(|alert| json!({"labels": format!("{{alertname=\"Villein{alert}\"}}"), "value": 1}))
             .collect();
         json!({"expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})", "eval_time": format!("{minute}m"), "exp_samples": samples})
     };
     json!({"name": name, "interval": "30s", "input_series": Value::from(series), "promql_expr_test": expected.iter().map(test).collect::<Value>()})
 }
 
-fn check_alarms(name: &str, cases: Vec<Value>) {
+fn check_alerts(name: &str, cases: Vec<Value>) {
     let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/monitoring/villein.rules.yml");
-    let file = format!("{}/alarms-{name}.json", env!("CARGO_TARGET_TMPDIR"));
+    let file = format!("{}/alerts-{name}.json", env!("CARGO_TARGET_TMPDIR"));
     let test = json!({"rule_files": [rules], "evaluation_interval": "30s", "tests": Value::from(cases)});
     std::fs::write(&file, test.to_string()).expect("the folder is ours");
     let Ok(output) = Command::new("promtool").args(["test", "rules", &file]).output() else {
@@ -612,9 +691,9 @@ fn check_alarms(name: &str, cases: Vec<Value>) {
 
 fn check(rows: &[Row], verdict: &str) {
     let (mut wrong, mut cases) = (Vec::new(), Vec::new());
-    for (name, make, expected, alarms) in rows {
+    for (name, make, expected, alerts) in rows {
         let mut cluster = make();
-        cases.push(case(name, series(&mut cluster), &[(9, alarms)]));
+        cases.push(case(name, series(&mut cluster), &[(9, alerts)]));
         let status = status(&mut cluster, "");
         let said = words(&status, |title| title != "Last" && title != "Changes");
         let page: Value = serde_json::from_str(&get(&mut cluster, 0, "/v1/status")).expect("it is JSON");
@@ -629,7 +708,7 @@ fn check(rows: &[Row], verdict: &str) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-    check_alarms(verdict, cases);
+    check_alerts(verdict, cases);
 }
 
 #[test]
@@ -638,7 +717,7 @@ fn what_is_nobodys_fault_is_no_fault() {
 }
 
 #[test]
-fn each_fault_has_one_line_and_its_alarm() {
+fn each_fault_has_one_line_and_its_alert() {
     check(FAULTS, "faults");
 }
 
@@ -648,7 +727,7 @@ fn an_agent_without_its_cluster_blames_nobody() {
 }
 
 #[test]
-fn alarms_fire_in_the_moments_of_change() {
+fn alerts_fire_in_the_moments_of_change() {
     let one = |metric: &str, labels: &str, values: &str| json!({"series": format!("{metric}{{job=\"villein\",{labels}}}"), "values": values});
     let web1 = |metric: &str, labels: &str, values: &str| {
         vec![one("up", "name=\"web1\"", "1+0x200"), one(metric, &format!("name=\"web1\",{labels}"), values)]
@@ -688,11 +767,11 @@ fn alarms_fire_in_the_moments_of_change() {
         case("a full queue", queue, &[(2, &["QueueFull"])]),
         case("no targets", vec![json!({"series": "other", "values": "1+0x20"})], &[(2, &["NoAgent"])]),
     ];
-    check_alarms("moments", cases);
+    check_alerts("moments", cases);
 }
 
 #[test]
-fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alarms_need() {
+fn targets_keep_their_labels_in_a_drain_and_hide_none_that_alerts_need() {
     let mut cluster =
         cluster(|_, config| drop(config.node.tags.insert("status".into(), "production".into())));
     let before = get(&mut cluster, 0, "/v1/targets?port=1");

@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The voters have lost their quorum, so no duty runs."}
 
-      # A host that was shut down is no target until its away_time is over, so a planned reboot raises no alarm.
+      # A host that was shut down is no target until its away_time is over, so a planned reboot raises no alert.
       - alert: VilleinHostDown
         expr: max by (name) (up{job="villein"}) == 0
         for: 1m
@@ -29,7 +29,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.name }} is cut off, or has not met its cluster."}
 
-      # For failed hosts that the two alarms above do not name. The last minute counts, so that the alarm goes on while all
+      # For failed hosts that the two alerts above do not name. The last minute counts, so that the alert goes on while all
       # agents are restarted.
       - alert: VilleinHostsFailed
         expr: |

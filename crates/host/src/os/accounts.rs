@@ -74,7 +74,9 @@ fn groups(text: &str) -> impl Iterator<Item = (&str, Gid, &str)> {
 }
 
 fn memberships(text: &str, user: &User) -> Vec<Gid> {
-    let has_user = |members: &str| members.split(',').map(str::trim).any(|member| !member.is_empty() && member == user.name);
+    let has_user = |members: &str| {
+        members.split(',').map(str::trim).any(|member| !member.is_empty() && member == user.name)
+    };
     let others = groups(text).filter(|(_, gid, members)| *gid != user.gid && has_user(members));
     std::iter::once(user.gid).chain(others.map(|(_, gid, _)| gid)).collect()
 }

@@ -129,7 +129,7 @@ fn of_handlers(page: &mut Page, view: View<'_>) {
     );
 }
 
-/// Writes what is worth an alarm. Faults are those of this host alone, so that each raises one.
+/// Writes what is worth an alert. Faults are those of this host alone, so that each raises one.
 fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) {
     let mut findings = local::problems(view, cx);
     findings.retain(|problem| !services.explains(problem));
@@ -141,7 +141,7 @@ fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) 
     page.put("faults", "gauge", "Faults of this host; 'villein status' names them.", &faults);
     let out =
         cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| member.status == Status::Alive).count();
-    // A voter that has failed or is expected back has an alarm of its own, or needs none.
+    // A voter that has failed or is expected back has an alert of its own, or needs none.
     let is_missing = |voter: &&Text| {
         cx.node.member(voter).is_none_or(|member| match member.status {
             Status::Alive => {
@@ -207,7 +207,7 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     if cx.settings.lease_voters.is_empty() {
         return;
     }
-    // A duty that this host cannot do is not absent, so that an alarm sees when nobody has it.
+    // A duty that this host cannot do is not absent, so that an alert sees when nobody has it.
     let report = view.features.duties.report();
     let (leases, blocked) = (report.leases(), report.blocked());
     let configured: BTreeSet<&Text> = cx.settings.dynamic.duty_names().collect();

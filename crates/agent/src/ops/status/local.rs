@@ -240,11 +240,14 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
-        if matches!(cause, Cause::Stuck) {
-            return duties::stuck(&name, &why);
-        }
+        let severity = match cause {
+            Cause::Stuck => return duties::stuck(&name, &why),
+            // The check of a duty may be meant to choose among hosts. If none is left, the duty has a problem of its own.
+            Cause::CheckFails => Severity::Info,
+            Cause::CommandFails => Severity::Warning,
+        };
         let remedy = "correct that; the host tries again by itself";
-        Problem::new(Severity::Warning, kind::DUTY, "cannot run", remedy).of(name).because(&why)
+        Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
     all
 }

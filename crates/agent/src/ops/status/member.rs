@@ -1,9 +1,9 @@
 //! The view of one member: its faults, what it is and does, its changes of a day, and the evidence of its last failure.
 
-use super::services::STATES;
 use super::cluster::{of_member, unresponsive};
 use super::history::History;
 use super::overview::{item, line, out_of_service, status, timed, unsure, with_age};
+use super::services::STATES;
 use super::title;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
@@ -89,7 +89,8 @@ fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
             .iter()
             .find(|check| check.name == *one.service)
             .map(|check| format!("; its check {}", check.text));
-        let state = STATES.iter().find(|(state, _)| one.state == *state).map_or(&*one.state, |(_, word)| word);
+        let state =
+            STATES.iter().find(|(state, _)| one.state == *state).map_or(&*one.state, |(_, word)| word);
         item(one.service.clone(), format!("port {}, {state}{}", one.addr.port(), check.unwrap_or_default()))
     };
     instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
