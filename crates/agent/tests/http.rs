@@ -115,6 +115,25 @@ fn a_stream_begins_with_the_state_and_goes_on_after_a_pause() {
 }
 
 #[test]
+fn a_stream_that_began_during_a_brief_failure_gets_the_state_again() {
+    let mut cluster = two();
+    cluster.hosts[1].side = 1;
+    while cluster.alive()[0] == 2 {
+        cluster.pass(SECOND / 10);
+    }
+    cluster.browse(0, 1, NEAR, &get("/v1/events"));
+    cluster.hosts[1].side = 0;
+    cluster.join(1, 0);
+    cluster.pass(SECOND * 5);
+    let of_beta = |record: &serde_json::Value| {
+        let beta = record["members"].as_array()?.iter().find(|member| member["name"] == "beta")?;
+        Some(format!("{} {}", record["type"].as_str()?, beta["status"].as_str()?))
+    };
+    let seen: Vec<String> = records(&cluster.page(0, 1)).iter().filter_map(of_beta).collect();
+    assert_eq!(seen, ["members failed", "members alive"]);
+}
+
+#[test]
 fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
     let mut cluster = Cluster::new([config_of("alpha", 1)]);
     cluster.browse(0, 1, NEAR, &get("/v1/events"));

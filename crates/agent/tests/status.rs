@@ -289,7 +289,7 @@ const WELL: &[Row] = &[
     (
         "an instance that is declared to fail",
         || with_seventh(r#"{"services": [{"name": "shop", "port": 80, "may_fail": true}]}"#),
-        "Nothing is wrong. All 7 hosts are alive.\nOut of service: web7 …\nServices: shop 2/3 healthy",
+        "Nothing is wrong. All 7 hosts are alive.\nServices: shop 2/3 healthy",
         &[],
     ),
     (
@@ -348,8 +348,11 @@ const FAULTS: &[Row] = &[
     ),
     (
         "an instance listens on another address",
-        || after(with_shop(None), 20, |all| _ = all.hosts[1].ports.insert(80, "172.17.0.1\n")),
-        "1 warning. All 6 hosts are alive.\nservice shop | on web2: listens only on 172.17.0.1:80, but clients are sent to 127.0.0.2:80\nServices: shop 2/2 healthy",
+        || {
+            let cluster = with_seventh(r#"{"services": [{"name": "shop", "port": 80}]}"#);
+            after(cluster, 20, |all| _ = all.hosts[6].ports.insert(80, "172.17.0.1\n"))
+        },
+        "1 warning. All 7 hosts are alive.\nservice shop | on web7: listens only on 172.17.0.1:80, but clients are sent to 127.0.0.7:80\nServices: shop 3/3 healthy",
         &["HostFault"],
     ),
     (

@@ -11,6 +11,11 @@ pub fn new_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant
     Node::resume(config, seed, snapshot, now)
 }
 
+/// Names of the members with a change that the node's events have not reported yet. They never will if it is undone first.
+pub fn held_members(node: &Node) -> impl Iterator<Item = &[u8]> {
+    node.serf.held_members()
+}
+
 /// Whether the member list has a change that the node's events have not reported yet.
 pub fn holds_member_events(node: &Node) -> bool {
     node.serf.holds_member_events()

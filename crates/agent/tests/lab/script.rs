@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_agent::internal::io::AnyInput;
+use villein_agent::internal::io::{AnyInput, ExtAction};
 use villein_agent::internal::recording::put_input;
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Kill, Lookup, Outbox, Probe, Process,
@@ -131,6 +131,15 @@ impl Environment for Script {
         if let Some(answer) = answer {
             world.post(host, Duration::ZERO, answer);
         }
+    }
+
+    fn perform_extension(world: &mut World<Script>, host: HostId, action: &ExtAction) {
+        let ExtAction::ListListeners { id, ports } = action else { return };
+        let open = world.hosts[host.index()].ports.iter().filter(|(port, _)| ports.contains(port));
+        let sockets =
+            open.flat_map(|(port, addresses)| addresses.lines().map(move |ip| format!("{ip}:{port}\n")));
+        let answer = Message::Exited(*id, ChildStatus::Exited(0), sockets.collect::<String>().into());
+        world.post(host, Duration::ZERO, answer);
     }
 
     fn admits(world: &mut World<Script>, host: HostId, message: &Message) -> bool {

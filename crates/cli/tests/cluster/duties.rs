@@ -219,7 +219,7 @@ fn doctor_and_metrics_tell_what_is_wrong_with_duties(runtime: Runtime) {
         run(Command::new(Program::Villein.path()).args(words).env("SERF_RPC_ADDR", &agent.rpc)).stdout
     };
     for found in [
-        "a: nobody has the duty ill: on a: its check fails with status 3",
+        "a: the duty ill has no leader: on a: its check fails with status 3",
         "a: db is stuck on this host: its 'stop' has failed with status 1",
         "Remedy: set snapshot_path",
     ] {

@@ -216,8 +216,15 @@ impl Replay {
         self.differences.iter().position(is_meant)
     }
 
+    /// Contents of a file, without the comment in which a snapshot names its owner: that differs between machines.
+    pub(crate) fn found(&self, path: &str) -> Option<Vec<u8>> {
+        let bytes = std::fs::read(self.shell.folder.join(path)).ok()?;
+        let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        Some(lines.filter(|line| !line.starts_with(b"# owner: ")).flatten().copied().collect())
+    }
+
     fn check_content(&mut self, path: &str, recorded: &[u8]) {
-        let found = std::fs::read(self.shell.folder.join(path)).unwrap_or_default();
+        let found = self.found(path).unwrap_or_default();
         let wanted = self.wanted(path, recorded).to_vec();
         if found != wanted {
             let (wanted, found) = (vary::shown(&wanted), vary::shown(&found));

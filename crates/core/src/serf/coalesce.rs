@@ -90,6 +90,11 @@ impl Delivery {
         self.member_window.deadline.is_some()
     }
 
+    /// Names of the members whose changes are held.
+    pub(super) fn held_members(&self) -> impl Iterator<Item = &[u8]> {
+        self.members.names()
+    }
+
     /// Delivers what is due.
     pub(super) fn on_tick(&mut self, members: &Members, now: Instant, out: &mut Outbox) {
         if self.user_window.deadline.is_some_and(|at| at <= now) {

@@ -87,6 +87,10 @@ impl MemberChanges {
         }
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.known.keys().map(Identity::name)
+    }
+
     /// Whether a member that the application does not know yet has the address of another one that is still here.
     pub(super) fn has_heir(&self, members: &Members) -> bool {
         let new = self.known.iter().filter(|(_, known)| !known.status.is_here());

@@ -407,6 +407,10 @@ impl Serf {
         self.delivery.flush(&self.members, &mut Outbox::new());
     }
 
+    pub(crate) fn held_members(&self) -> impl Iterator<Item = &[u8]> {
+        self.delivery.held_members()
+    }
+
     pub(crate) fn holds_member_events(&self) -> bool {
         self.delivery.holds_members()
     }

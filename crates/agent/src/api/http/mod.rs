@@ -33,8 +33,10 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::{held_members, holds_member_events};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
+use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::{AnyReply, AnyRequest};
 use villein_rpc::request::StatusOf;
@@ -45,6 +47,8 @@ pub(crate) struct Http {
     sessions: BTreeMap<u64, Session>,
     journal: Option<EventLog>,
     state: member_list::State,
+    /// Whether a session may have members in [`Session::ahead`].
+    is_ahead: bool,
     queries: BTreeMap<QueryKey, u64>,
     /// Time at which idle connections are looked for.
     sweep: Option<Instant>,
@@ -203,7 +207,27 @@ impl Http {
             self.state.record(id, since.is_some(), &recent, cx)
         });
         session.doing = Doing::Streaming { for_browser: *for_browser };
+        if state.is_some() {
+            session.ahead = held_members(cx.node).map(Text::from).collect();
+            self.is_ahead |= !session.ahead.is_empty();
+        }
         for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
+            self.send(conn, &record, cx);
+        }
+    }
+
+    /// Repeats the state to streams that have seen a change which was undone before it became an event.
+    fn correct_streams(&mut self, cx: &mut Cx<'_>) {
+        if holds_member_events(cx.node) || !std::mem::take(&mut self.is_ahead) {
+            return;
+        }
+        let misled = self
+            .sessions
+            .values_mut()
+            .filter_map(|session| (!std::mem::take(&mut session.ahead).is_empty()).then_some(session.conn));
+        for conn in misled.collect::<Vec<_>>() {
+            let Some(journal) = &self.journal else { return };
+            let record = self.state.record(journal.last_id(), false, &[], cx);
             self.send(conn, &record, cx);
         }
     }
@@ -299,6 +323,15 @@ impl Http {
 
     /// Sends an event to all streams, and answers to the client that asked.
     pub(crate) fn on_event(&mut self, event: &Event, view: View<'_>, cx: &mut Cx<'_>) {
+        if self.is_ahead
+            && let Event::Members { members, .. } = event
+        {
+            for session in self.sessions.values_mut().filter(|session| !session.ahead.is_empty()) {
+                for member in members {
+                    session.ahead.remove(&member.name);
+                }
+            }
+        }
         let (Event::QueryAck { key, .. }
         | Event::QueryResponse { key, .. }
         | Event::QueryFailed { key, .. }
@@ -340,6 +373,7 @@ impl Http {
 
     /// Closes idle connections, and sends streams a sign of life.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.correct_streams(cx);
         if self.sweep.take_if(|at| *at <= cx.clock.now).is_none() {
             return;
         }

@@ -63,10 +63,10 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     let no_standby = subjects(kind::STANDBY);
     found.retain(|(host, finding)| match &*finding.kind {
         kind::DUTY => {
-            let duty = (&own, &*finding.subject);
-            !nobody.contains(&duty)
-                && !no_standby.contains(&duty)
-                && !stuck.contains(&(host, &finding.subject))
+            let here = (host, &*finding.subject);
+            !nobody.contains(&(&own, &finding.subject))
+                && !no_standby.contains(&here)
+                && !stuck.contains(&here)
         }
         kind::STUCK => !stuck.contains(&(host, &finding.subject)),
         kind::SILENT => !voters.contains(&(host, "")),

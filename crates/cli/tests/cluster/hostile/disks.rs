@@ -151,8 +151,9 @@ impl Keeper {
         for member in ["alive: peer ", "alive: keeper "] {
             assert!(snapshot.contains(member), "{snapshot}");
         }
-        let of_absence = |line: &str| line.starts_with("# until: ") || line.starts_with("# restarts: ");
-        let is_whole = snapshot.lines().all(|line| of_absence(line) || !line.contains('#'));
+        let is_ours =
+            |line: &str| ["# until: ", "# restarts: ", "# owner: "].iter().any(|kind| line.starts_with(kind));
+        let is_whole = snapshot.lines().all(|line| is_ours(line) || !line.contains('#'));
         assert!(snapshot.ends_with('\n') && is_whole, "{snapshot}");
         let mut files: Vec<_> = std::fs::read_dir(disk).expect("it is a folder").flatten().collect();
         // There is no events file where none could be made at the start.
@@ -272,7 +273,7 @@ fn what_a_crash_has_left_is_in_nobodys_way(runtime: Runtime) {
     let agent = Agent::on_loopback(runtime, &runtime.here("127.64.12.1"), "swept", &words);
     let snapshot = || folder.read("snapshot");
     wait_until("the snapshot is whole", || snapshot().contains("alive: swept "), snapshot);
-    assert!(snapshot().starts_with("alive: other ") && !snapshot().contains("half"), "{}", snapshot());
+    assert!(snapshot().contains("\nalive: other ") && !snapshot().contains("half"), "{}", snapshot());
     let tags = client(Program::Villein, &agent, &["tags", "-set", "role=web"]);
     assert_eq!((tags.status, folder.read("tags.json")), (Some(0), TAGS.to_owned()), "{tags:?}");
     assert!(!folder.path("snapshot.compact").exists() && !folder.path(".tags.json.villein").exists());

@@ -311,9 +311,8 @@ impl Replay {
             Step::Check { path, content, .. } => Some((path, content)),
             _ => None,
         });
-        let mut differs = checks.filter(|&(path, content)| {
-            std::fs::read(self.shell.folder.join(path)).ok().as_deref() != Some(self.wanted(path, content))
-        });
+        let mut differs =
+            checks.filter(|&(path, content)| self.found(path).as_deref() != Some(self.wanted(path, content)));
         differs.next().is_none()
     }
 
