@@ -33,6 +33,8 @@ pub(crate) struct CatchUp {
     inherited: BTreeMap<Text, Inherited>,
     /// Members that this agent has reported, while any are inherited.
     reported: BTreeSet<Text>,
+    /// Tags with which failed members were reported. A change just before the failure is in the node, but in no event.
+    failed_with: BTreeMap<Text, Tags>,
     /// State of the node at the last comparison.
     compared: Option<(u64, usize, usize, bool)>,
 }
@@ -42,6 +44,8 @@ struct Inherited {
     member: Member,
     /// Otherwise only the snapshot has it, from which a client of `/v1/events` gets its first record.
     is_known_to_handlers: bool,
+    /// The member in the snapshot, if the file has it too. After a power failure, either may be older.
+    restored: Option<Member>,
 }
 
 /// What one kind of listeners has missed.
@@ -71,8 +75,9 @@ impl CatchUp {
                 .node
                 .members()
                 .filter(|member| member.status != Status::Left && *member.name != *cx.node.name());
-            let inherit =
-                |member: Member| (member.name.clone(), Inherited { member, is_known_to_handlers: false });
+            let inherit = |member: Member| {
+                (member.name.clone(), Inherited { member, is_known_to_handlers: false, restored: None })
+            };
             self.inherited = restored.map(inherit).collect();
         }
         if cx.settings.is_state_copied || cx.settings.answers_http || handlers_keep_lists(cx) {
@@ -88,15 +93,24 @@ impl CatchUp {
             && std::mem::take(&mut self.is_reading)
             && let Ok(Some(FileContents(file))) = result
         {
-            let inherit =
-                |member: Member| (member.name.clone(), Inherited { member, is_known_to_handlers: true });
-            self.inherited.extend(decode(file).into_iter().map(inherit));
+            for member in decode(file) {
+                let restored = self.inherited.remove(&member.name).map(|inherited| inherited.member);
+                self.inherited
+                    .insert(member.name.clone(), Inherited { member, is_known_to_handlers: true, restored });
+            }
         }
     }
 
     /// Takes note of a member event that listeners have got, and of whether it has changed any service.
     pub(crate) fn on_reported(&mut self, kind: MemberEventKind, members: &[Member], changes_services: bool) {
         self.is_outdated |= kind != MemberEventKind::Update || changes_services;
+        for member in members {
+            if kind == MemberEventKind::Failed {
+                self.failed_with.insert(member.name.clone(), member.tags.clone());
+            } else {
+                self.failed_with.remove(&member.name);
+            }
+        }
         if self.is_reading || !self.inherited.is_empty() {
             self.reported.extend(members.iter().map(|member| member.name.clone()));
         }
@@ -135,10 +149,12 @@ impl CatchUp {
             reported.contains(name) || node.others_live() && !is_alive()
         };
         let mut missed = [false, true].map(|is_for_handlers| Missed { is_for_handlers, ..Missed::default() });
-        for (name, Inherited { member: before, is_known_to_handlers }) in
+        for (name, Inherited { member: before, is_known_to_handlers, restored }) in
             self.inherited.extract_if(.., is_decided)
         {
             let now = node.member(&name).filter(|member| member.status != Status::Left);
+            let covered = [instances(Some(&before)), instances(now.as_ref())].concat();
+            missed[0].services.extend(changes::gone(&instances(restored.as_ref()), &covered));
             missed[usize::from(is_known_to_handlers)].add(before, now, reported.contains(&name), changes);
             self.is_outdated = true;
         }
@@ -153,6 +169,9 @@ impl CatchUp {
         let is_reported = |member: &Member| member.status != Status::Left && !cx.node.awaits(&member.name);
         let mut known: BTreeMap<Text, Member> =
             cx.node.members().filter(is_reported).map(|member| (member.name.clone(), member)).collect();
+        for (name, tags) in &self.failed_with {
+            known.entry(name.clone()).and_modify(|member| member.tags.clone_from(tags));
+        }
         known.extend(self.inherited.iter().map(|(name, inherited)| (name.clone(), inherited.member.clone())));
         let id = cx.ids.new_file(FileOwner::CatchUp);
         cx.out.file(id, path, FileOp::Keep(Contents(&encode(known.into_values()))));
@@ -163,7 +182,6 @@ impl CatchUp {
 impl Missed {
     /// Adds the difference between what listeners knew of a member, and what they are told otherwise.
     fn add(&mut self, before: Member, now: Option<Member>, is_reported: bool, changes: &mut Changes) {
-        let instances = |member: Option<&Member>| instance::of(&member.map(records::of_member));
         let known = instances(Some(&before));
         self.services.extend(changes::gone(&known, &instances(now.as_ref())));
         if is_reported {
@@ -187,6 +205,10 @@ impl Missed {
             None => self.members.push(Event::Members { kind, members: vec![member] }),
         }
     }
+}
+
+fn instances(member: Option<&Member>) -> Vec<Instance> {
+    instance::of(&member.map(records::of_member))
 }
 
 /// Whether any handler is told when a member or a service goes.

@@ -15,7 +15,7 @@ pub(super) enum Fault {
     EarlyConfirmation,
     /// A drain is not stored.
     DrainNotStored,
-    /// An agent that starts holds its files while it awaits a member, as it must if its snapshot has no tags.
+    /// An agent that has restarted believes its snapshot, and leaves its files as they are for half a minute.
     SnapshotOverridesCluster,
     /// The last success of a service's check goes on counting.
     OldResult,
@@ -54,9 +54,6 @@ impl Fault {
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
     pub(super) fn operations(self) -> &'static [Kind] {
         match self {
-            Fault::SnapshotOverridesCluster => {
-                &[Kind::Kill, Kind::Restart, Kind::Drain, Kind::Undrain, Kind::Tag]
-            }
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
             _ => &[],
         }
@@ -66,9 +63,6 @@ impl Fault {
     pub(super) fn before_start(self, host: &mut SiteHost) {
         let lost: &[&str] = match self {
             Fault::DrainNotStored => &["# drained:"],
-            Fault::SnapshotOverridesCluster => {
-                &["# tags:", "# since:", "# until:", "# restarts:", "# shuts-down:"]
-            }
             Fault::ForgottenEvents => &["event-clock:", "# delivered"],
             Fault::OnlyEventClock => &["# delivered"],
             Fault::ForgottenListeners => return drop(host.files.remove(&format!("{SNAPSHOT}.members"))),

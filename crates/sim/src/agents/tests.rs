@@ -78,12 +78,8 @@ fn each_rule_about_traffic_can_be_broken() {
     breaks(Rule::OutcomeIsTrue, Fault::DrainNotStored, &[drain, (5000, CHECKED, Kill(secs(1)))]);
     breaks(Rule::UnhealthyIsOut, Fault::OldResult, &[(0, CHECKED, Outage(WEB, secs(30)))]);
     breaks(Rule::Converges, Fault::EarlyConfirmation, &[(0, CHECKED, Stop(secs(1))), (0, 4, Retire(false))]);
-    let awaits = [
-        (0, BALANCER, Restart(secs(3))),
-        (2000, TAGGED, Restart(secs(25))),
-        (4500, CHECKED, ToggleService(Service::Web)),
-    ];
-    breaks(Rule::BalancersFollow, Fault::SnapshotOverridesCluster, &awaits);
+    let restarted = [(0, BALANCER, Restart(secs(1))), (3000, CHECKED, ToggleService(Service::Web))];
+    breaks(Rule::BalancersFollow, Fault::SnapshotOverridesCluster, &restarted);
     let violation = run(&plan(&[(0, BALANCER, BadReload(secs(1000)))]), false).violation;
     assert_eq!(violation.map(|violation| violation.rule), Some(Rule::DrainSucceeds));
 }
@@ -125,11 +121,12 @@ fn each_rule_about_listeners_can_be_broken() {
 fn dns_and_status_are_compared_with_the_truth() {
     let plan = plan(&[(0, CHECKED, Isolate(secs(60))), (100, CHECKED, Drain(WEB, 0))]);
     let world = &mut SiteWorld::of(&plan, false);
-    for (time, is_wrong) in [(FIRST_STEP.since(world.now) / 2, false), (secs(2), true)] {
-        world.run_until(world.now + time);
+    for (time, is_wrong) in [(world.now + secs(4), false), (FIRST_STEP + secs(1) / 2, true)] {
+        world.run_until(time);
+        assert_eq!(rest::dns(world).is_some(), is_wrong);
         (0..5).for_each(|host| world.ask_status(HostId(host)));
         world.run_until(world.now + secs(3));
-        assert_eq!([rest::dns(world).is_some(), rest::status(world).is_some()], [is_wrong; 2]);
+        assert_eq!(rest::status(world).is_some(), is_wrong);
     }
 }
 
@@ -189,6 +186,17 @@ fn the_drain_of_a_service_does_not_wait_for_the_file_of_another() {
     let outcome = run(&Plan { at_least: 1, ..plan }, false);
     assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
     assert_eq!(outcome.coverage.get("drain confirmed"), Some(&1));
+}
+
+/// Random worlds that have shown a fault: a stream that began between two changes of a member, a service that was removed just
+/// before its host failed, an agent that never saw the last instance of a service, and a snapshot that a power failure set back.
+#[test]
+fn worlds_that_once_broke_a_rule_hold() {
+    for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388"] {
+        if let Some(violation) = run(&Plan::draw(Seed::new(seed)), false).violation {
+            panic!("{seed}: {violation}");
+        }
+    }
 }
 
 #[test]

@@ -36,7 +36,6 @@ use villein_core::command::{Command, Reply};
 use villein_core::internal::{held_members, holds_member_events};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
-use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::{AnyReply, AnyRequest};
 use villein_rpc::request::StatusOf;
@@ -208,7 +207,7 @@ impl Http {
         });
         session.doing = Doing::Streaming { for_browser: *for_browser };
         if state.is_some() {
-            session.ahead = held_members(cx.node).map(Text::from).collect();
+            session.ahead = held_members(cx.node).map(|name| (name.into(), cx.node.member(name))).collect();
             self.is_ahead |= !session.ahead.is_empty();
         }
         for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
@@ -216,15 +215,16 @@ impl Http {
         }
     }
 
-    /// Repeats the state to streams that have seen a change which was undone before it became an event.
+    /// Repeats the state to streams that began between two changes of a member. Events merge such changes, so they do not
+    /// lead on from the state in between.
     fn correct_streams(&mut self, cx: &mut Cx<'_>) {
         if holds_member_events(cx.node) || !std::mem::take(&mut self.is_ahead) {
             return;
         }
-        let misled = self
-            .sessions
-            .values_mut()
-            .filter_map(|session| (!std::mem::take(&mut session.ahead).is_empty()).then_some(session.conn));
+        let misled = self.sessions.values_mut().filter_map(|session| {
+            let shown = std::mem::take(&mut session.ahead);
+            shown.iter().any(|(name, member)| cx.node.member(name) != *member).then_some(session.conn)
+        });
         for conn in misled.collect::<Vec<_>>() {
             let Some(journal) = &self.journal else { return };
             let record = self.state.record(journal.last_id(), false, &[], cx);
@@ -323,15 +323,6 @@ impl Http {
 
     /// Sends an event to all streams, and answers to the client that asked.
     pub(crate) fn on_event(&mut self, event: &Event, view: View<'_>, cx: &mut Cx<'_>) {
-        if self.is_ahead
-            && let Event::Members { members, .. } = event
-        {
-            for session in self.sessions.values_mut().filter(|session| !session.ahead.is_empty()) {
-                for member in members {
-                    session.ahead.remove(&member.name);
-                }
-            }
-        }
         let (Event::QueryAck { key, .. }
         | Event::QueryResponse { key, .. }
         | Event::QueryFailed { key, .. }

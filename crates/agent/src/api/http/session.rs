@@ -8,8 +8,9 @@ use super::services::Selection;
 use crate::cx::Cx;
 use crate::io::{Conn, ConnOp};
 use crate::limits::{HTTP_BACKLOG_BYTES, RPC_WINDOW_BYTES};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -33,8 +34,8 @@ pub(super) struct Session {
     pub(super) began_at: Option<Instant>,
     /// Time of the last byte from or to the client.
     pub(super) active_at: Instant,
-    /// Members of which the stream's first record was ahead of the events, until an event has confirmed it.
-    pub(super) ahead: BTreeSet<Text>,
+    /// Members as the stream's state has shown them, if that was ahead of the events.
+    pub(super) ahead: Vec<(Text, Option<Member>)>,
     /// Bytes written since the driver last reported that everything was sent.
     in_flight: usize,
     backlog: VecDeque<Vec<u8>>,
@@ -66,7 +67,7 @@ impl Session {
             input: Vec::new(),
             doing: Doing::Reading,
             wrong_tokens: 0,
-            ahead: BTreeSet::new(),
+            ahead: Vec::new(),
             is_last: false,
             in_chunks: false,
             is_permitted: false,

@@ -84,12 +84,11 @@ impl Services {
         Services(all)
     }
 
-    /// The problems that only this host can know: its files name a service that nobody offers.
+    /// The problems that only this host can know: its files name a service that is down. Another agent may never have seen
+    /// its failed instances.
     pub(super) fn of_own_files(&self) -> impl Iterator<Item = Problem> {
-        let missing = self
-            .0
-            .iter()
-            .filter(|(_, service)| service.instances.is_empty() && !service.wanted_by.is_empty());
+        let missing =
+            self.0.iter().filter(|(_, service)| !service.is_available() && !service.wanted_by.is_empty());
         missing.map(|(name, service)| self.problem(name, service))
     }
 

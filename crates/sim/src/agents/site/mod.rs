@@ -15,7 +15,7 @@ use self::children::ChildKey;
 use self::clients::Client;
 use self::deploy::Deployment;
 use self::machine::Machine;
-use super::plan::{Plan, Step, name, time};
+use super::plan::{FIRST_STEP, Plan, Step, name, time};
 use super::planted::Fault;
 use super::run::Coverage;
 use super::truth::Truth;
@@ -213,6 +213,9 @@ impl<'a> SiteWorld<'a> {
         self.give(id, Input::Started);
         self.give(id, Input::EventsRead(&events));
         self.give(id, Input::Boottime { ahead: Duration::ZERO });
+        if self.has(Fault::SnapshotOverridesCluster) && self.now > FIRST_STEP {
+            self.hosts[id.index()].run.disk_idle = self.now + Duration::from_secs(30);
+        }
         let host = &self.hosts[id.index()];
         self.env.truth.on_started(id, host.agent.node());
         if host.role.has_listeners {

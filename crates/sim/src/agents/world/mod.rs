@@ -122,7 +122,7 @@ pub(super) struct Run {
     busy: (Instant, u32),
     /// Operations on files that are not done yet, in their order, and the time at which the last one will be.
     disk_jobs: VecDeque<DiskJob>,
-    disk_idle: Instant,
+    pub(super) disk_idle: Instant,
     /// Whether a write to the events file has failed since it was last replaced.
     has_lost_events: bool,
 }
