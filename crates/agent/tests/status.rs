@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::Command;
 use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec, ServiceSpec};
+use villein_agent::internal::io::ExtInput;
 use villein_agent::io::{ChildStatus, ConfigFile, Input, Printed, Service, Signal};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Restored;
@@ -137,6 +138,7 @@ fn with_seventh(text: &str) -> Cluster {
         config.node.native = true;
         let at = all.add_extended(config);
         all.hosts[at].files.insert("/shop.j2".to_owned(), "{{ services.shop | length }}".into());
+        all.give(at, ExtInput::Enable);
         all.begin(at);
         all.join(at, 0);
         reload(all, at, text);

@@ -89,8 +89,7 @@ fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
             .iter()
             .find(|check| check.name == *one.service)
             .map(|check| format!("; its check {}", check.text));
-        let state =
-            STATES.iter().find(|(state, _)| one.state == *state).map_or(&*one.state, |(_, word)| word);
+        let state = STATES.iter().find(|(state, _)| one.state == *state).map_or(one.state, |(_, word)| word);
         item(one.service.clone(), format!("port {}, {state}{}", one.addr.port(), check.unwrap_or_default()))
     };
     instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
