@@ -190,6 +190,10 @@ impl Swim {
                 Ok(StreamMessage::PushPull(theirs)) => {
                     let key = stream.reader.other_key();
                     self.write_state(id, key, theirs.join, user_state, cx);
+                    if theirs.join {
+                        // A host may connect from another address than it advertises.
+                        self.forget_stranger(stream.peer.ip());
+                    }
                     let newcomers = key.map(|key| {
                         if theirs.join {
                             self.of_old_key(key, stream.peer, &theirs)

@@ -79,9 +79,9 @@ pub(in crate::agents) fn streams(world: &SiteWorld<'_>) -> Option<String> {
 }
 
 pub(in crate::agents) fn events(world: &SiteWorld<'_>) -> Option<String> {
-    let still_runs = |host, run| world.running(host).is_some_and(|host| host.run.number == run);
+    let runs_since = |host, time| world.running(host).is_some_and(|host| host.run.started <= time);
     present(world).filter(|host| host.role.has_listeners).find_map(|host| {
-        let event = world.env.truth.events.missed_by(host.id, still_runs)?;
+        let event = world.env.truth.events.missed_by(host.id, runs_since)?;
         Some(format!("{event} has not run on {}", name(host.id)))
     })
 }

@@ -64,7 +64,7 @@ impl SiteWorld<'_> {
                 Job::List
             }
             ON_USER => {
-                self.env.truth.events.on_run(&variable("SERF_USER_EVENT"), id, (host.run.number, now));
+                self.env.truth.events.on_run(&variable("SERF_USER_EVENT"), id, now);
                 Job::User
             }
             reload => Job::Reload {

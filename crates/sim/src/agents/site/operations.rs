@@ -133,7 +133,9 @@ impl SiteWorld<'_> {
     fn kill(&mut self, id: HostId, pause: Duration) {
         if let Some(host) = self.running(id) {
             let has_lost_writes = host.has_disk_jobs();
-            self.env.truth.events.on_killed(id, self.now);
+            // A frozen agent has written nothing since.
+            let stopped = if self.now < host.run.frozen_until { host.run.frozen_since } else { self.now };
+            self.env.truth.events.on_killed(id, stopped);
             self.end_agent(id, KILLED);
             self.on_agent_gone(id, has_lost_writes);
         }

@@ -30,8 +30,8 @@ pub(in crate::agents) struct Events {
 struct Sent {
     at: Instant,
     is_refused: bool,
-    /// Hosts on which it has run, each with the run of the agent and the time.
-    runs: Vec<(HostId, (u64, Instant))>,
+    /// Hosts on which it has run, and when.
+    runs: Vec<(HostId, Instant)>,
 }
 
 impl Events {
@@ -51,7 +51,7 @@ impl Events {
     pub(in crate::agents) fn on_killed(&mut self, host: HostId, now: Instant) {
         let mut runs = self.sent.values().flat_map(|sent| sent.runs.iter().map(|run| (sent.at, run)));
         let is_recent = |time: Instant| now.since(time) <= 2 * RECORD;
-        if runs.any(|(sent, (other, (_, ran)))| is_recent(sent) || *other == host && is_recent(*ran)) {
+        if runs.any(|(sent, (other, ran))| is_recent(sent) || *other == host && is_recent(*ran)) {
             self.excuse(host, now);
         }
     }
@@ -65,7 +65,7 @@ impl Events {
         }
     }
 
-    pub(in crate::agents) fn on_run(&mut self, name: &str, host: HostId, run: (u64, Instant)) {
+    pub(in crate::agents) fn on_run(&mut self, name: &str, host: HostId, now: Instant) {
         let is_excused = self.is_excused(host, self.sent[name].at);
         let sent = self.sent.get_mut(name).expect("it was sent");
         let why = match () {
@@ -77,7 +77,7 @@ impl Events {
             () => None,
         };
         self.surplus.extend(why.map(|why| format!("{name} has run on h{}, {why}", host.index())));
-        sent.runs.push((host, run));
+        sent.runs.push((host, now));
     }
 
     /// Whether any handler has run.
@@ -85,14 +85,15 @@ impl Events {
         self.sent.values().any(|sent| !sent.runs.is_empty())
     }
 
-    /// An event that has not run on this host, although an agent that still runs has got it.
+    /// An event that has not run on this host, although an agent has got it that has been running since it was sent. A later
+    /// agent may have it only in its events file, from which it is not passed on.
     pub(in crate::agents) fn missed_by(
         &self,
         host: HostId,
-        still_runs: impl Fn(HostId, u64) -> bool,
+        runs_since: impl Fn(HostId, Instant) -> bool,
     ) -> Option<&str> {
         let is_missed = |sent: &Sent| {
-            sent.runs.iter().any(|(other, (run, _))| still_runs(*other, *run))
+            sent.runs.iter().any(|(other, _)| runs_since(*other, sent.at))
                 && !sent.runs.iter().any(|(other, _)| *other == host)
                 && !self.is_excused(host, sent.at)
         };

@@ -117,6 +117,7 @@ pub(super) struct Run {
     pub(super) number: u64,
     pub(super) started: Instant,
     pub(super) frozen_until: Instant,
+    pub(super) frozen_since: Instant,
     tick: Option<Instant>,
     /// The last instant with an input, and the number of inputs at it.
     busy: (Instant, u32),
@@ -365,6 +366,9 @@ impl<E: Environment> World<E> {
     /// Suspends the agent of a host.
     pub(super) fn freeze(&mut self, id: HostId, time: Duration) {
         let run = &mut self.hosts[id.index()].run;
+        if run.frozen_until <= self.now {
+            run.frozen_since = self.now;
+        }
         run.frozen_until = run.frozen_until.max(self.now + time);
         self.schedule_tick(id);
     }
