@@ -47,7 +47,13 @@ const BEYOND: [(&str, &[&str]); 5] = [
     ),
     (
         "the snapshots are those that the nodes wrote",
-        &["SnapshotAddressBad", "SnapshotTimeBad", "SnapshotTimeAbsurd", "SnapshotSeedOdd"],
+        &[
+            "SnapshotAddressBad",
+            "SnapshotLineUnknown",
+            "SnapshotTimeBad",
+            "SnapshotTimeAbsurd",
+            "SnapshotSeedOdd",
+        ],
     ),
     (
         "with these settings everything fits into a packet and is gossiped in time",
