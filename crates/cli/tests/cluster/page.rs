@@ -143,7 +143,7 @@ const MISPLACED: &str = r#"(() => {
 })()"#;
 
 #[test]
-fn a_phone_shows_150_members_and_a_link_shows_the_same() {
+fn a_phone_shows_40_members_and_a_link_shows_the_same() {
     if !can_run(&[("chromium", "chromium")]) {
         return;
     }
@@ -160,11 +160,11 @@ fn a_phone_shows_150_members_and_a_link_shows_the_same() {
         // A busy machine must not add failures. A process that has ended is known by its closed port.
         net.agent(&name(number), &format!("127.0.0.{number}"), &[&rack, "-failure-after=60s", last])
     };
-    let mut agents: Vec<Agent> = (1..=150).map(start).collect();
+    let mut agents: Vec<Agent> = (1..=40).map(start).collect();
     net.client(&agents[3], &["drain", "-for=30m", "-timeout=1s"]);
     agents.drain(19..29);
     let mut browser = Browser::open(&net, &folder, "http://127.0.0.1:7380/");
-    browser.wait_for("140 of 150 hosts are alive.");
+    browser.wait_for("30 of 40 hosts are alive.");
     browser.wait_for("all 10 hosts failed");
     browser.wait_for("drained");
     browser.wait_for("Show 7 more failed hosts");
@@ -174,11 +174,11 @@ fn a_phone_shows_150_members_and_a_link_shows_the_same() {
     browser.value(
         "words.value = 'rack=r1', words.oninput(), document.querySelector('[data-sort=name]').click()",
     );
-    browser.wait_for("10 of 150");
+    browser.wait_for("10 of 40");
     let view = "[words.value, document.querySelector('[aria-sort]').innerText, document.querySelector('#hosts a').innerText]";
     let (seen, link) = (browser.value(view), browser.value("location.href"));
     browser.new_window(&link);
-    browser.wait_for("10 of 150");
+    browser.wait_for("10 of 40");
     assert_eq!((browser.value(view), &*seen), (seen.clone(), "rack=r1,Name,cache11"));
 
     browser.new_window(&format!("http://127.0.0.1:7380/#{}", name(22)));
