@@ -30,7 +30,7 @@ pub(super) struct Guard {
     /// The connection to the agent, by its number.
     link: Option<(u64, Conversation)>,
     runs_job: bool,
-    alarm: Option<Instant>,
+    timer: Option<Instant>,
 }
 
 impl Machine {
@@ -54,7 +54,7 @@ impl SiteWorld<'_> {
         host.locked.insert(lock_file());
         let (parent, state, request) =
             ((host.run.number, child), GuardState::new(spec.wishes()), spec.request(DUTY.into()));
-        host.guard = Some(Guard { number, parent, state, request, link, runs_job: false, alarm: None });
+        host.guard = Some(Guard { number, parent, state, request, link, runs_job: false, timer: None });
         self.tell_guard(id, Duration::ZERO, Input::Time);
     }
 
@@ -123,8 +123,8 @@ impl SiteWorld<'_> {
         guard.state.handle(now.as_nanos(), Input::Time, &mut actions);
         let due =
             guard.state.deadline().map(|due| Instant::from_nanos(due).max(now + Duration::from_micros(10)));
-        if let Some(due) = due.filter(|due| guard.alarm.is_none_or(|alarm| *due < alarm || alarm <= now)) {
-            guard.alarm = Some(due);
+        if let Some(due) = due.filter(|due| guard.timer.is_none_or(|timer| *due < timer || timer <= now)) {
+            guard.timer = Some(due);
             self.tell_guard(id, due.since(now), Input::Time);
         }
         for action in actions {
