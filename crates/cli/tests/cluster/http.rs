@@ -37,8 +37,9 @@ fn the_page_on_http_is_right() {
     let words = ["-http-addr=127.0.0.1:7380", &format!("-http-addr=unix:{socket}"), "-tag=role=web"];
     let handler = "-event-handler=query:load=cut -c1-14 /proc/loadavg";
     let _agent = net.agent("web1", "127.0.0.1", &[&words[..], &[handler]].concat());
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/http.md"))
-        .expect("it is here");
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/http-api.md"))
+            .expect("it is here");
     let mut seen = 0;
     let mut lines = page.lines().peekable();
     while let Some(line) = lines.next() {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
-const RECIPE: &str = include_str!("../../../../docs/recipes/rolling-deployment.md");
+const RECIPE: &str = include_str!("../../../../docs/guides/rolling-deployment.md");
 
 /// Settings of all hosts, beside those of the package. Each host writes down the member events that it hears.
 const CLUSTER: &str = r#"{"retry_join": ["FIRST"], "retry_interval": "1s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",
