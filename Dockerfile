@@ -1,10 +1,10 @@
-# The usual image, for those who have a registry: `docker build -t villein .`
-# Without one, `cargo xtask image` makes a smaller one.
+# A conventional image, built from base images in a registry: `docker build -t villein .`
+# `cargo xtask image` builds a smaller image and needs no registry.
 ARG BUILDER=rust:1-bookworm
 ARG BASE=debian:bookworm-slim
 
 FROM ${BUILDER} AS builder
-# io_uring's library comes along as C, and its build calls git.
+# The bundled io_uring library is written in C, and its build runs git.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends gcc git libc6-dev make \
     && rm -rf /var/lib/apt/lists/*
@@ -13,27 +13,27 @@ COPY . .
 RUN cargo build --locked --release --package villein-cli
 
 FROM ${BASE}
-# What handlers may want: bash is there, `uptime` and `ps` are in procps.
+# Tools for handlers: the base image has bash, and procps adds `uptime` and `ps`.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends procps \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --create-home --home-dir /var/lib/villein --shell /bin/bash villein
 COPY --from=builder /villein/target/release/villein /usr/local/bin/villein
 
-# Its ports are above 1024: villein needs no privileges, and its handlers get none.
-# By number, because Kubernetes checks with it that this is not root.
+# All ports are above 1024, so neither the agent nor its handlers need privileges.
+# The user is numeric so that Kubernetes can verify that it is not root.
 USER 10001:10001
 WORKDIR /var/lib/villein
 
-# Gossip, and multicast discovery. RPC is for commands inside of the container.
+# Gossip and multicast discovery. RPC is only for commands inside the container.
 EXPOSE 7946/tcp 7946/udp 5353/udp
 
-# `docker stop` is a leave: SIGINT leaves the cluster, SIGTERM ends the agent at once.
+# Make `docker stop` a graceful leave: SIGINT leaves the cluster, whereas SIGTERM exits immediately.
 STOPSIGNAL SIGINT
 
-# An agent with another -rpc-addr or with -rpc-auth tells it to all commands in SERF_RPC_ADDR and SERF_RPC_AUTH.
+# If the agent uses -rpc-addr or -rpc-auth, set SERF_RPC_ADDR and SERF_RPC_AUTH so that this check can connect.
 HEALTHCHECK CMD ["villein", "info"]
 
 ENTRYPOINT ["villein"]
-# A demonstration: whoever reaches the network has a shell. Name handlers of your own.
+# For demonstration only: anyone who can reach the network gets a shell. Configure your own handlers.
 CMD ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"]
