@@ -20,14 +20,14 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
     let tags = if settings.tags_file.is_some() {
         // The tags file may show the drain of the original.
         snapshot.restored.drained = NOT_DRAINED.into();
-        "The tags file stays as it is. "
+        "The tags file is unchanged. "
     } else {
         ""
     };
     let members = if needs_members {
         "It joins the members in the snapshot, because the configuration names no other way to join"
     } else {
-        "It joins only as its configuration says"
+        "It joins only through its configuration"
     };
     let text = format!(
         "the snapshot is a copy from {} ({addr}), so this agent starts as a new member, without that host's drain, \

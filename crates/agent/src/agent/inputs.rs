@@ -59,7 +59,7 @@ impl Agent {
                 with_cx!(self, out, |cx| log_accept_failure(is_client, why, cx));
             }
             Input::RecordingEnded(why) => {
-                self.log(Level::Warn, "agent", &format!("the recording of this agent has ended: {why}"), out);
+                self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
         }
     }
@@ -161,7 +161,7 @@ impl Agent {
         self.counters.overflow += datagrams;
         self.faults.record(Fault::Overflow, self.clock.now);
         if let Some(total) = self.overflow.add(self.clock.now, datagrams) {
-            let text = format!("dropped packets that came faster than they are handled: {total} so far");
+            let text = format!("cannot keep up with incoming packets: {total} dropped so far");
             self.log(Level::Warn, "memberlist", &text, out);
         }
     }

@@ -1,7 +1,7 @@
 //! Collects what an agent reports during a replay, in order.
 //!
-//! A live agent has no witness. A witness must change nothing, or the replay would differ from the recording. So it
-//! only reads the log, and gets copies of notes and events.
+//! A live agent has no observer. An observer must change nothing, or the replay would differ from the recording. So it only
+//! reads the log, and gets copies of notes and events.
 
 use crate::cx::log::{self, Log};
 use crate::io::Clock;

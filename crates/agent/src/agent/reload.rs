@@ -1,4 +1,4 @@
-//! Applies a configuration that was read again.
+//! Applies a reloaded configuration.
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
@@ -8,7 +8,7 @@ use crate::text::escape;
 use villein_core::note::Level;
 
 impl Agent {
-    /// Applies the configuration files that were read again after SIGHUP.
+    /// Applies the configuration files that were reloaded after SIGHUP.
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);

@@ -1,9 +1,9 @@
 //! Reports the state of the agent to the service manager (`sd_notify(3)`).
 //!
-//! Decides when the agent counts as started, reloading and stopping, how often the numbers of its members are reported,
-//! and when the watchdog gets a sign of life. Invariants: an agent that is starting or stopping never reports that it
-//! is ready. Each "reloading" is followed by "ready" or "stopping". The watchdog gets a sign of life only on a tick
-//! after which the node has no overdue work. So an agent that cannot probe and gossip gives no sign of life either.
+//! Decides when the agent counts as started, reloading and stopping, how often member counts are reported, and when the
+//! watchdog is pinged. Invariants: an agent that is starting or stopping never reports that it is ready. Each "reloading" is
+//! followed by "ready" or "stopping". The watchdog is pinged only on a tick after which the node has no overdue work, so an
+//! agent that cannot probe and gossip stops pinging it.
 
 use crate::config::ServiceManager;
 use crate::features::cluster::{EXIT_MISCONFIGURED, LifecycleState};
@@ -108,7 +108,7 @@ impl Notifier {
         self.stage = Stage::Clearing(now + CLEARING_PATIENCE / 3);
     }
 
-    /// Reports that the configuration is about to be read again.
+    /// Reports that a reload is about to begin.
     pub(crate) fn begin_reload(&mut self, out: &mut Outbox) {
         self.reloads += 1;
         if matches!(self.stage, Stage::Ready | Stage::Reloading) {

@@ -1,8 +1,8 @@
-//! Who may do what: one table for all clients.
+//! Authorisation: one permission table for all clients.
 //!
-//! A request needs a permission ([`Need`]), and a client has some by who it is ([`Who`]). RPC and HTTP find out who asks
-//! in ways of their own (`rpc/access.rs`, `http/access.rs`). Invariant: whoever may use keys may do everything, because a
-//! key of the cluster is enough to have other hosts run commands.
+//! A request needs a permission ([`Need`]), and a client's identity ([`Who`]) decides which it has. RPC and HTTP each
+//! identify clients in their own way (`rpc/access.rs`, `http/access.rs`). Invariant: a client that may use the keys may do
+//! everything, because a cluster key is enough to run commands on other hosts.
 
 use crate::config::Changes;
 use villein_rpc::internal::AnyRequest as Request;

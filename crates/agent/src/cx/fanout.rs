@@ -36,10 +36,10 @@ pub(crate) enum NoAnswer {
 impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NoAnswer::Busy => f.write_str("this agent has too many calls open"),
-            NoAnswer::TimedOut => f.write_str("it does not answer"),
-            NoAnswer::Lost(why) => write!(f, "it does not answer: {why}"),
-            NoAnswer::Unknown => f.write_str("its answer is none that this release knows"),
+            NoAnswer::Busy => f.write_str("this agent has too many open connections"),
+            NoAnswer::TimedOut => f.write_str("no response"),
+            NoAnswer::Lost(why) => write!(f, "no response: {why}"),
+            NoAnswer::Unknown => f.write_str("its response is not understood by this release"),
         }
     }
 }

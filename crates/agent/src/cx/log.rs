@@ -145,7 +145,7 @@ impl Log {
         if self.first() > 0
             && let Some(oldest) = self.lines.front()
         {
-            let message = format!("{} lines before this one are not kept", self.first());
+            let message = format!("{} earlier log lines were dropped", self.first());
             let text = [&oldest.text[..TIME], " [WARN] agent: ", &message].concat();
             let message = text.len() - message.len();
             let line = Line { level: Level::Warn, text, component: "agent", message, ..*oldest };
@@ -296,7 +296,7 @@ pub(crate) fn clipped(text: &str) -> &str {
     &text[..text.floor_char_boundary(LOG_LINE_BYTES)]
 }
 
-/// Name of the level, as it stands in the brackets.
+/// Name of the level, as printed in the brackets.
 pub(crate) fn level_name(level: Level) -> &'static str {
     match level {
         Level::Trace => "TRACE",
@@ -388,7 +388,7 @@ mod tests {
             let text = printed(&out);
             let (first, dropped) = (text.lines().next().expect("it is shown"), log.first());
             assert_eq!(dropped > 0, missing);
-            let told = format!("[WARN] agent: {dropped} lines before this one are not kept");
+            let told = format!("[WARN] agent: {dropped} earlier log lines were dropped");
             assert_eq!(first.ends_with(&told), missing);
             assert_eq!(text.lines().count(), count - dropped as usize + usize::from(missing));
         }
@@ -514,11 +514,11 @@ mod tests {
         let text = printed(&out);
         let mut last = text.lines().rev();
         assert!(last.next().unwrap().ends_with("[INFO] agent: other"));
-        assert!(last.next().unwrap().ends_with("[INFO] agent: ... the last line came 7 more times"));
+        assert!(last.next().unwrap().ends_with("[INFO] agent: ... last message repeated 7 times"));
         again(&mut log, &mut out, BURST_LINES + 1);
         out.clear();
         log.end_bursts(at(Instant::ORIGIN + LOSS_INTERVAL), &mut out);
-        assert!(printed(&out).ends_with("the last line came 1 more times\n"));
+        assert!(printed(&out).ends_with("last message repeated 1 times\n"));
         assert_eq!(log.deadline(), None);
     }
 
@@ -536,6 +536,6 @@ mod tests {
         let text = printed(&out);
         let ends: Vec<&str> =
             text.lines().map(|line| line.split_once("...").expect("it is told").1).collect();
-        assert_eq!(ends, [" the last line came 2 more times", " and 2 more like these (odd things)"]);
+        assert_eq!(ends, [" last message repeated 2 times", " and 2 more like these (odd things)"]);
     }
 }

@@ -87,7 +87,7 @@ impl Cx<'_> {
     pub(crate) fn count_wrong_token(&mut self, peer: SocketAddr) {
         if let Some(total) = self.counters.tokens.add_within(ORDINARY_INTERVAL, self.clock.now, 1) {
             let from = if is_on_socket(peer) { "the Unix socket".to_owned() } else { peer.to_string() };
-            let text = format!("A client has shown a wrong token, from {from} ({total} wrong ones so far)");
+            let text = format!("Invalid token from {from} ({total} so far)");
             self.log(Level::Warn, "agent.ipc", &text);
         }
     }

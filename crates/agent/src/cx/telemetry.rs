@@ -195,13 +195,13 @@ impl Telemetry {
     /// Handles a failure of a sink. Returns a log line the first time that each sink fails.
     pub(crate) fn on_failed(&mut self, sink: Sink, why: &str) -> Option<String> {
         let what = match sink {
-            Sink::Statsd => "metrics do not reach statsd",
-            Sink::Statsite => "metrics do not reach statsite",
-            Sink::Syslog => "log lines do not reach syslog",
-            Sink::ServiceManager => "the service manager hears nothing of this agent",
+            Sink::Statsd => "cannot send metrics to statsd",
+            Sink::Statsite => "cannot send metrics to statsite",
+            Sink::Syslog => "cannot send log lines to syslog",
+            Sink::ServiceManager => "cannot notify the service manager",
         };
         let is_new = self.failed.insert(sink);
-        is_new.then(|| format!("{what}: {}; this is not said again", escape::line(why.as_bytes())))
+        is_new.then(|| format!("{what}: {}; further errors are not logged", escape::line(why.as_bytes())))
     }
 
     /// Whether waiting values should be sent now, because of their age or their size.

@@ -74,7 +74,7 @@ impl fmt::Display for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
             Some(kind) => write!(f, "... and {} more like these ({kind})", self.count),
-            None => write!(f, "... the last line came {} more times", self.count),
+            None => write!(f, "... last message repeated {} times", self.count),
         }
     }
 }

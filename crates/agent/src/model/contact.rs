@@ -34,18 +34,18 @@ impl StaleReason {
 
     pub(crate) fn text(self) -> &'static str {
         match self {
-            StaleReason::NotJoined => "this agent has not reached its cluster yet",
+            StaleReason::NotJoined => "this agent has not joined its cluster yet",
             StaleReason::Partitioned => {
-                "this agent seems to be cut off: all other members fell silent at once"
+                "this agent appears to be partitioned: all other members became unreachable at once"
             }
             StaleReason::Minority => {
-                "this agent seems to be cut off from most members: less than half of them answer"
+                "this agent appears to be in a minority partition: fewer than half of the members respond"
             }
-            StaleReason::CannotSend => "this agent cannot send anything, so others may seem to have failed",
-            StaleReason::AwaitingMembers => {
-                "members that were there before the restart have not answered yet"
+            StaleReason::CannotSend => {
+                "this agent cannot send packets, so it may wrongly mark members as failed"
             }
-            StaleReason::Rejoining => "this agent was cut off, and finds its cluster again",
+            StaleReason::AwaitingMembers => "members known before the restart have not responded yet",
+            StaleReason::Rejoining => "this agent is rejoining its cluster after a partition",
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The domain below which members have names.
+//! The DNS domain under which members have their names.
 //!
-//! Invariant: two labels of any length fit before it, so every name of a member or a tag is a valid one.
+//! Invariant: two labels of maximum length fit in front of it, so every member name and tag name is a valid DNS name.
 
 use std::fmt;
 
@@ -23,12 +23,15 @@ impl Domain {
         let is_label = |label: &str| is_label(label.as_bytes()) && label.bytes().all(is_plain);
         if !plain.split('.').all(is_label) {
             return Err(format!(
-                "'{}' is no domain: letters, digits and '-' between dots make one, such as cluster.internal",
+                "'{}' is not a valid domain: use letters, digits and '-' separated by dots, such as cluster.internal",
                 text.escape_debug()
             ));
         }
         if plain.len() > LONGEST {
-            return Err(format!("the domain has {} characters, at most {LONGEST} are possible", plain.len()));
+            return Err(format!(
+                "the domain is too long: {} characters, the limit is {LONGEST}",
+                plain.len()
+            ));
         }
         Ok(Domain(plain.split('.').map(|label| label.as_bytes().into()).collect()))
     }
@@ -38,7 +41,7 @@ impl Domain {
         self.0.iter().map(|label| &**label)
     }
 
-    /// Labels of a name that stand before the domain; `None` if the name is not in the domain.
+    /// The labels of a name that precede the domain; `None` if the name is not in the domain.
     pub(crate) fn strip<'n, 'a>(&self, name: &'n [&'a [u8]]) -> Option<&'n [&'a [u8]]> {
         let (before, end) = name.split_at(name.len().checked_sub(self.0.len())?);
         end.iter().zip(&self.0).all(|(label, own)| label.eq_ignore_ascii_case(own)).then_some(before)

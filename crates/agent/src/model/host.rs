@@ -1,4 +1,4 @@
-//! A member as files, templates and names show it.
+//! A member as generated files, templates and DNS see it.
 
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ impl Host {
         self.member.name.to_string()
     }
 
-    /// Whether the member should get work: nobody has drained it, and its checks succeed.
+    /// Whether the member is in service: it is not drained, and its checks pass.
     pub fn takes_work(&self) -> bool {
         !self.member.tags.contains_key(&Text::from(UNAVAILABLE_TAG))
     }

@@ -1,6 +1,6 @@
-//! Messages of two agents in a call: about commands (`exec`), the network between them (`doctor`), leases, and failures
-//! (`why`).
-//! The encoding is postcard: a new message stands at the end of its enum, and a new field needs a new message.
+//! Messages between two agents, for `exec`, `doctor`, `why`, `status`, leases and the drain barrier.
+//!
+//! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message.
 
 use crate::io::{ChildStatus, raw};
 use crate::model::problem::Problem;
@@ -66,7 +66,7 @@ pub(crate) enum PeerMessage<'a> {
     AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
-        /// Why it takes no work; `None` if it does.
+        /// Why it is out of service; `None` if it is in service.
         out: Option<&'a [u8]>,
         /// The tag with its services.
         services: Option<&'a [u8]>,
@@ -128,7 +128,7 @@ pub(crate) struct KnownLease {
 /// Observations of an agent about a node's failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recalled {
-    /// Number of times that the node was called failed in the last day.
+    /// Number of times that the node was marked as failed in the last day.
     pub(crate) failures: u32,
     /// Names of nodes, what they saw, and how many milliseconds ago.
     pub(crate) traces: Vec<(Vec<u8>, Observation, u64)>,
@@ -147,18 +147,18 @@ pub(crate) enum Observation {
     OnlyTcp,
     /// It answers only over other members.
     Relayed,
-    /// A message says that the node accuses it; only that node knows the evidence.
+    /// Gossip says that the node suspects it; only that node knows the evidence.
     Accused,
     /// Another member's state says that it is gone.
     Told,
-    /// The node calls it failed.
+    /// The node marks it as failed.
     CalledFailed,
     /// It says itself that it is there.
     Back,
 }
 
 impl Observation {
-    /// Whether the node suspects the member or calls it failed.
+    /// Whether the node suspects the member or marks it as failed.
     pub(crate) fn accuses(self) -> bool {
         matches!(
             self,
@@ -196,17 +196,15 @@ impl Observation {
     /// Rest of a sentence that begins with the name of the node.
     pub(crate) fn describe(self) -> &'static str {
         match self {
-            Observation::Heard => "got the last packet from it",
-            Observation::Silent => {
-                "accused it: no answer to pings, neither directly nor over other members nor over TCP"
-            }
-            Observation::Refusing => "accused it: its host says that no agent listens there",
-            Observation::OnlyTcp => "reached it over TCP, but got no answer over UDP",
-            Observation::Relayed => "reached it only over other members",
-            Observation::Accused => "accused it",
-            Observation::Told => "heard from another member that it was gone",
-            Observation::CalledFailed => "called it failed",
-            Observation::Back => "said itself that it was there",
+            Observation::Heard => "received the last packet from it",
+            Observation::Silent => "suspected it: no response to direct, indirect or TCP pings",
+            Observation::Refusing => "suspected it: its host is up, but the gossip port is closed",
+            Observation::OnlyTcp => "reached it over TCP, but not over UDP",
+            Observation::Relayed => "reached it only through other members",
+            Observation::Accused => "suspected it",
+            Observation::Told => "learned from another member that it was down",
+            Observation::CalledFailed => "marked it as failed",
+            Observation::Back => "announced that it was alive",
         }
     }
 }
@@ -222,7 +220,7 @@ pub(crate) struct Examine<'a> {
     pub(crate) test: u64,
 }
 
-/// Findings of the other agent.
+/// Test results of the other agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Examined {
     /// Packets that arrived, and the address from which they came.

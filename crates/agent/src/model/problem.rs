@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
-/// Kinds of findings. They travel as words, so that a later release can add some.
+/// Kinds of problems. They are sent as strings, so that a later release can add some.
 pub(crate) mod kind {
     pub(crate) const CHECK: &str = "check";
     pub(crate) const DUTY: &str = "duty";
@@ -38,7 +38,7 @@ pub(crate) mod kind {
     pub(crate) const VOTER: &str = "voter";
 }
 
-/// How much a finding matters.
+/// How much a problem matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Severity {
     /// Something does not work.
@@ -60,7 +60,7 @@ impl Severity {
     }
 }
 
-/// Time of a finding, in seconds before now.
+/// Time of a problem, in seconds before now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Age {
     Unknown,
@@ -84,7 +84,7 @@ pub(crate) struct Problem {
     pub(crate) age: Age,
 }
 
-/// A finding with the name of its host.
+/// A problem with the name of its host.
 pub(crate) type Placed = (Text, Problem);
 
 impl Problem {
@@ -123,7 +123,7 @@ impl Problem {
         self.severity != Severity::Info
     }
 
-    /// The same finding after this time.
+    /// The same problem after this time.
     pub(crate) fn later(self, time: Duration) -> Problem {
         let age = match self.age {
             Age::Unknown => Age::Unknown,
@@ -133,19 +133,20 @@ impl Problem {
         self.aged(age)
     }
 
-    /// The finding without its subject: `not written for 12 min: permission denied`.
+    /// The problem without its subject: `failing for 12 min: exit status 1`.
     pub(crate) fn text(&self) -> String {
         let colon = if self.why.is_empty() { "" } else { ": " };
         format!("{}{}{colon}{}", self.what, self.age.describe(), self.why)
     }
 
-    /// The finding with its subject, as one sentence.
+    /// The problem with its subject, as one sentence.
     pub(crate) fn sentence(&self) -> String {
         match &*self.kind {
             _ if self.subject.is_empty() => self.text(),
-            kind::NOBODY | kind::STANDBY => format!("the duty {} has {}", self.subject, self.text()),
-            kind::UNAVAILABLE => format!("the service {} has {}", self.subject, self.text()),
-            kind::FILE | kind::STUCK | kind::WRITE => format!("{} is {}", self.subject, self.text()),
+            kind::NOBODY | kind::STANDBY => format!("duty {} has {}", self.subject, self.text()),
+            kind::UNAVAILABLE => format!("service {} has {}", self.subject, self.text()),
+            kind::STUCK => format!("{} is {}", self.subject, self.text()),
+            kind::FILE | kind::WRITE => format!("{}: {}", self.subject, self.text()),
             _ => format!("{} {}", self.subject, self.text()),
         }
     }
@@ -162,7 +163,7 @@ impl Age {
     }
 }
 
-/// Puts equal findings of several hosts together, the worst first. Each has the age of the oldest one.
+/// Groups equal problems of several hosts, the most severe first. Each group has the age of its oldest problem.
 pub(crate) fn folded(mut findings: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
     // Hosts fail each for itself.
     let key = |(host, finding): &Placed| {

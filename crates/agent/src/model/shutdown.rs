@@ -1,7 +1,8 @@
-//! The three ends of an agent, and how it finds out which one a signal means.
+//! The three ways in which an agent shuts down, and how it finds out which one a signal means.
 //!
-//! A restart is followed by the next agent within moments, a shutdown ends the host, and a stop is for good. systemd knows
-//! what it is about to do; other supervisors say it with the signal. Decides nothing about what the agent does then.
+//! After a restart the next agent starts within moments, a shutdown takes the host down, and a stop is permanent. systemd can
+//! be asked which job it is running; other supervisors indicate it by their choice of signal. What the agent does next is
+//! decided elsewhere.
 
 use crate::io::{ProcessEnv, Program, Service, Signal};
 
@@ -106,7 +107,7 @@ mod tests {
             let decided = decide(Signal::Interrupt, true, &service(false), answer);
             assert_eq!(decided, Departure { ending, spares_others }, "{answer}");
         }
-        // What systemd knows counts more than the signal.
+        // systemd's answer overrides the signal.
         let stopped = decide(
             Signal::Terminate,
             false,

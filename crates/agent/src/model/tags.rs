@@ -1,6 +1,7 @@
-//! The two tags that only the agent sets, and the room for them beside those of the operator.
+//! The two reserved tags that only the agent sets, and how they share the size limit with the operator's tags.
 //!
-//! Invariant: services leave room for a drain. Its reasons get what is left, and are shortened if that is too little.
+//! Invariant: services always leave room for a drain. The out-of-service reasons get the remaining space, and are shortened
+//! if they do not fit.
 
 use super::drain::is_drain;
 use crate::model::service::{self, SERVICES, Service};
@@ -28,7 +29,7 @@ pub(crate) struct Fitted {
     pub(crate) excess: usize,
 }
 
-/// Makes the agent's tags for a node that has these. `out` says why the host takes no work.
+/// Makes the agent's tags for a node that has these. `out` says why the host is out of service.
 pub(crate) fn fit(now: &Tags, out: Option<&str>, services: &[Service], protocol: u8) -> Fitted {
     let counts: Vec<usize> = (1..=services.len()).collect();
     let count = counts.partition_point(|count| excess(now, &services[..*count], protocol) == 0);
@@ -61,9 +62,9 @@ fn too_many(tags: &Tags, out: &str, services: &[Service], protocol: u8) -> usize
 
 /// Remedy for services that do not fit.
 pub(crate) const TAGS_TOO_LONG_REMEDY: &str =
-    "shorten names or tags, or give tags that all services share to the host";
+    "shorten service names or tags, or move tags that all services share to the host's tags";
 
-/// Tag of a host that should get no work: its value says why. Agents of Serf and of older releases carry it too.
+/// Tag of a host that is out of service; its value is the reason. Agents of Serf and of older releases carry it too.
 pub const UNAVAILABLE_TAG: &str = "villein_out";
 
 /// Change of tags. A name that is both deleted and set is set.

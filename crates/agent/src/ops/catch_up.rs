@@ -1,7 +1,7 @@
-//! Tells handlers and `/v1/events` what has gone while no agent was running.
+//! Reports to handlers and `/v1/events` the members and services that disappeared while no agent was running.
 //!
-//! A new agent reports each member and service that it finds, but it cannot report what it never sees. So the members that
-//! listeners know are kept in `SNAPSHOT.members`, and the next agent compares them with its own once it knows better.
+//! A new agent reports every member and service that it finds, but it cannot report what it never sees. So the members known
+//! to listeners are saved in `SNAPSHOT.members`, and the next agent compares them with its member list once that is reliable.
 //!
 //! Invariant: applying the events of all runs in order yields the present members and services.
 

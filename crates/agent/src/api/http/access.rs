@@ -1,9 +1,8 @@
 //! Permissions of HTTP clients.
 //!
-//! Over a Unix socket the mode of its file has decided. Over TCP reading is free on loopback while no token is set;
-//! otherwise a request needs a token, and to change something it always does. A browser sends requests for any web site,
-//! also to this machine. So a request must name this host, and one that a web page sends must come from this agent's own
-//! page.
+//! On the Unix socket, the file mode controls access. Over TCP, loopback clients may read as long as no token is configured;
+//! all other reads, and all writes, need a token. Any web site can make a browser send requests to this machine. So the
+//! `Host` header must name this host, and cross-origin requests are refused.
 
 use super::request::Request;
 use super::response::{Refusal, refuse};
@@ -35,14 +34,16 @@ pub(super) fn check(
     }
     let host = request.host.as_deref().unwrap_or_default();
     if !host.is_empty() && !is_own(name_of(host), settings) {
-        let why =
-            format!("this agent is not '{}': use its address, or add the name to http_hosts", name_of(host));
+        let why = format!(
+            "unknown host name '{}': use the agent's IP address, or add the name to http_hosts",
+            name_of(host)
+        );
         return Err(refuse(403, &why));
     }
     if let Some(origin) = &request.origin
         && origin.split_once("://").is_none_or(|(_, place)| place != host)
     {
-        return Err(refuse(403, "web pages of others may not use this agent"));
+        return Err(refuse(403, "cross-origin requests are not allowed"));
     }
     let knows = |token: &Secret| {
         !token.is_empty()
@@ -57,16 +58,16 @@ pub(super) fn check(
         Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
         Need::Change | Need::Keys if may_change => Ok(()),
         Need::Change | Need::Keys if settings.rpc_auth.is_empty() => {
-            Err(refuse(403, "changes need the Unix socket, or a token: set rpc_auth"))
+            Err(refuse(403, "write requests need the Unix socket or a token: set rpc_auth"))
         }
         Need::Read if settings.rpc_auth.is_empty() && settings.http_read_token.is_empty() => {
-            Err(refuse(403, "from other hosts reading needs a token: set http_read_token or rpc_auth"))
+            Err(refuse(403, "remote access needs a token: set http_read_token or rpc_auth"))
         }
         Need::Change | Need::Keys if knows(&settings.http_read_token) => {
-            Err(refuse(403, "this token can only read"))
+            Err(refuse(403, "this token is read-only"))
         }
         Need::Read | Need::Change | Need::Keys => {
-            Err(refuse(401, "this needs a token: send the header 'Authorization: Bearer TOKEN'"))
+            Err(refuse(401, "a token is required: send the header 'Authorization: Bearer TOKEN'"))
         }
     }
 }

@@ -191,7 +191,7 @@ impl EventLog {
         Some(Sequel { after: self.id_before(first).to_owned(), records, is_whole })
     }
 
-    /// Place of the first event of this life, if an identifier that is no longer known is older than that.
+    /// Index of the first event of this run, if an unknown identifier is older than that.
     fn first_unseen(&self, id: &str) -> Option<usize> {
         let (life, number) = id.split_once('-')?;
         let number: u64 = number.parse().ok()?;
@@ -250,7 +250,7 @@ mod tests {
     }
 
     proptest! {
-        /// Each life has some events, and ends with a quick restart, a long pause, or a file that is cut off.
+        /// Each run has some events, and ends with a quick restart, a long pause, or a truncated file.
         #[test]
         fn no_event_is_lost_in_silence_or_told_twice(lives in prop::collection::vec((1..4_usize, 0..3_u8), 1..6)) {
             let (mut journal, mut ids) = (EventLog::new(b"a", b""), Vec::new());

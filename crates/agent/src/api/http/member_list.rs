@@ -1,6 +1,6 @@
-//! The first record of a stream: all members. Their JSON is made once for all clients that come together.
+//! The first record of an event stream: all members. Clients that connect at about the same time share its JSON.
 //!
-//! Invariant: the shared list is of the present member table; only its round trips may be [`HTTP_STATE_AGE`] old.
+//! Invariant: the shared list matches the current member table; only its round-trip times may be [`HTTP_STATE_AGE`] old.
 
 use super::records::{self, line};
 use crate::cx::Cx;

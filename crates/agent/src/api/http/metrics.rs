@@ -1,7 +1,7 @@
-//! Metrics for Prometheus: numbers about this agent and its cluster, in the text format or as `OpenMetrics`.
+//! Prometheus metrics of this agent and its cluster, in the text format or as `OpenMetrics`.
 //!
-//! Every series but those of services and duties is there from the start, and none is about a single member. Invariant: each name has its help and its
-//! type before its first value, and stands once.
+//! All series except those of services and duties exist from the start, and none is about a single member. Invariant: each
+//! metric appears once, with its `HELP` and `TYPE` before its first sample.
 
 use crate::api::rpc::stats;
 use crate::cx::Cx;
@@ -62,26 +62,27 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     page.put(
         "event_loop_info",
         "gauge",
-        "Event loop of the agent.",
+        "Event loop that the agent runs on.",
         &[(&format!("loop={runtime}\",name=\"{runtime}"), 1.0)],
     );
     let members = [("status=alive", alive), ("status=failed", stats.failed), ("status=left", stats.left)];
     let members = members.map(|(status, count)| (status, count as f64));
-    page.put("members", "gauge", "Members that this agent knows.", &members);
+    page.put("members", "gauge", "Cluster members known to this agent, by status.", &members);
     let is_sure = f64::from(u8::from(cx.stale.is_none()));
-    let help = "1 while this agent can know its members; 0 before it has found them and while it seems to be cut off.";
+    let help =
+        "1 if this agent's member list is reliable, 0 before it has joined and while it is partitioned.";
     page.put("sees_cluster", "gauge", help, &[("", is_sure)]);
     let health = f64::from(stats.health_score);
     page.put(
         "health_score",
         "gauge",
-        "0 while the agent is healthy; more if it is slow or badly connected.",
+        "Local health score: 0 is healthy, higher means that the agent is slow or poorly connected.",
         &[("", health)],
     );
     page.put(
         "encrypted",
         "gauge",
-        "1 if the gossip is encrypted.",
+        "1 if gossip is encrypted.",
         &[("", f64::from(u8::from(stats.encrypted)))],
     );
     let queues = [
@@ -92,7 +93,7 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     page.put(
         "queue_messages",
         "gauge",
-        "Messages that wait to be passed on.",
+        "Messages queued for gossip, by queue.",
         &queues.map(|(queue, length)| (queue, length as f64)),
     );
     of_node(&mut page, cx);
@@ -100,7 +101,12 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     let dropped: Vec<(String, f64)> =
         dropped.into_iter().map(|(what, count)| (format!("what={what}"), count as f64)).collect();
     let dropped: Vec<(&str, f64)> = dropped.iter().map(|(what, count)| (what.as_str(), *count)).collect();
-    page.put("dropped", "counter", "What came and was refused, or could not be sent.", &dropped);
+    page.put(
+        "dropped",
+        "counter",
+        "Items that were rejected on receipt or could not be sent, by kind.",
+        &dropped,
+    );
     of_handlers(&mut page, view);
     let services = Services::new(view, cx);
     of_faults(&mut page, &services, view, cx);
@@ -118,13 +124,13 @@ fn of_handlers(page: &mut Page, view: View<'_>) {
     page.put(
         "handler_runs",
         "counter",
-        "Scripts of event handlers that have ended.",
+        "Event handler runs that have finished.",
         &[("", sum(|counts| counts.runs))],
     );
     page.put(
         "handler_failures",
         "counter",
-        "Those of them that failed.",
+        "Event handler runs that failed.",
         &[("", sum(|counts| counts.failed))],
     );
 }
@@ -138,7 +144,12 @@ fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) 
     });
     let faults: Vec<(&str, f64)> =
         labels.iter().map(|(label, count)| (label.as_str(), *count as f64)).collect();
-    page.put("faults", "gauge", "Faults of this host; 'villein status' names them.", &faults);
+    page.put(
+        "faults",
+        "gauge",
+        "Current problems on this host, by kind; 'villein status' lists them.",
+        &faults,
+    );
     let out =
         cx.node.tagged(UNAVAILABLE_TAG.as_bytes()).filter(|member| member.status == Status::Alive).count();
     // A voter that has failed or is expected back has an alert of its own, or needs none.
@@ -152,15 +163,19 @@ fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) 
         })
     };
     let gauges = [
-        ("members_out_of_work", "Live members that are drained, or whose checks do not succeed.", out as f64),
+        (
+            "members_out_of_work",
+            "Live members that are out of service: drained, or not passing their health checks.",
+            out as f64,
+        ),
         (
             "takes_work",
-            "1 if this host takes work.",
+            "1 if this host is in service.",
             f64::from(!cx.node.local_member().tags.contains_key(UNAVAILABLE_TAG.as_bytes())),
         ),
         (
             "voters_missing",
-            "Voters that are no members, have left, or cannot vote.",
+            "Configured voters that are not members, have left, or cannot vote.",
             cx.settings.lease_voters.iter().filter(is_missing).count() as f64,
         ),
         (
@@ -168,9 +183,17 @@ fn of_faults(page: &mut Page, services: &Services, view: View<'_>, cx: &Cx<'_>) 
             "Members that have failed three times within an hour.",
             cx.node.members().filter(|member| flapping(member, view, cx).is_some()).count() as f64,
         ),
-        ("queue_limit_messages", "Most messages that one queue holds.", SERF_QUEUE as f64),
-        ("start_time_seconds", "Time at which this agent started.", cx.counters.started_at as f64),
-        ("time_seconds", "Time of this host's clock.", cx.clock.unix_seconds as f64),
+        ("queue_limit_messages", "Capacity of each gossip queue.", SERF_QUEUE as f64),
+        (
+            "start_time_seconds",
+            "Start time of the agent, in seconds since the Unix epoch.",
+            cx.counters.started_at as f64,
+        ),
+        (
+            "time_seconds",
+            "System time of this host, in seconds since the Unix epoch.",
+            cx.clock.unix_seconds as f64,
+        ),
     ];
     for (name, help, value) in gauges {
         page.put(name, "gauge", help, &[("", value)]);
@@ -194,12 +217,7 @@ fn of_services(page: &mut Page, services: &Services, cx: &Cx<'_>) {
         })
         .collect();
     let values: Vec<(&str, f64)> = values.iter().map(|(labels, count)| (labels.as_str(), *count)).collect();
-    page.put(
-        "service_instances",
-        "gauge",
-        "Instances of a service in the whole cluster, by their state.",
-        &values,
-    );
+    page.put("service_instances", "gauge", "Service instances in the whole cluster, by state.", &values);
 }
 
 /// Writes which duties and locks this host holds.
@@ -238,18 +256,13 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     page.put(
         "duty_held",
         "gauge",
-        "1 for a duty or lock that this host holds, 0 if it waits or cannot.",
+        "1 if this host holds the duty or lock, 0 if it is waiting or cannot run it.",
         &held,
     );
-    page.put("duty_offered", "gauge", "1 for each duty in the configuration of this host.", &offered);
-    page.put("duty_stuck", "gauge", "1 for a duty or lock whose work this host cannot end.", &stuck);
-    page.put("duty_standby", "gauge", "1 for a duty that this host could take over.", &standby);
-    page.put(
-        "duty_unable",
-        "gauge",
-        "1 for a duty that this host cannot run, although it is not drained.",
-        &unable,
-    );
+    page.put("duty_offered", "gauge", "1 for each duty configured on this host.", &offered);
+    page.put("duty_stuck", "gauge", "1 if this host cannot stop the job of the duty or lock.", &stuck);
+    page.put("duty_standby", "gauge", "1 if this host is a standby that could take over the duty.", &standby);
+    page.put("duty_unable", "gauge", "1 if this host cannot run the duty and is not drained.", &unable);
     let is_there = |voter: &&Text| cx.node.member(voter).is_some_and(|member| member.status == Status::Alive);
     let voters = &cx.settings.lease_voters;
     let has_quorum = voters.iter().filter(is_there).count() > voters.len() / 2;
@@ -275,28 +288,28 @@ fn of_node(page: &mut Page, cx: &Cx<'_>) {
     page.put(
         "member_changes",
         "counter",
-        "Changes of members; a flap is a return within a minute.",
+        "Membership changes, by kind; a flap is a member that rejoins within a minute.",
         &changes,
     );
-    page.put("events", "counter", "Events that were heard.", &[("", sum(Metric::Events))]);
-    page.put("queries", "counter", "Queries that were heard.", &[("", sum(Metric::Queries))]);
+    page.put("events", "counter", "User events received.", &[("", sum(Metric::Events))]);
+    page.put("queries", "counter", "Queries received.", &[("", sum(Metric::Queries))]);
     let sent = [("transport=udp", sum(Metric::UdpSent)), ("transport=tcp", sum(Metric::TcpSent))];
-    page.put("sent_bytes", "counter", "Bytes of gossip that were sent.", &sent);
+    page.put("sent_bytes", "counter", "Gossip bytes sent, by transport.", &sent);
     page.put(
         "received_bytes",
         "counter",
-        "Bytes of gossip that came as packets.",
+        "Gossip bytes received over UDP.",
         &[("", sum(Metric::UdpReceived))],
     );
     for (name, help, metric) in [
         (
             "probe_duration_seconds",
-            "Time until a member answered a probe, or was given up.",
+            "Duration of member probes, until the response or the timeout.",
             Metric::ProbeNode,
         ),
         (
             "exchange_duration_seconds",
-            "Time of a comparison of all members with another agent.",
+            "Duration of full state syncs (push/pull) with other agents.",
             Metric::PushPullNode,
         ),
     ] {

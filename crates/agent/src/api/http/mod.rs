@@ -99,9 +99,9 @@ impl Http {
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;
                 cx.log_sparingly(
-                    "http full",
+                    "HTTP connection limit",
                     (Level::Warn, "agent"),
-                    "closed an HTTP connection to make room for another",
+                    "too many HTTP connections: closed the one that was idle longest",
                 );
                 self.close(conn, cx);
             }
@@ -262,8 +262,8 @@ impl Http {
         };
         if !is_sent {
             cx.counters.records += 1;
-            let text = "closed a stream of events over HTTP: its client does not read";
-            cx.log_sparingly("slow http", (Level::Warn, "agent"), text);
+            let text = "closed an HTTP event stream: the client is not reading it";
+            cx.log_sparingly("slow HTTP clients", (Level::Warn, "agent"), text);
             self.forget(conn, cx);
             cx.out.on(Conn::Http(conn), ConnOp::Abort);
         }

@@ -1,4 +1,4 @@
-//! A query that a client sends over HTTP: who is asked, who has answered, and who has not.
+//! A query sent over HTTP: its targets, and which of them have responded.
 
 use super::records::line;
 use super::request::Request;
@@ -37,16 +37,16 @@ impl PendingQuery {
         let timeout = timeout.filter(|time| *time > Duration::ZERO);
         let nodes: Vec<Text> = request.parameters("node").cloned().collect();
         if nodes.iter().any(|node| node.is_empty()) {
-            return Err("node= is empty: name a member, or leave it out to ask all".to_owned());
+            return Err("node= is empty: name a member, or omit it to query all members".to_owned());
         }
         let mut tags = Vec::new();
         for tag in request.parameters("tag") {
             let at = tag.iter().position(|&byte| byte == b'=').filter(|&at| at > 0);
-            let at = at.ok_or_else(|| format!("tag={tag}: write tag=NAME=EXPRESSION"))?;
+            let at = at.ok_or_else(|| format!("tag={tag}: expected tag=NAME=EXPRESSION"))?;
             if at + 1 == tag.len() {
                 // Expressions of queries match a part of the value, so only anchors mean "nothing".
                 return Err(format!(
-                    "tag={tag} has an empty expression, which would ask all hosts: write tag={tag}^$ for hosts without this tag"
+                    "tag={tag} has an empty expression, which matches all hosts: use tag={tag}^$ for hosts without this tag"
                 ));
             }
             tags.push((Text::from(&tag[..at]), Text::from(&tag[at + 1..])));
@@ -114,6 +114,8 @@ impl PendingQuery {
 
 fn duration(text: &str) -> Result<Duration, String> {
     let nanos = parse_duration(text).ok().and_then(|nanos| u64::try_from(nanos).ok());
-    let time = nanos.map(Duration::from_nanos).ok_or_else(|| format!("timeout={text}: write it like 5s"))?;
+    let time = nanos
+        .map(Duration::from_nanos)
+        .ok_or_else(|| format!("timeout={text}: expected a duration such as 5s"))?;
     Ok(time.min(RPC_QUERY_TIMEOUT))
 }

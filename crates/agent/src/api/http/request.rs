@@ -1,7 +1,7 @@
-//! The head of an HTTP/1 request: what the routes need of it, read from bytes that come in pieces.
+//! Incremental parser for the head of an HTTP/1 request. It keeps only what the routes need.
 //!
-//! Invariant: whatever the bytes are, reading ends with a request, a refusal, or the wish for more bytes, and no more
-//! than [`HTTP_HEAD`] bytes are looked at.
+//! Invariant: any input yields a request, an error response, or a need for more bytes, and at most [`HTTP_HEAD`] bytes are
+//! examined.
 
 use super::response::{Refusal, refuse};
 use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS};
@@ -53,9 +53,9 @@ impl Request {
             Ok(httparse::Status::Complete(length)) => length,
             Ok(httparse::Status::Partial) if bytes.len() < HTTP_HEAD => return Ok(None),
             Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
-                return Err(refuse(431, "the head of the request is too long"));
+                return Err(refuse(431, "the request headers are too large"));
             }
-            Err(error) => return Err(refuse(400, &format!("this is no HTTP request: {error}"))),
+            Err(error) => return Err(refuse(400, &format!("malformed HTTP request: {error}"))),
         };
         Request::of(&parsed).map(|request| Some((request, length)))
     }
@@ -86,7 +86,7 @@ impl Request {
         for header in parsed.headers.iter() {
             let value = || String::from_utf8_lossy(header.value).trim().to_owned();
             match header.name.to_ascii_lowercase().as_str() {
-                "host" if request.host.is_some() => return Err(refuse(400, "there are two Host headers")),
+                "host" if request.host.is_some() => return Err(refuse(400, "duplicate Host header")),
                 "host" => request.host = Some(value()),
                 "origin" => request.origin = Some(value()),
                 "authorization" => request.token = token(header.value),
@@ -98,19 +98,23 @@ impl Request {
                 }
                 "expect" => request.asks_first = is_1_1 && value().eq_ignore_ascii_case("100-continue"),
                 "transfer-encoding" => {
-                    return Err(refuse(411, "send the body with a Content-Length, not in chunks"));
+                    return Err(refuse(
+                        411,
+                        "chunked request bodies are not supported: send a Content-Length",
+                    ));
                 }
                 "content-length" => {
                     // Two lengths would let a proxy and this agent see different requests.
                     let length = value().parse().ok().filter(|_| !has_length);
-                    request.length = length.ok_or_else(|| refuse(400, "the Content-Length is no number"))?;
+                    request.length =
+                        length.ok_or_else(|| refuse(400, "invalid or duplicate Content-Length"))?;
                     has_length = true;
                 }
                 _ => {}
             }
         }
         if request.length > HTTP_BODY {
-            return Err(refuse(413, &format!("the body has more than {HTTP_BODY} bytes")));
+            return Err(refuse(413, &format!("the request body exceeds {HTTP_BODY} bytes")));
         }
         if is_1_1 && request.host.is_none() {
             return Err(refuse(400, "HTTP/1.1 needs a Host header: send 'Host: localhost'"));
@@ -129,7 +133,7 @@ impl Request {
             None => Ok(default),
             Some(b"true") => Ok(true),
             Some(b"false") => Ok(false),
-            Some(_) => Err(format!("{name} is true or false")),
+            Some(_) => Err(format!("{name} must be true or false")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Answers as bytes of HTTP/1.1: whole ones with their length, and streams in chunks.
+//! Encodes HTTP/1.1 responses: complete ones with a `Content-Length`, and streams in chunks.
 
 use crate::io::Clock;
 use crate::text::time::civil_date;

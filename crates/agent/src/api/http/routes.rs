@@ -82,7 +82,7 @@ fn check_parameters(known: &[&str], request: &Request) -> Result<(), String> {
     let odd = request.query.iter().find(|(name, _)| !known.contains(&name.to_string().as_str()));
     odd.map_or(Ok(()), |(name, _)| {
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        Err(format!("the parameter '{name}' is unknown: this path takes {known}"))
+        Err(format!("unknown parameter '{name}': this endpoint takes {known}"))
     })
 }
 
@@ -97,7 +97,7 @@ pub(super) fn next(
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let path: Vec<&str> = parts.iter().map(String::as_str).collect();
     let Some((method, need, parameters)) = route(&path) else {
-        return Next::Answer(refuse(404, "there is nothing at this path"));
+        return Next::Answer(refuse(404, "no such endpoint"));
     };
     let asked = if request.method == Method::Head { Method::Get } else { request.method };
     if let Err(refusal) = access::check(request, peer, need, cx.settings) {
@@ -120,9 +120,9 @@ pub(super) fn next(
         [""] => {
             Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.as_bytes()) })
         }
-        ["livez"] => Ok(health(true, "the agent runs", cx)),
+        ["livez"] => Ok(health(true, "the agent is running", cx)),
         ["readyz"] if view.features.cluster.report().is_ready => Ok(health(true, "ready", cx)),
-        ["readyz"] => Ok(health(false, "the first attempt to join is under way", cx)),
+        ["readyz"] => Ok(health(false, "the first join attempt is in progress", cx)),
         ["metrics"] => {
             let is_open = request.accept.contains("application/openmetrics-text");
             Ok(Response::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, view, cx)))
@@ -133,9 +133,7 @@ pub(super) fn next(
             body.map(|body| Response::new(JSON, body))
         }
         ["v1", "status"] => match request.parameter("node") {
-            Some(node) if node.is_empty() => {
-                Err("node is empty; leave it out for the whole cluster".to_owned())
-            }
+            Some(node) if node.is_empty() => Err("node is empty: omit it for the whole cluster".to_owned()),
             node => {
                 let node = node.cloned().unwrap_or_default();
                 return forward(AnyRequest::Status(StatusOf { node, gone: false }));
@@ -147,7 +145,7 @@ pub(super) fn next(
         ["v1", "duties"] => return forward(AnyRequest::Duties),
         ["v1", "coordinates"] => coordinates(cx),
         ["v1", "events"] => return stream(request),
-        ["v1", kind, ""] => Err(format!("the name is missing: write /v1/{kind}/NAME")),
+        ["v1", kind, ""] => Err(format!("the name is missing: use /v1/{kind}/NAME")),
         ["v1", "services", ref name @ ..] => return services(name.first().copied(), request, view, cx),
         ["v1", "events", _] => return fire(request, body),
         _ => match PendingQuery::of(request, &request.path[2], body, cx.node) {
@@ -175,16 +173,16 @@ fn fire(request: &Request, body: &[u8]) -> Next {
 
 fn wrong_method(wanted: Method, path: &[&str]) -> Response {
     let (why, headers) = match (wanted, path) {
-        (Method::Post, _) => ("this path wants POST", "Allow: POST\r\n"),
+        (Method::Post, _) => ("this endpoint requires POST", "Allow: POST\r\n"),
         (_, ["v1", "events"]) => {
-            ("this path wants GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
+            ("this endpoint requires GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
         }
-        _ => ("this path wants GET", "Allow: GET, HEAD\r\n"),
+        _ => ("this endpoint requires GET", "Allow: GET, HEAD\r\n"),
     };
     Response { headers, ..refuse(405, why) }
 }
 
-/// Policy for the browser: nothing on the page leads elsewhere.
+/// Security headers of the web UI: it may talk only to this agent.
 const POLICY: &str = "Content-Security-Policy: default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; \
                       style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'\r\n\
                       Referrer-Policy: no-referrer\r\n";
@@ -207,11 +205,15 @@ fn filter(request: &Request, status: &str) -> Result<Filter, String> {
     filter.name = request.parameter("name").cloned().unwrap_or_default();
     for tag in request.parameters("tag") {
         let at = tag.iter().position(|&byte| byte == b'=').filter(|&at| at > 0);
-        let at = at.ok_or_else(|| format!("tag={tag}: write tag=NAME=EXPRESSION"))?;
+        let at = at.ok_or_else(|| format!("tag={tag}: expected tag=NAME=EXPRESSION"))?;
         filter.tags.insert(Text::from(&tag[..at]), Text::from(&tag[at + 1..]));
     }
     let filter = Filter::new(&filter)?;
-    if filter.can_match() { Ok(filter) } else { Err("status is alive, leaving, left or failed".to_owned()) }
+    if filter.can_match() {
+        Ok(filter)
+    } else {
+        Err("status must be alive, leaving, left or failed".to_owned())
+    }
 }
 
 fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
@@ -219,7 +221,7 @@ fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
     let near = request.parameter("near");
     let from: &[u8] = match near {
         Some(name) if node.coordinate(name).is_none() => {
-            return Err(format!("near={name}: no round trips of this member are known"));
+            return Err(format!("near={name}: this member has no network coordinates"));
         }
         Some(name) => name,
         None => node.name(),
@@ -239,12 +241,11 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
         None if service.is_some() => Some(OWN_PORT),
         port => port.and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0),
     };
-    let port =
-        port.ok_or("the port that Prometheus asks is missing, or none: write port=9100, or service=NAME")?;
+    let port = port.ok_or("the port to scrape is missing or invalid: add port=9100 or service=NAME")?;
     let choice =
         Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
     if let Some(reason) = cx.stale {
-        // After an error Prometheus keeps its targets. A shorter list would end alarms.
+        // After an error Prometheus keeps its targets. A shorter list would resolve alerts.
         return Ok(refuse(503, reason.text()));
     }
     let form = Form::Prometheus { port };

@@ -28,8 +28,8 @@ impl Selection {
     pub(super) fn parse(name: Option<&str>, request: &Request) -> Result<Selection, String> {
         let state = |wanted: &Text| {
             let known = STATES.iter().find(|(value, alias)| *wanted == **value || *wanted == **alias);
-            let values = || STATES.map(|(value, _)| value).join(", ");
-            known.map(|(value, _)| *value).ok_or_else(|| format!("state is one of {}", values()))
+            let values = || STATES.map(|(_, alias)| alias).join(", ");
+            known.map(|(value, _)| *value).ok_or_else(|| format!("state must be one of {}", values()))
         };
         Ok(Selection {
             name: name.map(str::to_owned),

@@ -1,6 +1,6 @@
-//! One connection of an HTTP client: its requests one after the other, and the bytes that it has not read.
+//! One HTTP connection: its requests in order, and the output that the client has not read yet.
 //!
-//! Invariant: a slow client costs a bounded amount of memory, and loses its stream when that is used up.
+//! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound.
 
 use super::query::PendingQuery;
 use super::response::{LAST_CHUNK, piece};

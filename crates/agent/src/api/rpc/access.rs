@@ -1,8 +1,8 @@
 //! Permissions of RPC clients.
 //!
-//! Where a token is set, every client on TCP has to show it. Otherwise the user counts whom the kernel names at the other
-//! end of the connection; the databases of users are asked only if the answer depends on them, because they may be slow.
-//! Over a Unix socket the mode of its file has decided. [`access`](crate::api::access) says who may do what.
+//! If a token is configured, every TCP client must present it. Otherwise the kernel identifies the user at the other end of
+//! the connection. The user and group databases may be slow, so they are consulted only if the decision depends on them. On
+//! the Unix socket, the file mode controls access. [`access`](crate::api::access) has the permission table.
 
 use super::keys;
 use super::session::{Outcome, Session};
@@ -19,11 +19,11 @@ use villein_rpc::response::Joined;
 use villein_rpc::{Reply, ResponseHeader};
 
 /// Refusal for a user of this host.
-const USER: &str = "this needs more rights: run it with sudo, or join the group villein";
+const USER: &str = "permission denied: run the command with sudo, or join the group villein";
 
 /// Refusal for a client whose user the kernel does not know.
 const STRANGER: &str =
-    "this needs the token of this agent (rpc_auth): its host does not know you as one of its users";
+    "permission denied: you are not a local user of the agent's host, so its token (rpc_auth) is required";
 
 /// What the databases of this host say about a user. The default is that of a user whom they do not know.
 #[derive(Debug, Default)]
@@ -110,10 +110,13 @@ impl Session {
     fn refuse_permission(&mut self, seq: u64, request: &Request, cx: &mut Cx<'_>) -> Outcome {
         let (why, user) = match self.user.caller {
             Caller::User(user) => (USER, format!("user {user}")),
-            Caller::Owner | Caller::Unknown => (STRANGER, "no user of this host".to_owned()),
+            Caller::Owner | Caller::Unknown => (STRANGER, "not a local user".to_owned()),
         };
-        let text =
-            format!("Refused '{}' to {} ({user})", String::from_utf8_lossy(request.command()), self.peer);
+        let text = format!(
+            "Denied '{}' request from {} ({user})",
+            String::from_utf8_lossy(request.command()),
+            self.peer
+        );
         cx.log_sparingly("refused requests", (Level::Warn, "agent.ipc"), &text);
         // Clients always read a body of these.
         let body = match request {

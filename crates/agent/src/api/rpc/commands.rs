@@ -31,7 +31,7 @@ use villein_rpc::{Reply as Body, ResponseHeader};
 
 /// Refusal of an agent that can ask nobody for a lease.
 const NO_VOTERS: &str =
-    "this agent knows no voters: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
+    "no voters are configured: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
 
 impl Session {
     /// Handles one request.
@@ -197,14 +197,14 @@ impl Session {
         if body.tags.contains_key(&out) || body.delete_tags.contains(&out) {
             return self.refuse(
                 seq,
-                &format!("only 'drain' and the checks of this host change the tag {UNAVAILABLE_TAG}"),
+                &format!("the tag {UNAVAILABLE_TAG} is reserved: only 'drain' and health checks change it"),
                 cx,
             );
         }
         if body.tags.keys().chain(&body.delete_tags).any(|name| *name == *SERVICES) {
             return self.refuse(
                 seq,
-                &format!("only 'services' in the configuration changes the tag {SERVICES}"),
+                &format!("the tag {SERVICES} is reserved: only 'services' in the configuration changes it"),
                 cx,
             );
         }
@@ -215,7 +215,7 @@ impl Session {
         if !services.is_empty() && excess > 0 {
             return self.refuse(
                 seq,
-                &format!("these tags and the services of this host are {excess} bytes too long together"),
+                &format!("these tags and this host's services exceed the size limit by {excess} bytes"),
                 cx,
             );
         }

@@ -101,7 +101,7 @@ impl Rpc {
     fn make_room(&mut self, cx: &mut Cx<'_>) {
         let Some((session, what)) = self.least_needed(cx.settings) else { return };
         let (conn, peer) = (session.conn, session.peer);
-        let why = format!("Closed the {what} connection of {peer}: a new client takes its place");
+        let why = format!("Too many RPC connections: closed the {what} connection from {peer}");
         self.close_with_reason(conn, &why, cx);
     }
 
@@ -145,11 +145,11 @@ impl Rpc {
         }
         if let Some(session) = self.sessions.get(&conn) {
             if session.buffered() > RPC_INPUT_BYTES {
-                self.close_with_reason(conn, "Closed a connection: too many requests wait on it", cx);
+                self.close_with_reason(conn, "Closed a connection: too many pending requests", cx);
             } else if session.is_greeting(cx.settings) && session.buffered() > RPC_GREETING_BYTES {
                 self.close_with_reason(
                     conn,
-                    "Closed a connection: a long request before it introduced itself",
+                    "Closed a connection: oversized request before the handshake or authentication",
                     cx,
                 );
             }
@@ -351,12 +351,16 @@ impl Rpc {
         while let Some(&(until, conn)) = self.greeting.front()
             && until <= cx.clock.now
         {
-            self.close_with_reason(conn, "Closed a connection: no handshake or token in time", cx);
+            self.close_with_reason(
+                conn,
+                "Closed a connection: timed out waiting for the handshake or token",
+                cx,
+            );
         }
         while let Some(&(until, conn)) = self.unknown.front()
             && until <= cx.clock.now
         {
-            let text = "This host does not say in time who a client is and to which groups it belongs";
+            let text = "Timed out looking up a client's user and groups";
             cx.log_sparingly("unknown users", (Level::Warn, "agent.ipc"), text);
             self.on_identified(conn, Account::default(), cx);
         }

@@ -39,7 +39,7 @@ const REFUSALS: [(&str, &[&str]); 4] = [
 ];
 
 /// Stands for commands of handlers, which may hold secrets, in answers to those who may only read.
-const HIDDEN: &str = "for root and the group villein";
+const HIDDEN: &str = "hidden: visible to root and the group villein";
 
 /// All sections of the answer, with or without the commands of handlers.
 pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stats {
@@ -114,7 +114,7 @@ fn serf(cx: &Cx<'_>) -> TextMap {
 /// Hosts whose encryption key this agent does not have, with what to do.
 fn strangers(cx: &Cx<'_>) -> TextMap {
     let remedy = if cx.node.others_live() {
-        "ignored: its key is not installed here. If it belongs to this cluster, give it the keyring file of a member"
+        "ignored: its key is not installed here. If it belongs to this cluster, copy a member's keyring file to it"
     } else {
         "uses a key that this agent does not have: copy the keyring file of another member to this host"
     };

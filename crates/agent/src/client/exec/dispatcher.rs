@@ -126,16 +126,16 @@ impl Dispatcher {
             Input::Interrupt if self.give_up_at.is_some() => self.give_up_at = Some(now),
             Input::Interrupt => {
                 self.give_up_at = Some(now + INTERRUPT_GRACE);
-                self.rollout.stop("it was interrupted");
+                self.rollout.stop("the run was interrupted");
                 self.stop_older(Duration::ZERO, false, out);
             }
             Input::Disconnected => {
-                self.rollout.stop("the agent of this host is gone");
-                self.give_up("the agent of this host is gone; the command may run on", out);
+                self.rollout.stop("lost the connection to the local agent");
+                self.give_up("lost the connection to the local agent; the command may still be running", out);
             }
         }
         if self.give_up_at.is_some_and(|at| at <= now) {
-            self.give_up("it was told to end, and has not yet", out);
+            self.give_up("the command was asked to stop, but has not exited yet", out);
         }
         // One host for each input, so that an interrupt or a broken connection stops the rest.
         self.has_started_one = self.start_next(out);

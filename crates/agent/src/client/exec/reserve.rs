@@ -1,6 +1,6 @@
-//! Hosts that go on with their work while others run the command (`-keep`).
+//! Enforces `-keep`: the hosts that stay in service while others run the command.
 //!
-//! Invariant: a host begins only while so many others of the chosen ones take work.
+//! Invariant: the command starts on a host only while at least that many other selected hosts are in service.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub(super) struct Reserve {
     keep: usize,
     /// All members that match, whether they are asked or not.
     chosen: BTreeSet<Text>,
-    /// Those of them that take work.
+    /// Those of them that are in service.
     working: BTreeSet<Text>,
     /// Hosts on which the command may still run, although nobody will report its end. They never count as working again.
     lost: BTreeSet<Text>,
@@ -26,7 +26,10 @@ impl Reserve {
         let others = who.missing.iter().chain(&who.skipped).map(|(name, _)| name);
         let chosen: BTreeSet<Text> = who.asked.iter().chain(others).cloned().collect();
         if keep >= chosen.len() {
-            return Err(format!("-keep={keep} needs more than {keep} hosts, and {} match.", chosen.len()));
+            return Err(format!(
+                "-keep={keep} needs more than {keep} hosts, but the selection has {}.",
+                chosen.len()
+            ));
         }
         let mut spare = Reserve { keep, chosen, ..Reserve::default() };
         spare.look(members);
@@ -38,7 +41,7 @@ impl Reserve {
         self.keep > 0
     }
 
-    /// Looks which hosts take work.
+    /// Updates the set of hosts that are in service.
     pub(super) fn look(&mut self, members: &[Member]) {
         let works = |member: &&Member| {
             member.status == "alive" && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes())
@@ -59,7 +62,7 @@ impl Reserve {
         let others = self.chosen.iter().filter(|name| *name != next && !self.lost.contains(*name));
         (others.count() < self.keep).then(|| {
             let lost: Vec<_> = self.lost.iter().map(|name| escape::line(name)).collect();
-            format!("-keep={} needs {}, where the command may still run", self.keep, lost.join(" "))
+            format!("-keep={} needs {}, where the command may still be running", self.keep, lost.join(" "))
         })
     }
 
@@ -73,7 +76,10 @@ impl Reserve {
         let idle: Vec<String> =
             idle.filter(|name| *name != next).map(|name| escape::line(name).into_owned()).collect();
         let (next, keep) = (escape::line(next), self.keep);
-        Some(format!("{next} waits until {keep} of the others take work (not now: {})", idle.join(" ")))
+        Some(format!(
+            "{next} is waiting for {keep} of the other hosts to be in service (unavailable: {})",
+            idle.join(" ")
+        ))
     }
 }
 
@@ -96,7 +102,7 @@ mod tests {
         let running = |names: &[usize]| names.iter().map(|at| &who.asked[*at]).collect::<BTreeSet<_>>();
         assert_eq!(spare.blocker(&names[1], &running(&[0])), None);
         let waits = spare.blocker(&names[2], &running(&[0, 1])).expect("nobody else works");
-        assert_eq!(waits, "c waits until 1 of the others take work (not now: a b)");
+        assert_eq!(waits, "c is waiting for 1 of the other hosts to be in service (unavailable: a b)");
         spare.look(&[member("a", "alive", true), member("b", "failed", false), member("c", "alive", false)]);
         assert!(spare.blocker(&names[2], &running(&[])).is_some());
         assert_eq!(spare.blocker(&names[0], &running(&[])), None, "it takes no work anyway");
@@ -107,7 +113,7 @@ mod tests {
         spare.on_lost(&names[1]);
         assert_eq!(
             spare.deadlock(&names[2]).as_deref(),
-            Some("-keep=1 needs a b, where the command may still run")
+            Some("-keep=1 needs a b, where the command may still be running")
         );
         assert!(Reserve::new(3, &who, &all).is_err());
     }

@@ -1,6 +1,6 @@
-//! Which host is next, and when: so many at a time, with a pause, until too many have failed.
+//! Paces a command over its hosts: a limited number at a time, with a pause, until too many have failed.
 //!
-//! Invariant: never more hosts run the command than may at once.
+//! Invariant: the number of hosts that run the command never exceeds the concurrency limit.
 
 use std::collections::VecDeque;
 
@@ -70,7 +70,7 @@ impl Rollout {
         self.places.push(now + self.pause);
         self.failures += usize::from(is_failure);
         if let Some(most) = self.most_failures.filter(|most| self.failures >= *most) {
-            self.stop(&format!("it has failed on {most} before"));
+            self.stop(&format!("stopped after the command failed on {most} of the hosts"));
         }
     }
 
@@ -117,7 +117,10 @@ mod tests {
         assert_eq!((next(&mut plan, 14), next(&mut plan, 15)), (None, Some("2".into())));
         plan.ended(true, now + Duration::from_secs(16));
         assert_eq!((next(&mut plan, 100), plan.is_over()), (None, true));
-        assert_eq!(plan.left(), [("3".into(), "it has failed on 2 before".to_owned())]);
+        assert_eq!(
+            plan.left(),
+            [("3".into(), "stopped after the command failed on 2 of the hosts".to_owned())]
+        );
     }
 
     proptest! {

@@ -81,7 +81,7 @@ pub fn hosts_of(members: Vec<Member>, services: &[Text]) -> Vec<Member> {
     if services.is_empty() { members } else { members.iter().filter_map(as_host).collect() }
 }
 
-/// Sorts names as people do: `web2` stands before `web10`.
+/// Natural sort order: `web2` comes before `web10`.
 pub fn natural_order(name: &Text) -> Vec<(Vec<u8>, u64, Vec<u8>)> {
     let parts = name.chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
     let key = |part: &[u8]| match str::from_utf8(part).ok().and_then(|digits| digits.parse().ok()) {

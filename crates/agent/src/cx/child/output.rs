@@ -1,6 +1,6 @@
-//! Finds the reason in the output of a program that has refused a file, or failed as a handler.
+//! Extracts the error from the output of a program that has rejected a file, or of a failed handler.
 //!
-//! Programs such as `haproxy -c` and `nginx -t` name the fault first, and end with a line that only says that there was
+//! Programs such as `haproxy -c` and `nginx -t` print the error first, and end with a summary that only says that there was
 //! one. Invariant: the result is one line of bounded length.
 
 use crate::limits::REFUSAL_LINES;

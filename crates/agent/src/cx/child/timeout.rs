@@ -1,7 +1,7 @@
-//! The end of a child: its time limit, and what the log says of a failure.
+//! Timeouts of child processes, and the text that describes a failed child.
 //!
-//! A child that exceeds its time limit is asked to end (SIGTERM). If it does not end it is killed, and if even that does
-//! not end it, the agent gives it up. Each step waits for [`HANDLER_GRACE`].
+//! A child that exceeds its timeout gets SIGTERM, then SIGKILL. If it survives that too, the agent abandons it. Each step
+//! waits for [`HANDLER_GRACE`].
 
 use crate::cx::Cx;
 use crate::io::{ChildId, ChildStatus, Kill};

@@ -39,7 +39,7 @@ pub(crate) struct Connectivity {
     lacks_tags: bool,
     /// State of the member table at which that was last checked; `None` if the snapshot has tags.
     tags_checked: Option<u64>,
-    /// Time for which silence means that this agent is cut off.
+    /// Time for which silence means that this agent is partitioned.
     patience: Duration,
     began: Option<Instant>,
     /// Number of live others when this agent last heard of any.
@@ -53,7 +53,7 @@ pub(crate) struct Connectivity {
     pub(super) silence_limit: Option<Instant>,
     /// Whether nothing can be sent from this host.
     is_mute: bool,
-    /// End of the time in which the members of a cluster that was cut off find each other again.
+    /// End of the time in which members find each other again after a partition.
     reunion: Option<Instant>,
 }
 
@@ -106,7 +106,7 @@ impl Connectivity {
             }
             (Some(_), None) => {
                 self.partitioned_since = None;
-                cx.log(Level::Info, "agent", "this agent knows its cluster again");
+                cx.log(Level::Info, "agent", "this agent has reconnected to its cluster");
             }
             _ => {}
         }

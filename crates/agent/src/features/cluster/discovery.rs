@@ -100,8 +100,7 @@ impl Discovery {
             if !self.mute.contains(&family) {
                 self.mute.push(family);
                 if self.families.iter().all(|family| self.mute.contains(family)) {
-                    let text =
-                        "No question can be sent: discovery finds nobody until there is a multicast route";
+                    let text = "Cannot send mDNS queries: discovery needs a multicast route";
                     cx.log(Level::Err, "agent.mdns", text);
                 }
             }

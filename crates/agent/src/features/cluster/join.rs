@@ -80,7 +80,7 @@ impl Joins {
         cx.log(level, "agent", &format!("joining: {} replay: {replay}", shown(texts)));
         if texts.len() > JOIN_ADDRESSES || !self.has_place(purpose) {
             let what =
-                if texts.len() > JOIN_ADDRESSES { "addresses in one join" } else { "joins are under way" };
+                if texts.len() > JOIN_ADDRESSES { "addresses in one join" } else { "joins in progress" };
             let result = Err(format!("too many {what}"));
             report(JoinOutcome { purpose, result, reached: Vec::new(), missed: false, refused: false }, cx);
             return;
@@ -196,14 +196,14 @@ impl Joins {
             | Reply::Keys(_)
             | Reply::Calling { .. }
             | Reply::Sealed(_) => {
-                ended.result = Err("the node gave no answer to the join".to_owned());
+                ended.result = Err("the join returned no result".to_owned());
             }
         }
         if matches!(join.purpose, JoinPurpose::Healing { .. }) {
             let brought = cx.node.live_nodes().saturating_sub(join.live_before);
             if brought > 0 && !ended.reached.is_empty() {
                 let members = if brought == 1 { "live member" } else { "live members" };
-                let text = format!("seeds {} brought {brought} more {members}", shown(&ended.reached));
+                let text = format!("found {brought} more {members} through seeds {}", shown(&ended.reached));
                 cx.log(Level::Info, "agent", &text);
             }
         }

@@ -99,7 +99,7 @@ impl Lifecycle {
         }
     }
 
-    /// Prints the banner and logs remarks about the settings.
+    /// Prints the banner and logs warnings about the settings.
     pub(crate) fn start(cx: &mut Cx<'_>) {
         cx.print(&banner::text(cx.settings));
         for (level, text) in &cx.settings.start_lines {
@@ -111,7 +111,7 @@ impl Lifecycle {
         }
         for name in tags::hidden_tags(&cx.settings.node.tags) {
             let text = format!(
-                "handlers do not see tag '{}': another tag makes the same variable",
+                "tag '{}' is hidden from handlers: another tag maps to the same environment variable",
                 escape::line(name)
             );
             cx.log(Level::Warn, "agent", &text);

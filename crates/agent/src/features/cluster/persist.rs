@@ -97,7 +97,7 @@ impl Persistence {
             return;
         };
         if self.changes.len() >= KEPT_CHANGES {
-            keys_not_saved(token, "too many changes wait to be written", cx);
+            keys_not_saved(token, "too many changes are waiting to be written", cx);
             return;
         }
         self.changes.push_back((path, Change::Keys { token, keys: keys.to_vec() }));

@@ -28,7 +28,7 @@ pub(crate) struct RuntimeTags {
     configured: Tags,
     /// Names of the tags that commands have changed.
     commanded: BTreeSet<Text>,
-    /// The changes as they stand in the snapshot.
+    /// The changes as the snapshot stores them.
     stored: Text,
 }
 
@@ -41,7 +41,7 @@ struct Change {
 }
 
 impl RuntimeTags {
-    /// Gives the node of an agent that starts the tags that an earlier life has `kept`, and has the log say so.
+    /// Restores the tags that the previous run has `kept`, and logs that.
     pub(crate) fn restore(settings: &mut Settings, kept: &Text) -> RuntimeTags {
         let configured = settings.node.tags.clone();
         let mut own = RuntimeTags { configured, commanded: BTreeSet::new(), stored: kept.clone() };
@@ -63,14 +63,12 @@ impl RuntimeTags {
         let names = names.join(", ");
         if meta.len() > META {
             let text = format!(
-                "tags that were set by command are dropped, because the configured ones leave no room: {names}"
+                "dropped tags set at runtime, because the configured tags leave no room for them: {names}"
             );
             settings.start_lines.push((Level::Warn, text));
             return own;
         }
-        settings
-            .start_lines
-            .push((Level::Info, format!("tags that were changed by command stay so: {names}")));
+        settings.start_lines.push((Level::Info, format!("restored tags changed at runtime: {names}")));
         settings.node.tags = tags;
         own.commanded = changes.into_iter().map(|change| change.name).collect();
         own
@@ -82,7 +80,7 @@ impl RuntimeTags {
         self.commanded.extend(names.filter(|name| !is_reserved(name)).cloned());
     }
 
-    /// Takes up the tags of a configuration that was read again, which sets or deletes all that it has or had.
+    /// Applies the tags of a reloaded configuration, which resets every tag that it has or had.
     pub(crate) fn on_reload(&mut self, configured: Tags, cx: &mut Cx<'_>) {
         let before = std::mem::replace(&mut self.configured, configured);
         self.commanded.retain(|name| !before.contains_key(name) && !self.configured.contains_key(name));

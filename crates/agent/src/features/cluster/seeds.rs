@@ -50,7 +50,7 @@ impl Retry {
     }
 }
 
-/// State of the checks for seeds that may be cut off.
+/// State of the checks for seeds that may be in another partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Healing {
     /// There are no seeds, or the agent is starting or ending.

@@ -63,8 +63,8 @@ impl SendFailures {
         cx.log(Level::Debug, "memberlist", &format!("failed to send to {to}: {why}"));
         if self.is_warning_due(cx.clock.now, to) {
             let text = format!(
-                "nothing can be sent from {} (last to {to}: {why}): this host may be cut off, or may no longer have \
-                 the address; if it has another one for good, restart the agent",
+                "cannot send packets from {} (last to {to}: {why}): the network may be down, or this host may have \
+                 lost the address; if its address has changed permanently, restart the agent",
                 self.from
             );
             cx.log(Level::Err, "agent", &text);
@@ -75,8 +75,8 @@ impl SendFailures {
     pub(crate) fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, cx: &mut Cx<'_>) {
         let Some(now) = now else {
             let text = format!(
-                "this host no longer has the address {lost}, at which others look for this agent; if it has another one \
-                 for good, change -bind or -advertise if they name the old one, and restart the agent"
+                "this host no longer has its advertised address {lost}; if the change is permanent, replace the old \
+                 address in -bind and -advertise, and restart the agent"
             );
             return cx.log(Level::Warn, "agent", &text);
         };
@@ -85,7 +85,7 @@ impl SendFailures {
         cx.log(
             Level::Info,
             "agent",
-            &format!("this host has moved from {lost} to {now}; telling the others"),
+            &format!("this host's address changed from {lost} to {now}; notifying the cluster"),
         );
         cx.command(ReplyTo::Nobody, Command::Move(now));
     }

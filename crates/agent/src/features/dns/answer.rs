@@ -1,10 +1,10 @@
-//! From a question to its answer.
+//! Answers a DNS query.
 //!
-//! Decides what each name below the domain means. One label is the name of a member, two are always the value and the
-//! name of a tag, so no member can be called like a tag. The addresses of members have names too; everything else is
-//! refused, and a resolver asks elsewhere.
+//! Decides what each name in the domain means. One label is a member's name, and two are always a tag's value and name, so
+//! members and tags cannot collide. Members' addresses have reverse names. All other queries are refused, so that the
+//! resolver tries another server.
 //!
-//! Invariant: a name is said not to exist only by an agent that knows its cluster.
+//! Invariant: only an agent with a complete member list answers NXDOMAIN.
 
 use super::index::{Host, Index};
 use super::message::{Answer, IN, Name, Outcome, Question, Section, kind};

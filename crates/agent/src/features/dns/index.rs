@@ -37,7 +37,7 @@ pub(super) struct Index {
     /// The members, nearest first, and behind them their services. The other fields have their places here.
     hosts: Vec<Host>,
     by_name: BTreeMap<Vec<u8>, usize>,
-    /// Members that take work, by the name and then by the value of each tag.
+    /// Members that are in service, by the name and then by the value of each tag.
     by_tag: BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<usize>>>,
     by_ip: BTreeMap<IpAddr, Vec<usize>>,
 }
@@ -120,12 +120,12 @@ impl Index {
         self.by_name.get(&lower(label)).map(|place| &self.hosts[*place])
     }
 
-    /// Whether any member that takes work has a tag with this name.
+    /// Whether any member that is in service has a tag with this name.
     pub(super) fn has_tag(&self, name: &[u8]) -> bool {
         self.by_tag.contains_key(&lower(name))
     }
 
-    /// Members that have this tag and take work, nearest first.
+    /// Members that have this tag and are in service, nearest first.
     pub(super) fn tagged(&self, name: &[u8], value: &[u8]) -> impl Iterator<Item = &Host> + Clone {
         self.hosts_at(self.by_tag.get(&lower(name)).and_then(|values| values.get(&lower(value))))
     }

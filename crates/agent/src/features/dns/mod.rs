@@ -97,7 +97,7 @@ impl Dns {
     }
 
     fn on_send_failed(to: SocketAddr, why: &str, cx: &mut Cx<'_>) {
-        let text = format!("Failed to answer the DNS question of {to}: {}", escape::line(why.as_bytes()));
+        let text = format!("Failed to send a DNS response to {to}: {}", escape::line(why.as_bytes()));
         cx.log_sparingly("dns answer", (Level::Warn, "agent.dns"), &text);
     }
 
@@ -145,7 +145,7 @@ impl Dns {
         }
         let silent = self.streams.iter().min_by_key(|(_, stream)| stream.active_at);
         if let Some((&conn, stream)) = silent {
-            let text = format!("Closed the DNS connection of {}: a new one takes its place", stream.peer);
+            let text = format!("Too many DNS connections: closed the connection from {}", stream.peer);
             cx.log_sparingly("dns connections", (Level::Warn, "agent.dns"), &text);
             self.close(conn, cx);
         }

@@ -1,7 +1,7 @@
-//! A TCP connection on which a resolver asks: questions and answers stand behind their lengths (RFC 1035 4.2.2).
+//! A DNS connection over TCP, where each message is prefixed with its length (RFC 1035 4.2.2).
 //!
-//! A resolver may send more questions before it has read the answers (RFC 7766). Invariant: a resolver that does not
-//! read costs one window of answers and one question, and is then not read either.
+//! A resolver may pipeline its queries (RFC 7766). Invariant: a resolver that does not read costs one window of responses and
+//! one query; after that its connection is not read either.
 
 use crate::io::{Conn, ConnOp, Outbox};
 use crate::limits::DNS_WINDOW_BYTES;

@@ -216,7 +216,7 @@ fn what_is_no_question_is_told_so() {
     let mut class = asked("web1.cluster.internal", kind::A, None);
     *class.last_mut().expect("it is not empty") = 3;
     assert_eq!(outcome(&class), Some(5));
-    // The upper bits of "unknown version" stand in the OPT record.
+    // The upper bits of "unknown version" are in the OPT record.
     let version = good.len() - 5;
     let told = answer_to(&changed(version, 1), Some(&index));
     assert_eq!((told[3] & 0xf, &told[told.len() - 11..]), (0, &b"\0\0\x29\x04\xd0\x01\0\x80\0\0\0"[..]));

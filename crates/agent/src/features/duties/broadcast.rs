@@ -1,4 +1,4 @@
-//! Telling something to all members, a few at a time, so that no buffer on the way overflows.
+//! Sends a message to all members in small batches, so that no buffer on the way overflows.
 
 use super::{address, packed};
 use crate::cx::Cx;

@@ -1,6 +1,6 @@
-//! What the guards of this host say of themselves: what they cannot do, and why.
+//! The states that this host's guards report: whether each can run its job, and why not.
 //!
-//! Invariant: a guard counts for as long as its connection lasts.
+//! Invariant: a guard's report counts for as long as its connection is open.
 
 use super::Duties;
 use crate::cx::Cx;
@@ -24,10 +24,14 @@ impl Guards {
         if before != told.state {
             let why = escape::line(&told.why);
             let (level, text) = match told.state {
-                Ability::Able => (Level::Info, format!("this host can do {name} again")),
-                Ability::Unable => (Level::Warn, format!("this host cannot do {name}: {why}")),
-                Ability::Idle => (Level::Warn, format!("this host keeps {name}, and runs nothing: {why}")),
-                Ability::Stuck => (Level::Err, format!("this host cannot end {name}, and keeps it: {why}")),
+                Ability::Able => (Level::Info, format!("this host can run {name} again")),
+                Ability::Unable => (Level::Warn, format!("this host cannot run {name}: {why}")),
+                Ability::Idle => {
+                    (Level::Warn, format!("this host holds {name}, but is running nothing: {why}"))
+                }
+                Ability::Stuck => {
+                    (Level::Err, format!("this host cannot stop {name}, so it keeps the lease: {why}"))
+                }
             };
             cx.log(level, "agent", &text);
         }
@@ -79,10 +83,10 @@ impl Duties {
             self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();
         let shown = escape::line(name);
         if guards.is_empty() {
-            let why = format!("nothing of '{shown}' on this host waits for its end");
+            let why = format!("'{shown}' is not stuck on this host, so there is nothing to confirm");
             return cx.respond(operator, Response::Done(Err(why)));
         }
-        cx.log(Level::Warn, "agent", &format!("an operator says that nothing of {shown} runs here any more"));
+        cx.log(Level::Warn, "agent", &format!("an operator confirmed that {shown} has stopped on this host"));
         cx.respond(operator, Response::Done(Ok(())));
         for client in guards {
             cx.respond(client, Response::Lease(LeaseRecord::Ended));

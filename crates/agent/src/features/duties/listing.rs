@@ -1,4 +1,4 @@
-//! Knowledge of the voters about all leases, gathered for a client.
+//! Collects the voters' views of all leases for a client.
 
 use super::summary::{OfferTable, Summary, merged};
 use crate::cx::Cx;
@@ -47,9 +47,9 @@ impl Listing {
         for name in &cx.settings.lease_voters {
             let known = match cx.node.member(name) {
                 _ if **name == *cx.node.name() => own.take().ok_or("it has just started".to_owned()),
-                None => Err("this agent knows no such member".to_owned()),
+                None => Err("it is not a known member".to_owned()),
                 Some(member) if !member.versions.take_calls() => {
-                    Err("its agent knows no leases: it is one of Serf or an older Villein".to_owned())
+                    Err("it runs Serf or an older Villein, which does not support leases".to_owned())
                 }
                 Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
                     let question = if member.versions.can_heed() {
@@ -60,7 +60,7 @@ impl Listing {
                     asked.push((member, question));
                     Err(NoAnswer::TimedOut.to_string())
                 }
-                Some(member) => Err(format!("it has the status '{}'", member.status.name())),
+                Some(member) => Err(format!("its status is '{}'", member.status.name())),
             };
             listing.voters.push((name.clone(), known));
         }
@@ -76,10 +76,9 @@ impl Listing {
                     Some(PeerMessage::Leases(known)) => known.map(|known| (known, Vec::new())),
                     Some(PeerMessage::Duties(known, offers)) => Some((known, offers)),
                     Some(PeerMessage::Reported(report)) => report.voter,
-                    _ => return Err("its agent knows no leases".to_owned()),
+                    _ => return Err("its agent does not support leases".to_owned()),
                 };
-                let (known, offers) =
-                    told.ok_or("it is no voter, says its own configuration (lease_voters)")?;
+                let (known, offers) = told.ok_or("its own lease_voters does not list it as a voter")?;
                 add(&mut self.offers, offers);
                 Ok(known)
             });

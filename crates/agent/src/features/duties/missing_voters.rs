@@ -1,4 +1,4 @@
-//! Warns of voters that are missing. Leases go on without them, so nobody would notice until the next one fails.
+//! Warns about missing voters. Leases work without them, so the loss would go unnoticed until the next voter fails.
 
 use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
@@ -21,9 +21,11 @@ impl MissingVoters {
             let why = match cx.node.member(voter) {
                 None => "no member has that name; is it misspelled in lease_voters?".to_owned(),
                 Some(member) if member.status != Status::Alive => {
-                    format!("it has the status '{}'", member.status.name())
+                    format!("its status is '{}'", member.status.name())
                 }
-                Some(member) if !member.versions.take_calls() => "its agent knows no leases".to_owned(),
+                Some(member) if !member.versions.take_calls() => {
+                    "its agent does not support leases".to_owned()
+                }
                 Some(_) => {
                     self.0.remove(voter);
                     continue;
@@ -32,7 +34,7 @@ impl MissingVoters {
             let due = self.0.entry(voter.clone()).or_insert(cx.clock.now + patience);
             if *due <= cx.clock.now {
                 *due = cx.clock.now + pause;
-                cx.log(Level::Warn, "agent", &format!("the voter {} is missing: {why}", escape::line(voter)));
+                cx.log(Level::Warn, "agent", &format!("voter {} is missing: {why}", escape::line(voter)));
             }
         }
     }

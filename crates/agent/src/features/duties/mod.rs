@@ -58,7 +58,7 @@ use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
 
 /// Reason why a client must end what it does.
-const STOPS: &str = "the agent of this host stops";
+const STOPS: &str = "the local agent is stopping";
 
 /// Leases of this host, and its vote.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl Duties {
         }
     }
 
-    /// Starts the machine, once it is known what an earlier life has kept and how late it is. With another clock, the time in
+    /// Starts the machine, once it is known what an earlier run has kept and how late it is. With another clock, the time in
     /// which a voter abstains would be over at once.
     fn start(&mut self, cx: &mut Cx<'_>) {
         let Some(Found { bound, longest }) = self.found.take_if(|_| self.ahead.is_some()) else { return };
@@ -237,7 +237,7 @@ impl Duties {
         self.early.retain(|(early, _)| *early != ticket);
         for id in self.wants_of(|client| client.request == ticket) {
             if let Some((name, held)) = self.remove(id) {
-                cx.log(Level::Info, "agent", &format!("gave back {name} (lease {})", held.number));
+                cx.log(Level::Info, "agent", &format!("released {name} (lease {})", held.number));
             }
             self.drive(lease::Input::GiveBack { id }, cx);
         }
@@ -250,7 +250,8 @@ impl Duties {
         self.guards.forget(conn);
         for id in self.wants_of(|client| client.request.conn == conn) {
             if let Some((name, held)) = self.remove(id) {
-                let text = format!("whoever held {name} is gone: its lease {} runs out", held.number);
+                let text =
+                    format!("the client that held {name} disconnected: lease {} will expire", held.number);
                 cx.log(Level::Warn, "agent", &text);
             }
             self.drive(lease::Input::Abandon { id }, cx);
@@ -317,14 +318,13 @@ impl Duties {
                 return;
             }
             lease::Event::Stop { .. } => {
-                let why =
-                    format!("too few voters answer: {}", reasons::silent_voters(&self.silent_voters, cx));
-                let text = format!("gives {} up: {why}", escape::line(&client.name));
+                let why = format!("no quorum: {}", reasons::silent_voters(&self.silent_voters, cx));
+                let text = format!("giving up {}: {why}", escape::line(&client.name));
                 cx.log(Level::Warn, "agent", &text);
                 LeaseRecord::End(why.into())
             }
-            lease::Event::GiveWay => LeaseRecord::End("a host with a higher priority takes it back".into()),
-            lease::Event::Lost => LeaseRecord::End("the lease has ended".into()),
+            lease::Event::GiveWay => LeaseRecord::End("preempted by a host with a higher priority".into()),
+            lease::Event::Lost => LeaseRecord::End("the lease has expired".into()),
         };
         notify(&mut self.states, client, record, cx);
     }
@@ -334,7 +334,7 @@ impl Duties {
         let lease::Event::Held { receipt, place, ballot, stop, until } = event else { return };
         let (Some(leases), Some(client)) = (&mut self.leases, self.clients.get_mut(&id)) else { return };
         if client.held.is_none() {
-            let text = format!("holds {} (lease {})", escape::line(&receipt.name), receipt.number);
+            let text = format!("acquired {} (lease {})", escape::line(&receipt.name), receipt.number);
             cx.log(Level::Info, "agent", &text);
         }
         let (number, life) = (receipt.number, receipt.life);
@@ -463,7 +463,7 @@ impl Duties {
 /// Says so, with the remedy, if this host votes and keeps nothing on its disk.
 pub(crate) fn stateless_voter_warning(cx: &Cx<'_>) -> Option<(&'static str, &'static str)> {
     let votes = cx.settings.lease_voters.iter().any(|voter| **voter == *cx.node.name());
-    let what = "this voter keeps nothing over a restart: it then abstains, forgets the time of ends_in, and takes the numbers of leases from its clock";
+    let what = "this voter has no persistent state: after a restart it abstains, forgets ends_in, and derives fencing tokens from its clock";
     (votes && cx.settings.snapshot_path.is_none()).then_some((what, "set snapshot_path"))
 }
 

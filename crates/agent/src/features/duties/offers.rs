@@ -109,7 +109,7 @@ impl Duties {
             let refused = || self.clients.values().find(|client| client.name == *name)?.blocker.as_deref();
             let (why, is_stuck) = match self.guards.blocker(name) {
                 Some(hindrance) => hindrance,
-                None if !takes_work => (&b"no work is taken (a drain, or a check of the host)"[..], false),
+                None if !takes_work => (&b"the host is out of service (drain or host check)"[..], false),
                 None => (refused().unwrap_or_default(), false),
             };
             Offer { name: name.clone(), why: why[..why.len().min(OFFER_REASON)].into(), is_stuck }

@@ -1,7 +1,7 @@
-//! Ways to the agents with whom this one speaks about leases.
+//! Addresses of the agents with which this one exchanges lease messages.
 //!
-//! Mostly the node knows them as members. An agent that has just started knows no members yet, but its guards know where
-//! the voters are, and a voter sees where an ask comes from. Invariant: what the node knows counts more.
+//! They usually come from the member list. A new agent has no members yet, but its guards know the voters' addresses, and a
+//! voter sees where a request comes from. Invariant: the member list overrides both.
 
 use super::address;
 use crate::cx::Cx;

@@ -1,9 +1,9 @@
-//! The duties and leases of this host when its agent ends.
+//! What happens to this host's duties and leases when its agent exits.
 //!
-//! If the next agent comes at once, all that is done under leases goes on: the leases are extended, and the voter writes
-//! down what it has granted. Otherwise the work ends first, in order, and the agent extends the leases until then.
-//! Invariant: the agent waits for [`CLEARING`] at most, and for [`CLEARING_STUCK`] where a guard cannot end the work. What
-//! may still run then is said, and its lease runs out.
+//! On a restart the jobs keep running: their leases are renewed, and the voter saves its grants. Otherwise the jobs are
+//! stopped first, and the agent renews the leases meanwhile. Invariant: the agent waits at most [`CLEARING`], or
+//! [`CLEARING_STUCK`] for a guard that cannot stop its job. Jobs that may still be running then are logged, and their leases
+//! expire.
 
 use super::Duties;
 use crate::cx::Cx;
@@ -37,7 +37,7 @@ impl Duties {
 
     /// Ends all that is done under leases, or leaves it to the next agent: this one is about to end.
     pub(super) fn depart(&mut self, Departure { ending, spares_others }: Departure, cx: &mut Cx<'_>) {
-        // Without a run folder the next agent would not find the guards.
+        // Without a run directory the next agent would not find the guards.
         let goes_on =
             ending == Ending::Restart && spares_others && !cx.settings.process_env.run_files.is_empty();
         let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
@@ -90,7 +90,8 @@ impl Duties {
         clearing.is_over = clearing.until <= now || left.iter().all(is_given_up);
         if clearing.is_over && !left.is_empty() {
             let names: Vec<_> = left.iter().map(|name| escape::line(name)).collect();
-            let text = format!("this may still run here: {}; its lease runs out", names.join(", "));
+            let text =
+                format!("may still be running on this host: {}; the lease will expire", names.join(", "));
             cx.log(Level::Err, "agent", &text);
         }
     }

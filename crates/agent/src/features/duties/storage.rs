@@ -128,16 +128,16 @@ impl Storage {
             let why = escape::line(why.as_bytes());
             let text = match task {
                 Task::ReadBound | Task::ReadLongest | Task::TakeMemory => {
-                    format!("what this voter has kept of leases cannot be read: {why}")
+                    format!("cannot read this voter's saved lease state: {why}")
                 }
-                Task::Bound(_) => format!(
-                    "this voter will grant no more leases soon, because it cannot keep their numbers: {why}"
-                ),
+                Task::Bound(_) => {
+                    format!("cannot save fencing tokens, so this voter will soon stop granting leases: {why}")
+                }
                 Task::Longest(_) => {
-                    format!("this voter cannot grant the time of ends_in, because it cannot keep it: {why}")
+                    format!("cannot save the lease duration, so this voter cannot grant ends_in: {why}")
                 }
             };
-            cx.log_sparingly("no file of leases", (Level::Err, "agent"), &text);
+            cx.log_sparingly("lease file errors", (Level::Err, "agent"), &text);
         }
         let kept = result.as_ref().ok().and_then(Option::as_ref);
         if let Task::TakeMemory = task {
@@ -162,7 +162,7 @@ impl Storage {
     }
 }
 
-/// File in the run folder.
+/// File in the run directory.
 fn memory_path(settings: &Settings) -> Option<PathBuf> {
     let folder = &settings.process_env.run_files;
     let path = [folder, &b".votes"[..]].concat();

@@ -46,7 +46,7 @@ pub(super) fn merged(
         let why = match answer {
             Err(why) => why,
             Ok(known) if Some(known.list) != list => {
-                "it has other voters or another lease time: lease_voters and lease_time must be the same on all hosts"
+                "it has a different voter list or lease time: lease_voters and lease_time must be the same on all hosts"
                     .to_owned()
             }
             Ok(known) => {
@@ -142,9 +142,9 @@ fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> 
     }
     let why = match grants.keys().next() {
         _ if !holders.is_empty() => String::new(),
-        _ if votes < majority => format!("too few voters vote: {votes}, and it takes {majority}"),
-        Some((node, _)) => format!("only a minority of the voters still knows {node} as its holder"),
-        None => "the next host is about to take it".to_owned(),
+        _ if votes < majority => format!("no quorum: {votes} voting, {majority} needed"),
+        Some((node, _)) => format!("only a minority of the voters still lists {node} as the holder"),
+        None => "failover is in progress".to_owned(),
     };
     Duty { name, holders, waiting, why: why.into(), stuck: Vec::new() }
 }
@@ -170,9 +170,6 @@ mod tests {
         let told = duty("vip".into(), &[held.clone(), lease(&[], &["b"])], (3, 2));
         assert!(told.holders.is_empty() && told.why.to_string().contains("minority"), "{told:?}");
         let told = duty("vip".into(), &[held], (1, 2));
-        assert!(
-            told.holders.is_empty() && told.why.to_string().contains("too few voters vote: 1,"),
-            "{told:?}"
-        );
+        assert!(told.holders.is_empty() && told.why.to_string().contains("no quorum: 1 voting,"), "{told:?}");
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Supervisor {
     /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
     has_begun: bool,
     is_running: bool,
-    /// Whether the agent runs and this host takes work, as of the last tick.
+    /// Whether the agent runs and this host is in service, as of the last tick.
     is_open: bool,
     duties: Vec<Duty>,
 }
@@ -73,7 +73,7 @@ impl Duty {
         Duty { name, fingerprint: mark, rule, is_offered, guard: None, is_clear: false, next, pause }
     }
 
-    /// Whether it needs a guard, to do it or to end what is left of it. `is_open` says whether this host takes work.
+    /// Whether it needs a guard, to run it or to clean up after it. `is_open` says whether this host is in service.
     fn needs_guard(&self, is_open: bool) -> bool {
         is_open && self.is_offered || !self.is_clear && self.rule.is_some()
     }
@@ -103,8 +103,8 @@ impl Duty {
                 *is_ending = true;
                 let why = match () {
                     () if !is_running => super::STOPS,
-                    () if !self.is_offered => "the duty has changed",
-                    () => "this host takes no work",
+                    () if !self.is_offered => "the duty's configuration has changed",
+                    () => "this host is out of service",
                 };
                 cx.respond(*client, Response::Lease(LeaseRecord::Quit(why.into())));
             }
@@ -213,7 +213,7 @@ impl Supervisor {
             Some(Guard::Started { .. }) => return,
             Some(Guard::Inherited { .. }) => {}
             _ => {
-                let text = format!("the guard of the duty {} goes on with this agent", escape::line(name));
+                let text = format!("adopted the running guard of duty {}", escape::line(name));
                 cx.log(Level::Info, "agent", &text);
             }
         }
@@ -249,18 +249,17 @@ impl Supervisor {
             return;
         }
         let (name, how) = (escape::line(&duty.name), reason(status, errors.last).err());
-        let ended =
-            format!("the guard of the duty {name} has ended with {}", how.as_deref().unwrap_or("success"));
+        let ended = format!("the guard of duty {name} ended with {}", how.as_deref().unwrap_or("success"));
         if !duty.is_clear {
             // Nobody extends its lease meanwhile.
             duty.next = began + GUARD_PAUSES.0;
-            return cx.log(Level::Warn, "agent", &format!("{ended}; another one ends what it has left"));
+            return cx.log(Level::Warn, "agent", &format!("{ended}; starting another to clean up after it"));
         }
         if cx.clock.now.since(began) > GUARD_PAUSES.1 {
             duty.pause = GUARD_PAUSES.0;
         }
         duty.next = cx.clock.now + duty.pause;
-        let text = format!("{ended}; this host offers it again in {}", duration(duty.pause));
+        let text = format!("{ended}; restarting it in {}", duration(duty.pause));
         cx.log(Level::Warn, "agent", &text);
         duty.pause = (duty.pause * 2).min(GUARD_PAUSES.1);
     }

@@ -1,7 +1,7 @@
-//! The side of the client: has the agents of other hosts run its commands, and passes on what they answer.
+//! The requesting side of `exec`: sends a client's commands to other agents, and relays their output.
 //!
-//! A command for a host whose agent is being restarted waits for the next agent. Invariant: the last record that a
-//! client gets for a request is its end, and it gets exactly one.
+//! A command for a host whose agent is restarting waits for the new agent. Invariant: each request gets exactly one end
+//! record, which is its last.
 
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
@@ -20,7 +20,7 @@ use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
 
 /// Refusal of a command for which there is no room.
-const TOO_MANY: &str = "this agent has too many commands under way: run fewer at once (-at-once)";
+const TOO_MANY: &str = "this agent has too many commands in progress: run fewer at once (-at-once)";
 
 /// Commands that clients of this agent have asked for.
 #[derive(Debug, Default)]
@@ -36,10 +36,10 @@ impl Requests {
         let length: usize = asked.command.iter().map(|word| word.len() + 1).sum();
         let input = asked.input.as_deref().unwrap_or_default();
         if length > EXEC_INPUT / 8 || input.len() > EXEC_INPUT {
-            return refuse("the command line has more than 128 KiB, or its input more than 1 MiB", cx);
+            return refuse("the command line exceeds 128 KiB, or its input exceeds 1 MiB", cx);
         }
         let Some(member) = cx.node.members().find(|member| member.name == asked.node) else {
-            return refuse("this agent knows no such member", cx);
+            return refuse("no such member", cx);
         };
         if member.status != Status::Alive {
             return send_end(client, ExecEnd::Lost(member.status.name().into()), cx);
@@ -52,7 +52,7 @@ impl Requests {
             return;
         }
         if !member.versions.take_calls() {
-            return refuse("its agent does not know 'exec': it is one of Serf, or a Villein before 0.2", cx);
+            return refuse("it runs Serf or Villein before 0.2, which does not support 'exec'", cx);
         }
         let request = PeerMessage::Run(Request {
             node: &asked.node,
@@ -88,7 +88,7 @@ impl Requests {
 
     pub(crate) fn stop(&mut self, client: RequestId, cx: &mut Cx<'_>) {
         if self.postponed.remove(&client).is_some() {
-            let why = "its agent is being restarted; the command will not begin";
+            let why = "its agent is restarting; the command was not started";
             return send_end(client, ExecEnd::Lost(why.into()), cx);
         }
         let Some((&call, _)) = self.calls.iter().find(|(_, asked)| **asked == client) else { return };
@@ -100,7 +100,7 @@ impl Requests {
         cx.hang_up(call);
         send_end(
             client,
-            ExecEnd::Lost("its agent has not answered in time; the command will not begin".into()),
+            ExecEnd::Lost("its agent did not respond in time; the command was not started".into()),
             cx,
         );
     }
@@ -134,14 +134,14 @@ impl Requests {
                         ChildStatus::Signaled(signal) => ExecEnd::Signaled(signal),
                         ChildStatus::NotStarted(why) => ExecEnd::Refused(why.into()),
                         ChildStatus::Unknown | ChildStatus::Gone => {
-                            ExecEnd::Lost("nobody knows how it has ended".into())
+                            ExecEnd::Lost("its exit status is unknown".into())
                         }
                     })
                 }
                 Some(PeerMessage::Refused(why)) => Some(ExecEnd::Refused(why.into())),
-                _ => {
-                    Some(ExecEnd::Lost("its agent gives an answer that this one does not understand".into()))
-                }
+                _ => Some(ExecEnd::Lost(
+                    "its agent sent a response that this release does not understand".into(),
+                )),
             },
         };
         if let Some(end) = end {
@@ -165,9 +165,11 @@ fn is_restarting(asked: &request::Exec, cx: &Cx<'_>) -> bool {
 fn lost(why: &ExchangeError) -> String {
     match why {
         ExchangeError::Closed | ExchangeError::Broken(_) => {
-            "its agent has ended the connection; the command may run on".to_owned()
+            "its agent closed the connection; the command may still be running".to_owned()
         }
-        ExchangeError::TimedOut => "its agent says nothing any more; the command may run on".to_owned(),
+        ExchangeError::TimedOut => {
+            "its agent stopped responding; the command may still be running".to_owned()
+        }
         other => escape::line(other.to_string().as_bytes()).into_owned(),
     }
 }

@@ -1,7 +1,7 @@
-//! Output of a command, cut into parts for the agent that asked.
+//! Splits the output of a command into parts for the requesting agent.
 //!
-//! Of a long output the beginning and the end are sent, cut between lines. Each part waits until the agent that asked
-//! wants it, because its client may read slowly. Invariant: bytes that are left out are counted.
+//! Long output is reduced to its head and tail, cut at line boundaries. Each part is sent only on request, because the client
+//! may read slowly. Invariant: omitted bytes are counted.
 
 use crate::io::{ChildStatus, Printed};
 use crate::limits::EXEC_PART;

@@ -1,7 +1,7 @@
-//! The side of the host: runs commands that other agents ask for, if the configuration allows them.
+//! The executing side of `exec`: runs the commands that other agents request, if the allowlist permits them.
 //!
-//! Each command has its line in the log, with who asked. A command whose asker is gone runs to its end. Invariant: what
-//! is not allowed, or came in a way that is not, is never started.
+//! Every command is logged with its requester. It runs to completion even if the requester disconnects. Invariant: a command
+//! that is not allowed, or lacks the required encryption, is never started.
 
 use super::output::Output;
 use crate::cx::Cx;
@@ -72,7 +72,7 @@ impl Runner {
     ) {
         let line: Vec<String> = request.command.iter().map(|word| shown(word)).collect();
         let (line, user, node) = (line.join(" "), escape::line(request.user), escape::line(request.from));
-        let shown = format!("{line} (asked by {user} on {node}, {})", from.ip());
+        let shown = format!("{line} (requested by {user} on {node}, {})", from.ip());
         if let Err(why) = self.authorize((request, &line), is_sealed, cx) {
             let text = format!("Refused to run {shown}: {why}");
             cx.log_sparingly("refused commands", (Level::Warn, "agent"), &text);
@@ -109,15 +109,15 @@ impl Runner {
         let allowed = &cx.settings.dynamic.exec;
         let own = cx.node.name();
         let refused = if !allowed.is_on() {
-            "this host runs no commands for others: its configuration has no list \"exec\": {\"allow\": [...]}"
+            "remote execution is disabled on this host: to enable it, configure \"exec\": {\"allow\": [...]}"
         } else if !(is_sealed || allowed.plain) {
-            "the request came without encryption: give the cluster a key, or set \"plain\": true in \"exec\""
+            "the request was not encrypted: enable gossip encryption, or set \"plain\": true in \"exec\""
         } else if request.node != own {
-            return Err(format!("this is {}, which has the address now", escape::line(own)));
+            return Err(format!("this address now belongs to {}", escape::line(own)));
         } else if !allowed.allows(&request.command) {
-            return Err(format!("the list \"exec\" of this host does not allow {line}"));
+            return Err(format!("this host's \"exec\" allowlist does not permit {line}"));
         } else if self.runs.len() >= EXEC_RUNNING {
-            "too many commands run on this host already"
+            "too many commands are already running on this host"
         } else {
             return Ok(());
         };
@@ -147,8 +147,7 @@ impl Runner {
             if let Some(child) = run.child
                 && run.limit.enforce(child, cx) == Enforced::GivenUp
             {
-                let status =
-                    ChildStatus::NotStarted("it does not end, not even when it is killed".to_owned());
+                let status = ChildStatus::NotStarted("it did not exit, even after SIGKILL".to_owned());
                 run.end(status, &Printed::default(), &Printed::default(), cx);
             }
         }
@@ -171,14 +170,14 @@ impl Run {
 
     fn withdraw(&mut self, cx: &mut Cx<'_>) {
         self.program = None;
-        let status = ChildStatus::NotStarted("it was stopped before it began".to_owned());
+        let status = ChildStatus::NotStarted("it was cancelled before it started".to_owned());
         self.end(status, &Printed::default(), &Printed::default(), cx);
     }
 
     fn end(&mut self, status: ChildStatus, output: &Printed<'_>, errors: &Printed<'_>, cx: &mut Cx<'_>) {
         let how = failure(&status).unwrap_or_else(|| "success".to_owned());
         let took = duration(cx.clock.now.since(self.started));
-        cx.log(Level::Info, "agent", &format!("Ended after {took} with {how}: {}", self.shown));
+        cx.log(Level::Info, "agent", &format!("Finished after {took} with {how}: {}", self.shown));
         self.child = None;
         self.output = Some(Output::new(status, output, errors));
         self.send(cx);

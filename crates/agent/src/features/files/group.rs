@@ -1,7 +1,6 @@
-//! The files that one service reads: those with the same `reload`. They are written together, and the service reads them
-//! once.
+//! A group of generated files with the same `reload` command. They are written together, and the service is reloaded once.
 //!
-//! Invariant: of a service one round at a time is under way, also while the configuration is read again.
+//! Invariant: a group has at most one round in progress, even across a configuration reload.
 
 use super::file::GeneratedFile;
 use super::manifest::Manifest;

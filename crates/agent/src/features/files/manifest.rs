@@ -69,7 +69,10 @@ impl Manifest {
             }
             Ok(_) => {}
             Err(why) => {
-                let text = format!("the list of written files is lost: {}", escape::line(why.as_bytes()));
+                let text = format!(
+                    "cannot read or write the list of generated files: {}",
+                    escape::line(why.as_bytes())
+                );
                 cx.log(Level::Warn, "agent", &text);
             }
         }

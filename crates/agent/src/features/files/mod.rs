@@ -38,7 +38,7 @@ use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
-/// All files that follow the cluster.
+/// All generated files.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     groups: Groups,
@@ -76,7 +76,7 @@ struct Seen {
     at: Instant,
     changes: u64,
     failed: usize,
-    /// Hosts that take no work.
+    /// Hosts that are out of service.
     out: BTreeSet<Text>,
     /// The tag with the services of each host.
     services: BTreeMap<Text, Text>,
@@ -201,7 +201,7 @@ impl Files {
         self.groups.change(|group| group.change(urgency, now));
     }
 
-    /// Writes the files soon that give work to this member, because another host waits for that.
+    /// Expedites the files that route to this member, because another host is waiting for them.
     fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         let is_behind =
             |file: &GeneratedFile| file.routes_to(member) && !file.is_right_for(cx.node.changes());
@@ -231,7 +231,7 @@ impl Files {
     }
 }
 
-/// The services in this tag that get work.
+/// The healthy services in this tag.
 fn healthy_services(tag: &[u8]) -> BTreeSet<(String, u16)> {
     let well = service::read(tag).into_iter().filter(|service| service.state == State::Well);
     well.map(|service| (service.name, service.port)).collect()

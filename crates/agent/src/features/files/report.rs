@@ -91,7 +91,7 @@ impl fmt::Display for HoldReason {
         match *self {
             HoldReason::Stale(reason) => reason.fmt(f),
             HoldReason::TooFewMembers { members, at_least } => {
-                write!(f, "it would have {}, and 'at_least' wants {at_least}", counted(members))
+                write!(f, "it would have {}, but 'at_least' is {at_least}", counted(members))
             }
         }
     }

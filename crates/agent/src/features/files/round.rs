@@ -1,18 +1,16 @@
-//! One round of the files that a service reads: look at each, fill it in, have it checked, replace it; then have the
-//! service read all of them, once.
+//! One update round for the files of a service: read, render, validate and replace each, then reload the service once.
 //!
-//! A round is a conversation. It says what it wants next ([`Step`]), the caller does that and gives the [`Answer`]. So
-//! an agent and the command line do the same, one with actions and one at once.
+//! A round performs no I/O. It returns the next [`Step`], and the caller performs it and passes back the [`Answer`]. So the
+//! agent and the command line share this logic, one asynchronously and the other directly.
 //!
-//! A file that cannot be made, is refused by its check or cannot be written stays as it is, and the others go on. If the
-//! service refuses them, all come back.
+//! A file that cannot be rendered, validated or written is left unchanged, and the others proceed. If the reload fails, all
+//! files are rolled back.
 //!
-//! A service must never be left with a file that it has not read, whatever is interrupted when. So before a file that a
-//! service reads is replaced, its old contents are put into a file beside it, and removed only after the service has
-//! read the new ones. A round that finds such a file knows that a reload is due. The file beside also names the contents
-//! that were to replace the old ones: if the file holds others now, somebody has changed it since, and the old ones are
-//! of no use. Invariant: after a failed reload each file holds what it held before, unless somebody else has changed it
-//! meanwhile.
+//! However a round is interrupted, a service must never be left with a file that it has not loaded. So the old contents are
+//! saved in a backup beside the file before it is replaced, and the backup is removed only after the reload. A round that
+//! finds a backup knows that a reload is pending. The backup also has a fingerprint of the new contents: if the file no
+//! longer matches it, someone has edited the file since, and the backup is obsolete. Invariant: after a failed reload each
+//! file has its previous contents, unless someone else has changed it meanwhile.
 
 use crate::config::entry::file::Plan;
 use crate::io::{Contents as Bytes, FileOp};
@@ -255,8 +253,7 @@ impl Round {
                 Stage::Make
             }
             (Stage::Replace, Answer::Done(result)) => {
-                let why =
-                    result.err().unwrap_or_else(|| "somebody else changes it again and again".to_owned());
+                let why = result.err().unwrap_or_else(|| "another process keeps changing it".to_owned());
                 // The service has read what the file holds still.
                 let is_useless = part.has_beside && part.last_read.is_none();
                 if is_useless { Stage::Drop(why) } else { self.end_file(Err(why)) }
@@ -336,10 +333,10 @@ impl Round {
                 part.state = match result {
                     Ok(None) => State::Back,
                     Ok(Some(_)) => {
-                        State::Over(Err(format!("{why}; somebody else has changed the file since")))
+                        State::Over(Err(format!("{why}; another process has changed the file since")))
                     }
                     Err(other) => {
-                        State::Over(Err(format!("{why}; the old file could not be put back: {other}")))
+                        State::Over(Err(format!("{why}; the previous file could not be restored: {other}")))
                     }
                 };
                 // Old contents that could not be put back stay where they are.
@@ -355,8 +352,8 @@ impl Round {
             }
             (Stage::ReloadOld, Answer::Ran(result)) => {
                 // The service may not run at all. It reads the old files when it starts.
-                let unread = if result.is_ok() { "" } else { ", and could not be reloaded either" };
-                let why = format!("{}; the old file is back{unread}", self.refusal);
+                let unread = if result.is_ok() { "" } else { ", but reloading it failed too" };
+                let why = format!("{}; the previous file was restored{unread}", self.refusal);
                 for part in self.files.iter_mut().filter(|part| part.state == State::Back) {
                     part.state = State::Over(Err(why.clone()));
                     // The file beside stays until a reload has succeeded, even if the contents are right by then.

@@ -15,7 +15,7 @@ const AWAITED_PAUSE: Duration = Duration::from_secs(1);
 pub(super) enum Urgency {
     /// Others may follow.
     Usual,
-    /// A host gets work that it cannot do.
+    /// Traffic goes to a host that cannot serve it.
     Bad,
     /// Another host waits until the files have followed.
     Awaited,

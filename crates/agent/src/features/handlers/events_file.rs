@@ -6,7 +6,7 @@
 //! with a part of one. Behind a broken record the reader goes on at the next mark. Others cannot know the mark, so the
 //! payload of an event is never taken for a record.
 //!
-//! Postcard identifies variants and fields by their positions: a new kind of record stands at the end. Invariant:
+//! Postcard identifies variants and fields by their positions: a new kind of record goes last. Invariant:
 //! whatever the bytes are, an event is found once for each of its handlers, or not at all.
 
 use crate::config::entry::handler::{Handler, HandlerSpec};

@@ -109,7 +109,7 @@ pub(crate) fn on_reply(query: &Text, length: u64, reply: &Reply, cx: &mut Cx<'_>
         Reply::Cut { sent } => {
             let name = escape::line(query);
             let text = format!(
-                "Answer to query '{name}' is too long: of {length} bytes only the first {sent} were sent"
+                "Response to query '{name}' is too long: sent only the first {sent} of {length} bytes"
             );
             cx.log(Level::Warn, "agent", &text);
         }

@@ -89,7 +89,7 @@ impl Job {
         }
     }
 
-    /// Makes the job for the news that this agent is cut off, or is not any more.
+    /// Makes the job for a partition or a reconnection of this agent.
     pub(crate) fn of_contact(contact: Contact) -> Job {
         Job { kind: contact.name(), query: None, members: None, variables: Vec::new(), stdin: Arc::default() }
     }

@@ -156,7 +156,7 @@ fn a_handler_that_stays_keeps_its_queue_and_its_numbers() {
     bench.ends(0, b"");
     assert_eq!(bench.started(), ["goes a", "goes b"]);
     bench.replace(&["user:e=new", "{queue=3}user=stays"]);
-    let dropping = "[WARN] agent: Script 'goes' is no event handler any more, dropping 2 events\n";
+    let dropping = "[WARN] agent: Script 'goes' is no longer an event handler, dropping 2 events\n";
     assert!(bench.test.printed().ends_with(dropping), "{}", bench.test.printed());
     assert_eq!(bench.test.counters.handlers_dropped, 4);
     let [new, stays] = bench.counts()[..] else { panic!("there are two handlers") };
@@ -179,7 +179,7 @@ fn of_handlers_with_one_filter_those_that_stay_are_found_first() {
     bench.fire("a");
     bench.fire("b");
     bench.replace(&["user=stays", "user=new"]);
-    let dropping = "[WARN] agent: Script 'older' is no event handler any more, dropping 2 events\n";
+    let dropping = "[WARN] agent: Script 'older' is no longer an event handler, dropping 2 events\n";
     assert!(bench.test.printed().ends_with(dropping), "{}", bench.test.printed());
     for index in 0..4 {
         bench.ends(index, b"");

@@ -225,8 +225,10 @@ impl Check {
             (self.rule.target.word(), if self.rule.target == CheckTarget::Host { "this host" } else { "it" });
         let name = escape::line(self.rule.name.as_bytes());
         let (level, text) = match result {
-            Err(why) => (Level::Warn, format!("{kind} '{name}' fails, so {who} takes no work: {why}")),
-            Ok(()) => (Level::Info, format!("{kind} '{name}' succeeds again")),
+            Err(why) => {
+                (Level::Warn, format!("{kind} '{name}' is failing, so {who} is out of service: {why}"))
+            }
+            Ok(()) => (Level::Info, format!("{kind} '{name}' is passing again")),
         };
         cx.log(level, "agent", &text);
     }

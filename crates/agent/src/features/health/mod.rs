@@ -144,7 +144,7 @@ impl Health {
             Input::DrainService(client, name, drain) => self.drain_service(client, name, drain, cx),
             Input::HostShutsDown(client) => {
                 self.shuts_down = true;
-                cx.log(Level::Info, "agent", "this host takes no more work: the machine shuts down");
+                cx.log(Level::Info, "agent", "this host is out of service: it is shutting down");
                 self.persist(cx);
                 self.publish_for(client, cx);
             }
@@ -224,7 +224,7 @@ impl Health {
             // A drain that cannot be published must not come into force later.
             self.drain = before;
             let why = format!(
-                "the tags of this host are {excess} bytes too long to say that it takes no work: delete or shorten one"
+                "this host's tags are {excess} bytes too long to announce a drain: delete or shorten a tag"
             );
             return cx.respond(client, Response::Done(Err(why)));
         }
@@ -234,8 +234,10 @@ impl Health {
         }
         let text = match (drain, self.unavailable_tag()) {
             (Some(drain), _) => format!("this host is {drain}"),
-            (None, None) => "this host takes work again".to_owned(),
-            (None, Some(why)) => format!("this host is not drained any more, but takes no work yet: {why}"),
+            (None, None) => "this host is back in service".to_owned(),
+            (None, Some(why)) => {
+                format!("this host is no longer drained, but is still out of service: {why}")
+            }
         };
         cx.log(Level::Info, "agent", &escape::line(text.as_bytes()));
         self.persist(cx);
@@ -251,7 +253,7 @@ impl Health {
         if let Err(why) = self.services.drain(name, drain, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
-        let state = drain.map_or_else(|| "not drained any more".to_owned(), |drain| drain.to_string());
+        let state = drain.map_or_else(|| "no longer drained".to_owned(), |drain| drain.to_string());
         cx.log(Level::Info, "agent", &format!("service '{name}' is {state}"));
         self.persist(cx);
         self.publish_for(client, cx);
@@ -263,15 +265,15 @@ impl Health {
         if has_expired {
             self.on_drain_ended(cx);
             let state =
-                if self.report().is_in_service() { "takes work again" } else { "is not drained any more" };
-            cx.log(Level::Info, "agent", &format!("this host {state}: the time of its drain is over"));
+                if self.report().is_in_service() { "is back in service" } else { "is no longer drained" };
+            cx.log(Level::Info, "agent", &format!("this host {state}: its drain has expired"));
         }
         let expired = self.services.expire_drains(cx.clock);
         for name in &expired {
             cx.log(
                 Level::Info,
                 "agent",
-                &format!("service '{name}' is not drained any more: the time is over"),
+                &format!("service '{name}' is no longer drained: its drain has expired"),
             );
         }
         let mut has_changed = has_expired || !expired.is_empty();
@@ -292,7 +294,7 @@ impl Health {
         match reply {
             Reply::Failed(why) => {
                 let why = escape::line(why.to_string().as_bytes()).into_owned();
-                let text = format!("the cluster cannot be told whether this host takes work: {why}");
+                let text = format!("cannot announce this host's health to the cluster: {why}");
                 cx.log(Level::Err, "agent", &text);
                 self.retry = Some(cx.clock.now + HEALTH_PUBLISH_RETRY);
             }
@@ -353,7 +355,7 @@ impl Health {
             self.excess = None;
         } else if self.excess.as_ref().is_none_or(|known| known.services != services) {
             let excess = Excess { services, bytes: tags::excess(&tags, &all, protocol), since: cx.clock.now };
-            let text = format!("services are not offered: {excess}. Remedy: {TAGS_TOO_LONG_REMEDY}");
+            let text = format!("services not advertised: {excess}. Remedy: {TAGS_TOO_LONG_REMEDY}");
             cx.log(Level::Warn, "agent", &text);
             self.excess = Some(excess);
         }

@@ -1,4 +1,4 @@
-//! Every service on every host, with the state that counts for those who send work: for `villein services`, HTTP and events.
+//! Service instances, with the state that decides whether they get traffic: for `villein services`, HTTP and events.
 
 use super::State;
 use crate::model::drain::is_drain;
@@ -12,7 +12,7 @@ use villein_rpc::response::Member;
 
 /// Values of [`Instance::state`].
 pub mod state {
-    /// It gets work.
+    /// It is healthy, and gets traffic.
     pub const WELL: &str = "well";
     /// Its check fails.
     pub const ILL: &str = "ill";
@@ -20,7 +20,7 @@ pub mod state {
     pub const STARTING: &str = "starting";
     /// It or its host is drained.
     pub const DRAINED: &str = "drained";
-    /// Its host takes no work for another reason.
+    /// Its host is out of service for another reason.
     pub const OUT: &str = "out";
     /// Its host has failed.
     pub const FAILED: &str = "failed";
@@ -41,7 +41,7 @@ pub struct Instance {
     pub tags: Tags,
     /// One of the words in [`state`].
     pub state: &'static str,
-    /// Why it gets no work, as far as the member table says; empty if it does.
+    /// Why it gets no traffic, as far as the member table says; empty if it is healthy.
     pub why: String,
 }
 
@@ -59,12 +59,12 @@ pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Instance> {
                 (_, State::Drained) => (state::DRAINED, "drained".to_owned()),
                 (Some(why), _) if is_drain(why) => (state::DRAINED, format!("the host is {why}")),
                 (Some(why), _) if why == crate::model::tags::SHORT => {
-                    (state::OUT, "the host takes no work".to_owned())
+                    (state::OUT, "the host is out of service".to_owned())
                 }
-                (Some(why), _) => (state::OUT, format!("the host takes no work: {why}")),
-                _ if member.status != "alive" => (state::OUT, "the host leaves".to_owned()),
+                (Some(why), _) => (state::OUT, format!("the host is out of service: {why}")),
+                _ if member.status != "alive" => (state::OUT, "the host is leaving".to_owned()),
                 (_, State::Ill) => (state::ILL, "check failed".to_owned()),
-                (_, State::Unknown) => (state::STARTING, "its check has not succeeded yet".to_owned()),
+                (_, State::Unknown) => (state::STARTING, "its check has not passed yet".to_owned()),
                 (_, State::Well) => (state::WELL, String::new()),
             };
             let mut tags = service.on(member).tags;

@@ -25,7 +25,7 @@ pub fn host_of(member: &Member, name: &[u8]) -> Option<Member> {
 }
 
 impl Service {
-    /// The member as the host of this service: it has the port of the service, the tags of both, and takes work only if both do.
+    /// The member as an instance of this service: with its port and the tags of both, and in service only if both are.
     pub fn on(&self, member: &Member) -> Member {
         let mut host = Member { port: self.port, ..member.clone() };
         host.tags.remove(SERVICES.as_bytes());

@@ -1,7 +1,7 @@
-//! The tag in which the services of a host travel: `+web:8080:version:1.4;!postgres:5432`.
+//! The tag that carries the services of a host: `+web:8080:version:1.4;!postgres:5432`.
 //!
-//! Each service has a sign for its state, its name, its port, and the names and values of its tags. In these, bytes that mean
-//! something here or in a list of tags are written as `%3A`. Invariant: the length does not depend on the states.
+//! Each service has a state sign, a name, a port, and the names and values of its tags. Bytes that are special here or in a
+//! tag list are percent-encoded (`%3A`). Invariant: the length does not depend on the states.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ const SIGNS: [(State, u8); 4] =
     [(State::Well, b'+'), (State::Ill, b'!'), (State::Drained, b'-'), (State::Unknown, b'?')];
 
 impl State {
-    /// Why a service in this state gets no work, as the end of a sentence about it.
+    /// Why a service in this state gets no traffic, as the predicate of a sentence. It becomes part of a tag value.
     pub fn reason(self) -> Option<&'static str> {
         match self {
             State::Well => None,

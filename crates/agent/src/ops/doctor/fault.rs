@@ -1,6 +1,6 @@
-//! Faults between this host and others, and the sentences about them.
+//! Network faults between this host and others, with their descriptions and remedies.
 //!
-//! Invariant: a fault that this host has with one other is told in the same words as one that it has with many.
+//! Invariant: a fault has the same wording whether it affects one peer or many.
 
 use crate::limits::{EXAM_LOST, EXAM_PACKETS};
 use crate::model::peer::Got;
@@ -88,41 +88,34 @@ impl Fault {
         match &self.kind {
             Kind::Closed if self.way == Way::Both => (
                 format!(
-                    "nothing passes between {own} and {other}, in either direction; other members reach both"
+                    "traffic between {own} and {other} is blocked in both directions; other members reach both"
                 ),
                 match there {
                     Some(there) => {
-                        format!(
-                            "look for a firewall or a missing route between {} and {}",
-                            here.ip(),
-                            there.ip()
-                        )
+                        format!("check the firewalls and routes between {} and {}", here.ip(), there.ip())
                     }
-                    None => "look for a firewall or a missing route between them".to_owned(),
+                    None => "check the firewalls and routes between them".to_owned(),
                 },
             ),
             Kind::Closed => (
-                format!("nothing from {from} arrives at {to}, but the other direction works"),
+                format!("traffic from {from} to {to} is blocked, but the opposite direction works"),
                 format!("allow UDP and TCP to {place}"),
             ),
             Kind::Udp => (
-                format!("packets over UDP from {from} do not arrive at {to}, TCP connections do"),
+                format!("UDP from {from} to {to} is blocked, but TCP works"),
                 format!("allow UDP to {place}"),
             ),
             Kind::Tcp(why) => (
-                format!("TCP connections from {from} to {to} fail ({why}), packets over UDP arrive"),
-                format!("allow TCP to {place}: long answers and comparisons need it"),
+                format!("TCP connections from {from} to {to} fail ({why}), but UDP works"),
+                format!("allow TCP to {place}: state sync and large responses need it"),
             ),
             Kind::Large => (
-                format!("large packets from {from} do not arrive at {to}, small ones do"),
-                format!(
-                    "lower the MTU of the interface of {from}, or let ICMP 'fragmentation needed' through"
-                ),
+                format!("large packets from {from} to {to} are dropped, but small ones arrive"),
+                format!("lower the interface MTU on {from}, or allow ICMP 'fragmentation needed'"),
             ),
             Kind::Loss { lost, of } => (
-                format!("{lost} of {of} packets from {from} to {to} got lost"),
-                "look for a link that is overloaded or damaged, and for a rule that limits packets"
-                    .to_owned(),
+                format!("{lost} of {of} packets from {from} to {to} were lost"),
+                "check for a congested or faulty link, and for firewall rate limits".to_owned(),
             ),
             Kind::Address { seen } => {
                 // A translated port matters only where the address is right.
@@ -131,19 +124,17 @@ impl Fault {
                 } else {
                     [seen.ip().to_canonical().to_string(), here.ip().to_string()]
                 };
-                let gets = if there.is_some() { "gets" } else { "get" };
+                let receives = if there.is_some() { "receives" } else { "receive" };
                 (
                     format!(
-                        "{other} {gets} packets of {own} from {seen}, but {own} is announced at {announced}"
+                        "{other} {receives} {own}'s packets from {seen}, but {own} advertises {announced}"
                     ),
-                    format!(
-                        "set the address that others reach: -advertise={seen} on {own}, if that is the one"
-                    ),
+                    format!("if other hosts reach {own} at that address, set -advertise={seen} on {own}"),
                 )
             }
             Kind::Clock(apart) => (
                 format!("the clocks of {own} and {other} are {apart} s apart"),
-                "set both by NTP (timedatectl shows the state)".to_owned(),
+                "synchronise both with NTP ('timedatectl' shows the status)".to_owned(),
             ),
         }
     }
@@ -159,12 +150,12 @@ mod tests {
             ((40, 40, 8), None, None),
             ((38, 40, 8), None, None),
             ((1, 1, 1), None, None),
-            ((32, 40, 6), None, Some("8 of 40 packets from a to b got lost")),
-            ((32, 40, 6), Some("no answer"), Some("8 of 40 packets from a to b got lost")),
-            ((40, 40, 0), None, Some("large packets from a do not arrive")),
+            ((32, 40, 6), None, Some("8 of 40 packets from a to b were lost")),
+            ((32, 40, 6), Some("no answer"), Some("8 of 40 packets from a to b were lost")),
+            ((40, 40, 0), None, Some("large packets from a to b are dropped")),
             ((40, 40, 8), Some("i/o timeout"), Some("TCP connections from a to b fail (i/o timeout)")),
-            ((0, 0, 0), None, Some("packets over UDP from a do not arrive")),
-            ((0, 0, 0), Some("i/o timeout"), Some("nothing from a arrives at b")),
+            ((0, 0, 0), None, Some("UDP from a to b is blocked")),
+            ((0, 0, 0), Some("i/o timeout"), Some("traffic from a to b is blocked")),
         ] {
             let got = Got { small, large, last, from: None };
             let here = SocketAddr::from(([10, 0, 0, 1], 7946));

@@ -64,7 +64,7 @@ pub(crate) struct Examination {
     pub(crate) may_change: bool,
 }
 
-/// Receiver of findings.
+/// Receiver of problems.
 #[derive(Debug)]
 enum Asker {
     Client(RequestId),
@@ -99,7 +99,7 @@ impl Doctor {
     }
 
     /// Begins to test the network to these members; without a name, to all or to a random part of them. `known` are the
-    /// findings of the status, in which the hosts `reported` have had their say.
+    /// problems of the status, in which the hosts `reported` have had their say.
     pub(crate) fn begin(
         &mut self,
         Examination { client, names, may_change }: &Examination,
@@ -119,13 +119,18 @@ impl Doctor {
         });
         for name in names.iter().filter(|name| ***name != *own && !is_expected(name)) {
             if !members.iter().any(|member| member.name == *name) {
-                let what = "this agent knows no live or failed member of that name";
-                findings.push(Diagnosis::new(Severity::Warning, name, what, "'villein members' lists them"));
+                let what = "no live or failed member has this name";
+                findings.push(Diagnosis::new(
+                    Severity::Warning,
+                    name,
+                    what,
+                    "list the members with 'villein members'",
+                ));
             }
         }
         if self.tests.len() + members.len().min(EXAM_MEMBERS) > EXAMS {
-            let what = "too many tests are under way";
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, "ask again later"));
+            let what = "too many network tests are already running";
+            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), what, "try again later"));
             members.clear();
         }
         self.rng.shuffle(&mut members);
@@ -133,7 +138,12 @@ impl Doctor {
         if members.len() > EXAM_MEMBERS {
             members.truncate(EXAM_MEMBERS);
             let what = format!("{EXAM_MEMBERS} of {all} other members were tested");
-            findings.push(Diagnosis::new(Severity::Info, &own[..].into(), &what, "name others to test them"));
+            findings.push(Diagnosis::new(
+                Severity::Info,
+                &own[..].into(),
+                &what,
+                "to test others, pass their names",
+            ));
         }
         let overloaded = add_known(known, names, &members, &mut findings, &own);
         let round = self.rng.u64();
@@ -354,7 +364,7 @@ fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>
     }
 }
 
-/// Adds the findings of the status about these names and this host, unless a test of `members` finds out more. Returns the hosts
+/// Adds the problems of the status about these names and this host, unless a test of `members` finds out more. Returns the hosts
 /// that are overloaded.
 fn add_known(
     mut known: Vec<Placed>,

@@ -1,7 +1,7 @@
-//! The two ends of a test: the agent that began it, and the one that was asked.
+//! The two ends of a network test: the agent that started it, and its peer.
 //!
-//! Both do the same: they send the other a few packets, small and large, and make a connection. Invariant: neither end
-//! waits longer than [`EXAM_TIME`].
+//! Each end sends the other a few small and large packets, and opens a TCP connection. Invariant: neither end waits longer
+//! than [`EXAM_TIME`].
 
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
@@ -202,7 +202,7 @@ impl Visit {
         self.packets.on_tick(cx);
         let is_over = cx.clock.now.since(self.began) >= EXAM_ANSWER;
         if is_over {
-            let unconnected = self.unconnected.take().or_else(|| Some("no answer".to_owned()));
+            let unconnected = self.unconnected.take().or_else(|| Some("no response".to_owned()));
             let own = crate::ops::status::local::problems(view, cx)
                 .into_iter()
                 .filter(Problem::is_fault)
@@ -218,7 +218,7 @@ impl Visit {
                     let body = PeerMessage::Examined(answer).encode();
                     cx.command(ReplyTo::Nobody, Command::Say { call, body });
                 }
-                // Other findings would not fit into a datagram.
+                // Other problems would not fit into a datagram.
                 None => self
                     .packets
                     .send_datagram(&PeerMessage::Examined(Examined { own: Vec::new(), ..answer }), cx),
@@ -243,7 +243,7 @@ impl fmt::Display for Unconnected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Some(error) => error.fmt(f),
-            None => f.write_str("no answer"),
+            None => f.write_str("no response"),
         }
     }
 }

@@ -38,7 +38,7 @@ impl Diagnosis {
         Diagnosis { severity: weight, about: about.clone(), what, remedy, fault: None }
     }
 
-    /// A finding of the status that these hosts have.
+    /// A problem from `status` that these hosts share.
     pub(super) fn of_status(hosts: &[Text], finding: &problem::Problem) -> Diagnosis {
         let others =
             if hosts.len() > 1 { format!(" (also on {})", listed(&hosts[1..])) } else { String::new() };
@@ -50,7 +50,7 @@ impl Diagnosis {
         (self.severity, &self.about)
     }
 
-    /// The finding for the client.
+    /// The problem for the client.
     pub(super) fn into_record(self) -> response::Finding {
         let (what, remedy) = (self.what.into(), self.remedy.into());
         response::Finding { weight: self.severity.word().into(), node: self.about, what, remedy }
@@ -60,7 +60,7 @@ impl Diagnosis {
 /// Facts about the hosts that the status has found.
 #[derive(Debug, Default)]
 pub(super) struct Hosts {
-    /// Those whose own findings are known already.
+    /// Those whose own problems are known already.
     pub(super) reported: Vec<Text>,
     /// Those that have lately not kept up, and so may lose packets by themselves.
     pub(super) overloaded: Vec<Text>,
@@ -79,22 +79,21 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
             Severity::Critical,
             &member.name,
             &failure,
-            &format!("look at the host; {GONE_FOR_GOOD}"),
+            &format!("check the host; {GONE_FOR_GOOD}"),
         );
     }
-    let what = "large packets, connections and each direction apart could not be tested: its agent is one of Serf, or a \
-                Villein before 0.2";
+    let what = "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested";
     Diagnosis::new(Severity::Info, &member.name, what, "")
 }
 
-/// Findings of a test. `got` are the packets that arrived at this agent.
+/// Diagnoses of a test. `got` are the packets that arrived at this agent.
 pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Diagnosis> {
     if view.features.cluster.report().lost_address.is_some() {
-        // That explains every fault, and is a finding of its own.
+        // That explains every fault, and is a problem of its own.
         return Vec::new();
     }
     let Some(answer) = &test.answer else {
-        // An agent that is cut off reaches nobody, and has said so.
+        // A partitioned agent reaches nobody, and already reports that.
         return if cx.stale.is_some() { Vec::new() } else { vec![unanswered(test, view, cx)] };
     };
     let own = String::from_utf8_lossy(cx.node.name());
@@ -106,7 +105,9 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
             let (what, remedy) = fault.describe(ends);
             let busy = hosts.overloaded.iter().find(|host| **host == test.name || ***host == *cx.node.name());
             let remedy = busy.map_or(remedy, |host| {
-                format!("{host} is overloaded, which looks the same: test again when that is over")
+                format!(
+                    "{host} is overloaded, which has the same symptoms: test again when its load is normal"
+                )
             });
             Diagnosis { fault: Some(fault), ..Diagnosis::new(Severity::Critical, &test.name, &what, &remedy) }
         })
@@ -163,19 +164,26 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
     let connect = why.0.as_ref().and_then(ConnectFailure::of);
     let (addr, ip) = (test.addr, test.addr.ip());
     if let Some(seen) = view.journal.other_port(addr, cx.clock.now) {
-        let what = format!("is announced at {addr}, where no agent answers, but sends packets from {seen}");
-        return bad(what, format!("set the address that others reach: -advertise={seen} on {}", test.name));
+        let what = format!("advertises {addr}, where no agent responds, but sends packets from {seen}");
+        return bad(
+            what,
+            format!(
+                "advertise an address that other hosts can reach: set -advertise={seen} on {}",
+                test.name
+            ),
+        );
     }
     if connect == Some(ConnectFailure::Refused) {
-        let what = format!("no agent listens at {addr}: the connection is refused");
-        return bad(what, "start the agent there, or look why it has ended".to_owned());
+        let what = format!("no agent is listening on {addr}: connection refused");
+        return bad(what, "start the agent on that host, or check its log for why it exited".to_owned());
     }
     if connect == Some(ConnectFailure::NoRoute) {
         let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
-        let what = format!(
-            "is announced at {addr}, and this host has no {family} address or route that leads there"
+        let what = format!("advertises {addr}, but this host has no {family} address or route to reach it");
+        return bad(
+            what,
+            "add the address or route, or advertise the same address family on all hosts".to_owned(),
         );
-        return bad(what, "give this host one, or let all hosts announce addresses of one family".to_owned());
     }
     // A peer reports a wrong key in Serf's words, and the protocol has no code for it.
     let has_other_key = matches!(&why.0, Some(ExchangeError::Remote(text) | ExchangeError::Malformed(text)) if text.contains("decrypt"));
@@ -183,18 +191,19 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
         return bad("has no encryption key in common with this host".to_owned(), NO_KEY.to_owned());
     }
     if let Some(failure) = absence::failure(&test.name, cx) {
-        let what = format!("{failure}: nothing answers at {addr} ({why})");
+        let what = format!("{failure}: no response from {addr} ({why})");
         let remedy = format!(
-            "look whether the host runs and has the address {ip}, and whether its agent hangs; {GONE_FOR_GOOD}"
+            "check that the host is up and has the address {ip}, and that its agent is not hung; {GONE_FOR_GOOD}"
         );
         return bad(what, remedy);
     }
     if why.0 == Some(ExchangeError::Closed) {
-        let what = format!("does not understand this agent at {addr}");
-        return bad(what, "compare 'encrypt_key' and 'label' of both".to_owned());
+        let what = format!("closed the connection to {addr} without responding");
+        return bad(what, "check that 'encrypt_key' and 'label' are the same on both hosts".to_owned());
     }
-    let what = format!("counts as alive, but gives no answer at {addr} ({why}), nor over other members");
-    let remedy = "look at the load and the log of its agent, and at its firewall";
+    let what =
+        format!("is listed as alive, but responds neither at {addr} ({why}) nor through other members");
+    let remedy = "check the host's load, agent log and firewall";
     match view.features.cluster.report().unadvertised_seed {
         Some(joined) => bad(
             what,
@@ -206,7 +215,7 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
     }
 }
 
-/// Makes one finding about this host of those that it has with most of the `tested` others, because it is their cause.
+/// Makes one problem about this host of those that it has with most of the `tested` others, because it is their cause.
 pub(super) fn folded(findings: &[Diagnosis], tested: usize, own: &Text, here: SocketAddr) -> Vec<Diagnosis> {
     let mut left: Vec<Diagnosis> = Vec::new();
     for finding in findings {
@@ -228,8 +237,10 @@ pub(super) fn folded(findings: &[Diagnosis], tested: usize, own: &Text, here: So
             let other = names.join(", ") + &more;
             let (what, remedy) =
                 fault.describe(Ends { own: &own.to_string(), here, other: &other, there: None });
-            let remedy =
-                format!("look at {own} first, because it is so with {} hosts; {remedy}", alike.len());
+            let remedy = format!(
+                "check {own} first, because it has this problem with {} hosts; {remedy}",
+                alike.len()
+            );
             let common = Diagnosis::new(finding.severity, own, &what, &remedy);
             left.push(Diagnosis { fault: Some(fault.clone()), ..common });
         }
@@ -255,7 +266,7 @@ mod tests {
             let folded = folded(&findings, tested, &"a".into(), here);
             folded.into_iter().map(|finding| (finding.about.to_string(), finding.what)).collect()
         };
-        let common = "packets over UDP from b, c, d do not arrive at a, TCP connections do";
+        let common = "UDP from b, c, d to a is blocked, but TCP works";
         let expected = [("a", common), ("b", "alone"), ("b", "other")];
         assert_eq!(told(5), expected.map(|(about, what)| (about.to_owned(), what.to_owned())));
         assert_eq!(told(6).len(), findings.len(), "half of them is no common cause");

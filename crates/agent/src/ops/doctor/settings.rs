@@ -1,6 +1,6 @@
-//! Mistakes in the settings with which the agent runs: the host's [remarks](crate::config::lint), and voters that are no members.
+//! Problems in the running configuration: its [warnings](crate::config::lint), and voters that are not members.
 //!
-//! Invariant: the remarks that `doctor` shows are about the settings in force, and do not change its exit status.
+//! Invariant: `doctor` shows the warnings of the configuration in effect, and they do not change its exit status.
 
 use super::problems::Diagnosis;
 use crate::config::decode::place_of;
@@ -22,7 +22,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Takes the remarks about the files that were read last. Those of the start are among its lines in the log.
+    /// Takes the warnings about the configuration that was read last. Those of the start have been logged already.
     pub(crate) fn take(&mut self, remarks: Vec<String>, cx: &mut Cx<'_>) {
         for remark in remarks.iter().filter(|_| self.is_taken.is_some()) {
             cx.log(Level::Warn, "agent", &escape::line(remark.as_bytes()));
@@ -39,12 +39,12 @@ impl Settings {
         }
     }
 
-    /// The remarks. They may quote commands, so a client without the right to change only learns where they are.
+    /// The warnings. They may quote commands, so a read-only client learns only their location.
     pub(super) fn diagnoses(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Diagnosis> {
         let own = cx.node.name().into();
         let finding = |remark: &String| {
             let place = place_of(remark).unwrap_or("the configuration");
-            let brief = format!("{place} has a warning, which 'sudo villein doctor' shows");
+            let brief = format!("{place} has a warning; run 'sudo villein doctor' to see it");
             Diagnosis::new(
                 Severity::Info,
                 &own,
@@ -65,8 +65,9 @@ impl Settings {
         let names: Vec<String> = unknown.map(|voter| quote(voter)).collect();
         if !names.is_empty() {
             let names = names.join(", ");
-            let text =
-                format!("voters that are no members: {names}; compare lease_voters with 'villein members'");
+            let text = format!(
+                "these voters are not cluster members: {names}; compare lease_voters with 'villein members'"
+            );
             cx.log(Level::Warn, "agent", &text);
         }
     }

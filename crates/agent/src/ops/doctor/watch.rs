@@ -1,8 +1,8 @@
-//! Decides when the agent tests the network by itself, so that the log names a fault before anybody asks.
+//! Decides when the agent tests the network on its own, so that a fault is in the log before anyone runs `doctor`.
 //!
-//! Signs of a fault are a member that answers only over others or only over TCP, and a connection that is not made. Then
-//! the doctor tests that member, and a second time if something is wrong, because a busy host may miss a test.
-//! Invariant: each fault is told once in [`WATCH_REMINDER`], and a member is tested at most twice in [`WATCH_PAUSE`].
+//! The symptoms are a member that responds only indirectly or only over TCP, and a connection that cannot be opened. That
+//! member is then tested, and tested again if a fault is found, because a busy host may miss one test. Invariant: each fault
+//! is logged once per [`WATCH_REMINDER`], and a member is tested at most twice per [`WATCH_PAUSE`].
 
 use super::fault::{Fault, Kind};
 use super::problems::Diagnosis;
@@ -85,7 +85,7 @@ impl Watch {
         Some(member)
     }
 
-    /// Handles the findings of a test. Returns whether the member must be tested again.
+    /// Handles the problems of a test. Returns whether the member must be tested again.
     pub(super) fn on_tested(&mut self, name: &Text, findings: &[Diagnosis], cx: &mut Cx<'_>) -> bool {
         let is_of_network = |fault: &Fault| !matches!(fault.kind, Kind::Clock(_));
         let faults: Vec<Fault> =

@@ -39,7 +39,7 @@ struct Client {
     until: Instant,
     /// The service that it means; empty for the host.
     service: Text,
-    /// Whether it waits until this host takes work, or until it takes none.
+    /// Whether it waits for this host to be in service, or to be out of service.
     wants_in_service: bool,
     /// Whether it also waits for the end of duties.
     wants_duties: bool,
@@ -129,7 +129,7 @@ impl Barrier {
             }
             Some(None) => other.step = Step::Applied,
             None => {
-                "does not answer".clone_into(&mut other.why);
+                "is not responding".clone_into(&mut other.why);
                 other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY);
             }
         }
@@ -196,14 +196,14 @@ impl Client {
             health::Blocker::Service(name, state) => {
                 format!("service {name} {}", state.reason().unwrap_or_default())
             }
-            health::Blocker::Publishing => "tells the cluster".to_owned(),
-            health::Blocker::BackInService => "the drain has ended already".to_owned(),
+            health::Blocker::Publishing => "is still announcing the change".to_owned(),
+            health::Blocker::BackInService => "the drain has already ended".to_owned(),
         };
         let of_health =
             features.health.report().blockers(&self.service, self.wants_in_service).into_iter().map(describe);
         let duties = features.duties.report().running().filter(|_| self.wants_duties);
         of_health
-            .chain(duties.map(|duty| format!("the duty {} still runs here", escape::line(duty))))
+            .chain(duties.map(|duty| format!("duty {} is still running here", escape::line(duty))))
             .collect()
     }
 }
@@ -221,7 +221,7 @@ impl Inquiry {
             let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
             for member in node.members().filter(is_other) {
                 let to = member.socket_addr();
-                let new = || Other { to, step: Step::Unknown, why: "has not answered yet".to_owned() };
+                let new = || Other { to, step: Step::Unknown, why: "has not responded yet".to_owned() };
                 let other = before.remove(&member.name).unwrap_or_else(new);
                 self.others.insert(member.name, Other { to, ..other });
             }
@@ -265,7 +265,10 @@ impl Inquiry {
         if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
             return Vec::new();
         }
-        vec![(self.announcement.node.clone(), "services and resolvers may still follow".to_owned())]
+        vec![(
+            self.announcement.node.clone(),
+            "services and DNS resolvers may still be applying the change".to_owned(),
+        )]
     }
 
     fn call(&mut self, cx: &mut Cx<'_>) {
@@ -312,7 +315,7 @@ fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
     // A shutdown ends with the boot, so it need not be stored.
     let (_, file) =
         unwritten.iter().find(|(is_behind, _)| *is_behind && !features.health.report().is_shutting_down())?;
-    Some(format!("its {file} is not written, so a restart of the agent may undo this"))
+    Some(format!("its {file} has not been saved, so an agent restart may undo the change"))
 }
 
 fn hang_up(others: &BTreeMap<Text, Other>, cx: &mut Cx<'_>) {

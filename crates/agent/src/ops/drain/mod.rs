@@ -100,7 +100,7 @@ impl Announcement {
         let member = cx.node.member(&self.node);
         let Some(member) = member.filter(|member| health_tags(member) == self.tags) else {
             self.known = None;
-            return Some("has not heard of it yet".to_owned());
+            return Some("has not received the change yet".to_owned());
         };
         let known = *self.known.get_or_insert_with(|| {
             features.handle(dns::Input::Refresh, cx);
@@ -113,10 +113,10 @@ impl Announcement {
             .blocker(&member, &self.service, known)
             .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
-            files::Blocker::NotRunning => "its agent starts or ends".to_owned(),
-            files::Blocker::Held { path, reason } => format!("{path} stays as it is: {reason}"),
-            files::Blocker::Failed { path, why } => format!("{path} is not written: {why}"),
-            files::Blocker::Writing { path } => format!("{path} is being written"),
+            files::Blocker::NotRunning => "its agent is starting or stopping".to_owned(),
+            files::Blocker::Held { path, reason } => format!("{path} is not updated: {reason}"),
+            files::Blocker::Failed { path, why } => format!("cannot update {path}: {why}"),
+            files::Blocker::Writing { path } => format!("{path} is being updated"),
         })
     }
 }

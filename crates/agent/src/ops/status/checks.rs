@@ -28,7 +28,7 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
     }));
     all.extend(health.excess().map(|excess| {
         let problem =
-            Problem::new(Severity::Critical, kind::SETTINGS, "are not offered", TAGS_TOO_LONG_REMEDY);
+            Problem::new(Severity::Critical, kind::SETTINGS, "not advertised", TAGS_TOO_LONG_REMEDY);
         problem.of("services").because(&excess.to_string()).aged(Age::For(now.since(excess.since).as_secs()))
     }));
     all
@@ -44,7 +44,7 @@ fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
         }
     };
     let failing = |since: Instant, why: &str| {
-        Problem::new(Severity::Warning, kind, "fails", remedy)
+        Problem::new(Severity::Warning, kind, "failing", remedy)
             .because(why)
             .aged(Age::For(now.since(since).as_secs()))
     };
@@ -52,8 +52,8 @@ fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
         CheckOutcome::Failing { since, why } => failing(*since, why),
         _ if check.is_flapping => {
             let (onsets, runs) = CHECK_FLAPPING;
-            let why = format!("it began to fail at least {onsets} times in its last {runs} runs");
-            Problem::new(Severity::Warning, kind, "flaps", FLAPPING_REMEDY).because(&why)
+            let why = format!("started failing at least {onsets} times in its last {runs} runs");
+            Problem::new(Severity::Warning, kind, "flapping", FLAPPING_REMEDY).because(&why)
         }
         CheckOutcome::Recovering { successes, limit, since: Some(since) } => {
             failing(*since, &format!("recovering, with {successes} of {limit} successes"))
@@ -148,11 +148,11 @@ mod tests {
 
     #[test]
     fn sequences_of_results_have_their_state_and_problem() {
-        let flaps = "service web flaps: it began to fail at least 3 times in its last 30 runs";
+        let flaps = "service web flapping: started failing at least 3 times in its last 30 runs";
         let (rise, repaired) = (r#", "successes": 3"#, format!("+-+-+-{}", "+".repeat(26)));
         for (keys, results, is_healthy, problem) in [
             ("", "+--", true, ""),
-            ("", "+----", false, "service web fails for 10 s: exit status 1"),
+            ("", "+----", false, "service web failing for 10 s: exit status 1"),
             ("", "+---+", true, ""),
             ("", "+--+--+--+", true, flaps),
             ("", "+---+---+---+", true, flaps),
@@ -161,7 +161,7 @@ mod tests {
             (rise, "++", false, ""),
             (rise, "+++", true, ""),
             (rise, "+++-+", true, ""),
-            (rise, "-++-++", false, "service web fails for 50 s: recovering, with 2 of 3 successes"),
+            (rise, "-++-++", false, "service web failing for 50 s: recovering, with 2 of 3 successes"),
             (rise, "-++-+++", true, ""),
             (r#", "may_fail": true"#, "+-+-+----", false, ""),
         ] {
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_host_check_needs_its_successes_too() {
         let mut host = Host::new(r#"{"checks": [{"name": "disk", "command": "c", "successes": 2}]}"#);
-        assert_eq!(host.run("-+"), "check disk fails for 10 s: recovering, with 1 of 2 successes");
+        assert_eq!(host.run("-+"), "check disk failing for 10 s: recovering, with 1 of 2 successes");
         assert!(!host.is_healthy());
         assert_eq!((&*host.run("+"), host.is_healthy()), ("", true));
     }

@@ -18,7 +18,7 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 
 /// Remedy for a failed member that nobody will start again.
-pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, say so with 'villein force-leave'";
+pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, remove it with 'villein force-leave'";
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(super) fn judge(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
@@ -76,7 +76,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
     found
 }
 
-/// The finding of this agent about a member: it has failed, or does so again and again.
+/// The problem that this agent sees with a member: it has failed, or is flapping.
 pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     let name = &member.name;
     if member.status == Status::Failed {
@@ -88,7 +88,7 @@ pub(super) fn of_member(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<
             Severity::Critical,
             kind::FAILED,
             "failed",
-            format!("look at the host; {GONE_FOR_GOOD}"),
+            format!("check the host; {GONE_FOR_GOOD}"),
         );
         return Some(
             finding
@@ -105,13 +105,17 @@ pub(crate) fn flapping(member: &Member, view: View<'_>, cx: &Cx<'_>) -> Option<P
     let recent: Vec<Duration> =
         view.journal.failure_times(name, cx.clock.now).filter(|ago| *ago < within).collect();
     let last = recent.last().filter(|_| recent.len() >= times && member.status == Status::Alive)?;
-    let what = format!("failed and came back {} times within {}, last", recent.len(), span(within));
+    let what = format!(
+        "flapping: failed and recovered {} times within {}, most recently",
+        recent.len(),
+        span(within)
+    );
     Some(
         Problem::new(
             Severity::Warning,
             kind::FLAPPING,
             what,
-            "'villein why' says what was seen, and 'villein doctor' tests the network",
+            "run 'villein why' for the evidence, and 'villein doctor' to test the network",
         )
         .aged(Age::Ago(last.as_secs())),
     )
@@ -127,8 +131,8 @@ pub(super) fn unresponsive(why: &NoAnswer) -> Problem {
     Problem::new(
         Severity::Warning,
         kind::SILENT,
-        "counts as alive, but gives no answer",
-        "'villein doctor' tests the network to it",
+        "listed as alive, but not responding",
+        "run 'villein doctor' to test the network path to it",
     )
     .because(&why)
 }
@@ -148,11 +152,11 @@ fn of_clocks(gathered: &Gathered, own: &Text) -> Vec<Placed> {
     let odd = clocks.into_iter().filter(|(_, ahead)| ahead.abs_diff(usual) >= CLOCK_DIFFERENCE);
     let finding = |(name, ahead): (&Text, i64)| {
         let what = format!(
-            "its clock is {} {}",
+            "clock is {} {}",
             span(Duration::from_secs(ahead.abs_diff(usual))),
             if ahead > usual { "ahead" } else { "behind" }
         );
-        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, "let it follow a time server"))
+        (name.clone(), Problem::new(Severity::Warning, kind::CLOCK, what, "synchronise the clock with NTP"))
     };
     odd.map(finding).collect()
 }

@@ -1,4 +1,4 @@
-//! Findings about the addresses of this agent, and about why it does not reach its cluster.
+//! Problems with this agent's addresses, and the reasons why it cannot reach its cluster.
 
 use crate::cx::Cx;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
@@ -12,7 +12,7 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     if let Some((what, remedy)) = isolation(view, cx) {
         found.push(Problem::new(Severity::Critical, kind::CONTACT, what, remedy));
     }
-    let remedy = "end the program that has the port, or choose another address";
+    let remedy = "stop the process that is using the port, or configure another address";
     found.extend(
         view.local
             .bind_errors
@@ -21,17 +21,17 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     );
     if cx.settings.binds_private && cx.settings.advertised().ip().is_loopback() {
         let what =
-            "this host has no private address, so the agent listens on 127.0.0.1 alone until one comes";
+            "this host has no private address, so the agent listens only on 127.0.0.1 until it gets one";
         found.push(Problem::new(Severity::Info, kind::SETTINGS, what, ""));
     }
     found
 }
 
-/// Says so if most members have failed: this host may be the one that is cut off.
+/// A warning if most members have failed, because this host may be the partitioned one.
 pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let (alive, failed) = (cx.node.live_nodes(), cx.node.stats().failed);
-    let what = format!("{failed} members count as failed, and {alive} as alive");
-    let remedy = "if the others run, this host is on the smaller side of a split network";
+    let what = format!("most members are marked as failed: {failed} failed, {alive} alive");
+    let remedy = "if those hosts are up, this host is in a minority partition: check the network";
     (cx.stale.is_none() && failed > alive)
         .then(|| Problem::new(Severity::Warning, kind::CONTACT, what, remedy))
 }
@@ -41,8 +41,8 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, String)> {
     let cluster = view.features.cluster.report();
     if let Some(lost) = cluster.lost_address {
         return Some((
-            format!("this host no longer has the address {lost}, at which others look for this agent"),
-            "if it has another one for good, change 'bind' or 'advertise' if they name the old one, and restart the agent".to_owned(),
+            format!("this host no longer has its advertised address {lost}"),
+            "if the change is permanent, replace the old address in 'bind' and 'advertise', and restart the agent".to_owned(),
         ));
     }
     let is_alone = !cx.node.others_live();
@@ -53,10 +53,10 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, String)> {
         let (name, announced) = (&member.name, member.socket_addr());
         return Some((
             format!(
-                "the cluster was joined at {joined}, but {name} is announced at {announced}, where nothing answers"
+                "joined the cluster at {joined}, but {name} advertises {announced}, which is unreachable"
             ),
             format!(
-                "set the address that others reach on each host behind NAT: -advertise={joined} on the one that was joined"
+                "advertise a reachable address on every host behind NAT: set -advertise={joined} on the host that was joined"
             ),
         ));
     }
@@ -67,12 +67,13 @@ fn isolation(view: View<'_>, cx: &Cx<'_>) -> Option<(String, String)> {
     })
 }
 
-const ANY_CAUSE: &str = "look at the network of this host, at what it is to join, and at its key and label, which must be those of the others";
+const ANY_CAUSE: &str =
+    "check this host's network and join addresses, and that its key and label match the cluster's";
 
 fn remedy_for_join(kind: JoinFailureKind) -> String {
     let (addr, how) = match kind {
         JoinFailureKind::Resolve => {
-            return "correct the name in retry_join, or in the name server".to_owned();
+            return "correct the name in retry_join, or its DNS record".to_owned();
         }
         JoinFailureKind::Exchange => return ANY_CAUSE.to_owned(),
         JoinFailureKind::Connect(addr, how) => (addr, how),
@@ -80,10 +81,10 @@ fn remedy_for_join(kind: JoinFailureKind) -> String {
     let place = format!("{} port {}", addr.ip(), addr.port());
     match how {
         ConnectFailure::Refused => {
-            format!("start the agent at {place}; if it runs, allow TCP and UDP to that port")
+            format!("start the agent at {place}; if it is running, allow TCP and UDP to that port")
         }
-        ConnectFailure::NoRoute => format!("give this host a route to {place}"),
-        ConnectFailure::Other => format!("look whether that host runs, and allow TCP and UDP to {place}"),
+        ConnectFailure::NoRoute => format!("add a route to {place}"),
+        ConnectFailure::Other => format!("check that the host is up, and allow TCP and UDP to {place}"),
     }
 }
 

@@ -32,13 +32,13 @@ pub(crate) fn services(view: View<'_>) -> Lines {
 fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (String, String) {
     let time = time_text(*at);
     let line = match outcome {
-        CheckOutcome::Passing => format!("succeeds, last {time}"),
-        CheckOutcome::Failing { why, .. } => format!("{FAILS}, last {time}: {why}"),
+        CheckOutcome::Passing => format!("passes, last run {time}"),
+        CheckOutcome::Failing { why, .. } => format!("{FAILS}, last run {time}: {why}"),
         CheckOutcome::Recovering { successes, limit, .. } => {
-            format!("{successes} of {limit} successes, last {time}")
+            format!("{successes} of {limit} successes, last run {time}")
         }
         CheckOutcome::Tolerated { failures, limit, why } => {
-            format!("{failures} of {limit} failures, last {time}: {why}")
+            format!("{failures} of {limit} failures, last run {time}: {why}")
         }
     };
     (name.to_owned(), line)
@@ -46,7 +46,7 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
 
 pub(crate) fn files(view: View<'_>) -> Lines {
     let line = |state: &FileState| match state {
-        FileState::Current { members, written: None } => format!("{}, nothing to change", counted(*members)),
+        FileState::Current { members, written: None } => format!("{}, up to date", counted(*members)),
         FileState::Current { members, written: Some(at) } => {
             format!("{}, written {}", counted(*members), time_text(*at))
         }
@@ -61,9 +61,9 @@ pub(crate) fn files(view: View<'_>) -> Lines {
 pub(crate) fn duties(view: View<'_>) -> Lines {
     let line = |state: &LeaseState| match state {
         LeaseState::Held(token) => format!("held, lease {token}"),
-        LeaseState::Waiting(why) => format!("waits: {}", escape::line(why)),
-        LeaseState::Stopping(Some(why)) => format!("ends: {}", escape::line(why)),
-        LeaseState::Stopping(None) => "ends".to_owned(),
+        LeaseState::Waiting(why) => format!("waiting: {}", escape::line(why)),
+        LeaseState::Stopping(Some(why)) => format!("stopping: {}", escape::line(why)),
+        LeaseState::Stopping(None) => "stopping".to_owned(),
     };
     let report = view.features.duties.report();
     let mut lines: Lines =

@@ -21,7 +21,7 @@ pub(super) fn problems(
     let is_passing = (votes..votes + starting).contains(&(duties.voters.len() / 2));
     let own = || cx.node.name().into();
     if !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
-        let what = format!("is lost: {votes} of {} voters vote", duties.voters.len());
+        let what = format!("lost: {votes} of {} voters available", duties.voters.len());
         let remedy =
             "start the agents of the voters, or repair the network to them; no duty runs without a quorum";
         found.push((own(), Problem::new(Severity::Critical, kind::QUORUM, what, remedy).of("quorum")));
@@ -38,7 +38,7 @@ pub(super) fn problems(
                 Severity::Critical,
                 kind::NOBODY,
                 "no leader",
-                "correct that; the hosts try again by themselves",
+                "fix the cause; the hosts retry automatically",
             );
             found.push((own(), finding.of(name.to_string()).because(&why.to_string())));
         }
@@ -52,8 +52,8 @@ pub(super) fn problems(
             || cx.node.member(&voter.node).is_some_and(|member| member.status == Status::Failed)
     };
     for voter in duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !is_told(voter)) {
-        let remedy = "run Villein there, or correct lease_voters; duties need a majority of the voters";
-        let finding = Problem::new(Severity::Warning, kind::VOTER, "this voter does not vote", remedy);
+        let remedy = "run Villein on that host, or correct lease_voters; duties need a quorum of voters";
+        let finding = Problem::new(Severity::Warning, kind::VOTER, "voter unavailable", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
     }
     found
@@ -61,7 +61,8 @@ pub(super) fn problems(
 
 /// A host cannot end the work under a lease.
 pub(super) fn stuck(name: &str, why: &str) -> Problem {
-    let remedy =
-        format!("correct the command, or end the work by hand and run 'villein duties -ended={name}' there");
+    let remedy = format!(
+        "fix the stop command, or stop the job by hand and run 'villein duties -ended={name}' on that host"
+    );
     Problem::new(Severity::Critical, kind::STUCK, "stuck on this host", remedy).of(name).because(why)
 }

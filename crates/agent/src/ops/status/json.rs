@@ -5,7 +5,7 @@ use crate::text::time::time;
 use serde_json::{Map, Value, json};
 use villein_rpc::response::{Status, StatusFault, StatusItem};
 
-/// One line of JSON. Each list stands under its title in lower case, with `_` for spaces.
+/// One line of JSON. The key of each list is its title in lower case, with `_` for spaces.
 pub fn json(status: &Status) -> String {
     let fault = |fault: &StatusFault| {
         let StatusFault { weight, kind, subject, text: words, remedy, hosts, .. } = fault;

@@ -17,11 +17,12 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
 /// Remedy for hosts without a common key.
-pub(crate) const NO_KEY: &str = "on the host that was away when the key was changed: stop the agent, copy the keyring file of a member to it, and start it";
+pub(crate) const NO_KEY: &str = "on the host that missed the key rotation: stop the agent, copy the keyring file from another member, and start the agent";
 
-const OVERLOAD_REMEDY: &str = "look what else keeps the processors, the memory or the disk of this host busy";
-const OLD_KEY: &str = "the key in the configuration is not the one in use, so a new host would not get in";
-const OLD_KEY_REMEDY: &str = "write the key that 'villein keys -list' shows into encrypt_key, or take encrypt_key out where there is a keyring file; then reload";
+const OVERLOAD_REMEDY: &str = "check this host's CPU, memory and disk load";
+const OLD_KEY: &str =
+    "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
+const OLD_KEY_REMEDY: &str = "set encrypt_key to the key that 'villein keys -list' shows, or remove it on hosts with a keyring file; then reload";
 
 /// Facts about this host that belong to no feature.
 #[derive(Debug, Default)]
@@ -115,9 +116,9 @@ fn lasting(since: Instant, now: Instant) -> Age {
 fn of_fault(fault: &Fault, age: Duration) -> Problem {
     let overload = |what: &str| Problem::new(Severity::Warning, kind::OVERLOAD, what, OVERLOAD_REMEDY);
     let problem = match fault {
-        Fault::Stalled(time) => overload(&format!("stood still for {} s, last", time.as_secs())),
+        Fault::Stalled(time) => overload(&format!("agent stalled for {} s, most recently", time.as_secs())),
         Fault::Overflow => {
-            overload("dropped packets that came faster than they were handled, last").of("the agent")
+            overload("could not keep up and dropped incoming packets, most recently").of("the agent")
         }
         Fault::WriteFailed(file, why) => {
             let file = match file {
@@ -126,8 +127,8 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
                 StateFile::Snapshot => "the snapshot",
                 StateFile::Tags => "the tags file",
             };
-            let remedy = "make room on its disk, and look at its rights";
-            Problem::new(Severity::Warning, kind::WRITE, "not written, last tried", remedy)
+            let remedy = "check free disk space and file permissions";
+            Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", remedy)
                 .of(file)
                 .because(why)
         }
@@ -138,33 +139,34 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
 /// The reason is left out, because it may quote a secret and every user may read problems.
 fn refused_reload(view: View<'_>, now: Instant) -> Option<Problem> {
     let remedy = "correct the error that the log and 'villein validate' show, and reload the agent";
-    let problem = Problem::new(Severity::Warning, kind::SETTINGS, "was refused", remedy);
+    let problem = Problem::new(Severity::Warning, kind::SETTINGS, "failed", remedy);
     let age = Age::Ago(now.since(view.local.reload_refused_at?).as_secs());
-    Some(problem.of("reload").because("the previous configuration is still in force").aged(age))
+    Some(problem.of("reload").because("the previous configuration is still in effect").aged(age))
 }
 
 fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.files.report().files().filter_map(move |(path, file)| {
         let problem = match (&file.failure, view.local.unwritable.get(&path), &file.state) {
             (Some((since, why)), ..) => {
-                let remedy = "correct that; the agent tries again by itself";
-                Problem::new(Severity::Critical, kind::FILE, "not written", remedy)
+                let remedy = "fix the cause; the agent retries automatically";
+                Problem::new(Severity::Critical, kind::FILE, "failing to update", remedy)
                     .because(why)
                     .aged(lasting(*since, now))
             }
             (_, Some(why), _) => {
-                let remedy = "let the agent write it; otherwise its next update fails";
+                let remedy = "give the agent write access, or the next update will fail";
                 Problem::new(Severity::Warning, kind::FILE, "not writable", remedy).because(why)
             }
             (.., Some(FileState::Held(reason @ HoldReason::TooFewMembers { .. }))) => {
                 let remedy = "bring its members back into service, or lower 'at_least'";
-                Problem::new(Severity::Warning, kind::FILE, "held back", remedy).because(&reason.to_string())
+                Problem::new(Severity::Warning, kind::FILE, "not updated", remedy)
+                    .because(&reason.to_string())
             }
             _ if !file.kept.is_empty() => {
                 let services: Vec<Text> = file.kept.iter().map(|(name, _)| Text::from(&**name)).collect();
-                let why = format!("it keeps the last instances of {}", listed(&services));
+                let why = format!("keeping the last known instances of {}", listed(&services));
                 let remedy = "bring an instance back into service";
-                Problem::new(Severity::Warning, kind::FILE, "held back", remedy).because(&why)
+                Problem::new(Severity::Warning, kind::FILE, "not updated", remedy).because(&why)
             }
             _ => return None,
         };
@@ -173,7 +175,7 @@ fn of_files(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
 }
 
 fn file_warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
-    let remedy = "correct the member, or the file or its template and then reload the agent";
+    let remedy = "fix the member's name or tags, or fix the file's entry or template and reload the agent";
     let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
     let warnings = by_path.into_values().flat_map(|file| &file.warnings);
     warnings.map(move |what| Problem::new(Severity::Warning, kind::FILE, what, remedy))
@@ -181,15 +183,19 @@ fn file_warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
 
 fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     view.features.handlers.report().recent_failures(now).map(|(program, age, why)| {
-        let problem =
-            Problem::new(Severity::Warning, kind::HANDLER, "failed", "correct it; the log has its output");
+        let problem = Problem::new(
+            Severity::Warning,
+            kind::HANDLER,
+            "failed",
+            "fix the handler; its output is in the agent's log",
+        );
         problem.of(format!("handler {program}")).because(why).aged(Age::Ago(age.as_secs()))
     })
 }
 
 fn slow_handler(view: View<'_>, now: Instant) -> Option<Problem> {
     let (since, program) = view.features.handlers.report().oldest_script()?;
-    let remedy = "end it if it hangs, and give it a 'timeout'";
+    let remedy = "kill it if it is hung, and set a 'timeout' for the handler";
     let problem = Problem::new(Severity::Warning, kind::HANDLER, "has been running", remedy);
     (now.since(since) >= HANDLER_STILL_RUNNING[0])
         .then(|| problem.of(format!("handler {program}")).aged(lasting(since, now)))
@@ -218,10 +224,10 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
         let names: Vec<Text> = open.map(|member| member.name).collect();
         if !names.is_empty() {
             let what = format!(
-                "{} may let all its users change the keys of the cluster, and so run what this host allows ('exec')",
+                "any local user on {} may be able to change the cluster's keys, and so run the commands that 'exec' allows on this host",
                 listed(&names)
             );
-            let remedy = "run this version of Villein there, or set rpc_auth on it";
+            let remedy = "upgrade those hosts to this version of Villein, or set rpc_auth on them";
             all.push(Problem::new(Severity::Warning, kind::KEY, what, remedy));
         }
     }
@@ -235,8 +241,11 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let is_old = |voter: &&Text| cx.node.member(voter).is_some_and(|member| !member.versions.can_heed());
     let old: Vec<Text> = cx.settings.lease_voters.iter().filter(is_old).cloned().collect();
     if !old.is_empty() && cx.settings.dynamic.duties.iter().any(|duty| duty.ends_in_ns > 0) {
-        let what = format!("ends_in has no effect while a majority needs an older voter: {}", listed(&old));
-        all.push(warning(&what, "run this version of Villein there"));
+        let what = format!(
+            "ends_in has no effect while the quorum depends on voters with an older release: {}",
+            listed(&old)
+        );
+        all.push(warning(&what, "upgrade those voters to this version of Villein"));
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
@@ -246,7 +255,7 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             Cause::CheckFails => Severity::Info,
             Cause::CommandFails => Severity::Warning,
         };
-        let remedy = "correct that; the host tries again by itself";
+        let remedy = "fix the cause; the host retries automatically";
         Problem::new(severity, kind::DUTY, "cannot run", remedy).of(name).because(&why)
     }));
     all

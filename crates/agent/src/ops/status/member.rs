@@ -1,4 +1,4 @@
-//! The view of one member: its faults, what it is and does, its changes of a day, and the evidence of its last failure.
+//! The status of one member: its problems, details, changes of the last day, and the evidence of its last failure.
 
 use super::cluster::{of_member, unresponsive};
 use super::history::History;
@@ -98,8 +98,8 @@ fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
 fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let release = match report {
         Some(report) => Some(report.version.as_str()),
-        None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not asked"),
-        None if !member.versions.can_heed() => Some("Villein before 0.3: not asked"),
+        None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not queried"),
+        None if !member.versions.can_heed() => Some("Villein before 0.3: not queried"),
         None => None,
     };
     let out = match (member.tags.get(UNAVAILABLE_TAG.as_bytes()), report) {

@@ -242,5 +242,5 @@ fn gone(cx: &Cx<'_>) -> Status {
 }
 
 fn unknown(name: &Text) -> Response {
-    Response::Done(Err(format!("this agent knows no member named {}", villein_core::gotext::quote(name))))
+    Response::Done(Err(format!("no member is named {}", villein_core::gotext::quote(name))))
 }

@@ -1,4 +1,4 @@
-//! The state of the cluster on one screen: a headline, a line for each fault, and what else is worth knowing.
+//! The cluster's status on one screen: a headline, one line per problem, and further lists.
 
 use super::history::History;
 use super::report::{Gathered, is_there};
@@ -121,7 +121,7 @@ pub(super) fn unsure(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> String
     match view.features.cluster.report().partitioned_since.filter(|_| reason.is_fault()) {
         Some(since) => {
             format!(
-                "This agent has been cut off{}.",
+                "This agent has been partitioned from its cluster{}.",
                 Age::For(cx.clock.now.since(since).as_secs()).describe()
             )
         }
@@ -129,7 +129,7 @@ pub(super) fn unsure(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> String
     }
 }
 
-/// The line for a finding of these hosts.
+/// The line for a problem of these hosts.
 pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
     let is_of_cluster = kind::OF_CLUSTER.contains(&&*finding.kind);
     let (subject, text) = match (&*finding.kind, &*finding.subject) {
@@ -158,7 +158,7 @@ pub(super) fn line(hosts: Vec<Text>, finding: &Problem) -> StatusFault {
     }
 }
 
-/// Lines for the failed hosts. What they have in common stands before their names, because it points to the cause.
+/// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
 fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
     let mut failed: BTreeMap<Text, Problem> = failed.into_iter().collect();
     let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
@@ -221,7 +221,7 @@ fn of_failed(failed: Vec<Placed>, hosts: &[Member]) -> Vec<StatusFault> {
     lines
 }
 
-/// Why a host takes no work, if that is nobody's fault.
+/// Why a host is out of service, if it has not failed.
 pub(super) fn out_of_service(
     host: &Member,
     gathered: Option<&Gathered>,
@@ -308,7 +308,7 @@ fn not_asked(hosts: &[Member], gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusIt
         is_there(host, cx) && *host.name != *cx.node.name() && !gathered.reports.contains_key(&host.name)
     });
     let (late, old): (Vec<&Member>, Vec<&Member>) = unasked.partition(|host| host.versions.can_heed());
-    let groups = [(old, "Serf or an older release"), (late, "not reached in this round")]
+    let groups = [(old, "Serf or an older release"), (late, "not reached in time")]
         .into_iter()
         .filter(|(hosts, _)| !hosts.is_empty());
     let names = |hosts: Vec<&Member>| listed(&hosts.iter().map(|host| host.name.clone()).collect::<Vec<_>>());
@@ -364,6 +364,6 @@ pub(super) fn out_of_service_note(
 ) -> Option<Problem> {
     let reasons = out_of_service(host, gathered, view, cx)?.text.to_string();
     let is_drained = host.tags.get(UNAVAILABLE_TAG.as_bytes()).is_some_and(|tag| is_drain(&tag.to_string()));
-    let remedy = if is_drained { "'villein drain -off' ends a drain" } else { "" };
-    Some(Problem::new(Severity::Info, kind::SETTINGS, "this host takes no work", remedy).because(&reasons))
+    let remedy = if is_drained { "run 'villein drain -off' on that host to end the drain" } else { "" };
+    Some(Problem::new(Severity::Info, kind::SETTINGS, "out of service", remedy).because(&reasons))
 }

@@ -133,7 +133,7 @@ impl Services {
                 .filter(|(count, _)| *count > 0);
             let counts: Vec<String> = counts.map(|(count, word)| format!("{count} {word}")).collect();
             let remedy = if service.count(state::DRAINED) == service.instances.len() {
-                "end a drain with 'villein drain -off', with -service if only the service was drained"
+                "run 'villein drain -off' on one of its hosts; add -service if only the service was drained"
                     .to_owned()
             } else {
                 format!("'villein services {name}' shows why each instance is out of service")
@@ -143,8 +143,9 @@ impl Services {
         if service.wanted_by.is_empty() {
             let age = service.gone_for.map_or(Age::Unknown, Age::Ago);
             let remedy =
-                "start an instance. If the service was removed on purpose, this ends after 10 minutes";
-            return problem("no instance", remedy).because(&format!("the last one went{}", age.describe()));
+                "start an instance; if the service was removed on purpose, this clears after 10 minutes";
+            return problem("no instance", remedy)
+                .because(&format!("the last one disappeared{}", age.describe()));
         }
         let offered: Vec<&str> =
             self.0.iter().filter(|(_, other)| !other.instances.is_empty()).map(|(name, _)| &**name).collect();

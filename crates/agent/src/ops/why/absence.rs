@@ -1,4 +1,4 @@
-//! Words for members that have said why they went, the same in the log, `why` and `doctor`.
+//! Descriptions of announced absences (restart, shutdown), shared by the log, `why` and `doctor`.
 
 use crate::cx::Cx;
 use crate::text::time::span;
@@ -9,8 +9,8 @@ pub(crate) fn describe(absence: Absence) -> (&'static str, &'static str) {
     match absence {
         Absence::Restarting => ("restarting", "is restarting its agent"),
         Absence::Away => ("away", "was shut down, and is expected back"),
-        Absence::NotRestarted => ("not-restarted", "has not come back from a restart of its agent"),
-        Absence::NotBack => ("not-back", "has not come back from a shutdown"),
+        Absence::NotRestarted => ("not-restarted", "did not return after an agent restart"),
+        Absence::NotBack => ("not-back", "did not return after a shutdown"),
     }
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn failure(name: &[u8], cx: &Cx<'_>) -> Option<String> {
     cx.node.member(name).filter(|member| member.status == Status::Failed)?;
     let since = format!("failed {} ago", span(cx.node.gone_for(name)?));
     Some(match cx.node.absence(name) {
-        Some(absence) => format!("{}, and so {since}", describe(absence).1),
+        Some(absence) => format!("{}, and was marked as {since}", describe(absence).1),
         None => since,
     })
 }

@@ -1,7 +1,7 @@
-//! Observations of this agent about failures: who accused which member, by what, and how it ended.
+//! This agent's evidence about failures: who suspected which member, on what grounds, and with what outcome.
 //!
-//! The journal is made of the node's notes and of the times at which packets came. It keeps one day. Invariant: a
-//! member's traces are in the order of time, and each member has a bounded number of them.
+//! The journal is built from the node's notes and from packet arrival times, and covers one day. Invariant: a member's traces
+//! are in chronological order, and their number is bounded.
 
 use super::absence::is_expected;
 use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
@@ -40,7 +40,7 @@ pub(crate) struct Journal {
 #[derive(Debug, Default)]
 struct Record {
     traces: VecDeque<Trace>,
-    /// Times at which it was called failed.
+    /// Times at which it was marked as failed.
     failures: VecDeque<Moment>,
 }
 
@@ -76,7 +76,7 @@ impl Record {
         let is_same = |known: &Trace| known.by == trace.by && known.what == trace.what;
         let is_known = match trace.what {
             Observation::Back => !self.open().any(|known| known.what.accuses()),
-            // The finding of a node says more than its message.
+            // A node's own evidence says more than its gossip.
             Observation::Accused | Observation::Told => {
                 self.open().any(|known| known.by == trace.by && known.what.accuses())
             }
@@ -98,7 +98,7 @@ impl Record {
         self.traces.drain(..self.traces.len().saturating_sub(WHY_TRACES));
     }
 
-    /// Traces of the last failure and of what came after it; if there was none, of the last accusation.
+    /// Traces of the last failure and of what came after it; if there was none, of the last suspicion.
     fn latest(&self) -> impl Iterator<Item = &Trace> {
         let last = |is_it: fn(Observation) -> bool| self.traces.iter().rposition(|trace| is_it(trace.what));
         let anchor =
@@ -108,7 +108,7 @@ impl Record {
         self.traces.iter().skip(begin.map_or(0, |distance| anchor.unwrap_or(0) - distance))
     }
 
-    /// Nodes that alone accused this member although others reached it: it was there again without having failed, or so
+    /// Nodes that alone suspected this member although others reached it: it was there again without having failed, or so
     /// soon that its agent cannot have been restarted.
     fn wrong_accusers(&self) -> BTreeSet<&Text> {
         let (mut wrong, mut accusers, mut failed) = (BTreeSet::new(), BTreeSet::new(), None);
@@ -142,9 +142,9 @@ impl Record {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Standout {
     pub(super) node: Text,
-    /// Members that it accused although others reached them.
+    /// Members that it suspected although others reached them.
     pub(super) accused: Vec<Text>,
-    /// Members that accused it.
+    /// Members that suspected it.
     pub(super) accusers: Vec<Text>,
     pub(super) failures: usize,
 }
@@ -272,7 +272,7 @@ impl Journal {
         known.chain(heard).filter(|trace| trace.at.age(now) < WHY_DAY).collect()
     }
 
-    /// Number of times that a member was called failed in the last day.
+    /// Number of times that a member was marked as failed in the last day.
     pub(super) fn failures(&self, node: &[u8], now: Instant) -> usize {
         self.failure_times(node, now).count()
     }
@@ -294,14 +294,14 @@ impl Journal {
         let accusers: BTreeSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
         match () {
             () if open().any(|trace| trace.what == Observation::Refusing) => {
-                "its host says that no agent listens there".to_owned()
+                "the host is up, but its gossip port is closed".to_owned()
             }
             () if accusers.is_empty() => String::new(),
-            () => format!("no answer to {}", listed(&Vec::from_iter(accusers))),
+            () => format!("unreachable from {}", listed(&Vec::from_iter(accusers))),
         }
     }
 
-    /// Members of which at least `many` others were accused although they were there, or that at least `many` accused.
+    /// Members of which at least `many` others were suspected although they were there, or that at least `many` suspected.
     pub(super) fn standouts(&self, many: usize, now: Instant) -> Vec<Standout> {
         let recent = || self.members.iter().filter(|(_, record)| record.is_recent(now));
         let mut accused: BTreeMap<&Text, Vec<Text>> = BTreeMap::new();
@@ -334,19 +334,19 @@ impl Journal {
             .collect();
         let who = match &accusers[..] {
             [] => match traces.iter().find(|trace| trace.what == Observation::CalledFailed) {
-                Some(trace) => format!("{} says so", trace.by),
-                None => "another member says so".to_owned(),
+                Some(trace) => format!("reported by {}", trace.by),
+                None => "reported by another member".to_owned(),
             },
-            [first] => format!("{first} noticed it"),
-            [first, others @ ..] => format!("{first} noticed it, {} confirmed it", others.join(" and ")),
+            [first] => format!("detected by {first}"),
+            [first, others @ ..] => format!("detected by {first}, confirmed by {}", others.join(" and ")),
         };
         let own = traces.iter().find(|trace| trace.by == self.me && trace.what.is_found());
         let what = match own.map(|trace| trace.what) {
-            Some(Observation::Refusing) => "; nothing listens at its address",
-            Some(_) => "; it answers no pings of this agent",
+            Some(Observation::Refusing) => "; its gossip port is closed",
+            Some(_) => "; it does not respond to this agent's pings",
             None => "",
         };
-        let heard = self.heard(addr).map(|at| format!("; its last packet came {} ago", span(now.since(at))));
+        let heard = self.heard(addr).map(|at| format!("; last packet received {} ago", span(now.since(at))));
         format!("{who}{what}{}", heard.unwrap_or_default())
     }
 }
@@ -415,19 +415,19 @@ mod tests {
         let addr = SocketAddr::from(([127, 0, 0, 1], 7946));
         let refusing = Note::FoundRefusing { node: "x".into() };
         for (notes, expected) in [
-            (vec![], "another member says so"),
-            (vec![(1, dead("x", "a"))], "a says so"),
-            (vec![(1, suspected("x", "me")), (2, dead("x", "b"))], "b says so"),
-            (vec![(1, suspected("x", "a")), (2, dead("x", "b"))], "a noticed it"),
+            (vec![], "reported by another member"),
+            (vec![(1, dead("x", "a"))], "reported by a"),
+            (vec![(1, suspected("x", "me")), (2, dead("x", "b"))], "reported by b"),
+            (vec![(1, suspected("x", "a")), (2, dead("x", "b"))], "detected by a"),
             (
                 vec![(1, suspected("x", "a")), (2, refusing), (3, suspected("x", "b")), (4, dead("x", "b"))],
-                "a noticed it, me and b confirmed it; nothing listens at its address",
+                "detected by a, confirmed by me and b; its gossip port is closed",
             ),
         ] {
             let mut journal = journal(&notes);
             assert_eq!(journal.describe(&"x".into(), addr, at(9000)), expected);
             journal.hear(addr, at(5000));
-            let expected = format!("{expected}; its last packet came 4 s ago");
+            let expected = format!("{expected}; last packet received 4 s ago");
             assert_eq!(journal.describe(&"x".into(), addr, at(9000)), expected);
         }
     }

@@ -1,7 +1,7 @@
-//! `villein why`: who heard a member last, who accused it, by what, and when it was called failed.
+//! `villein why`: who last heard from a member, who suspected it and why, and when it was marked as failed.
 //!
-//! The [`journal`] holds what this agent saw and heard. A suspicion names its accuser but not the evidence, so a few other
-//! agents are asked what they saw, those that accused the member first.
+//! The [`journal`] holds this agent's own evidence. A suspicion names its sender but not the grounds, so a few other agents
+//! are queried too, starting with those that suspected the member.
 
 pub(crate) mod absence;
 pub(crate) mod journal;
@@ -145,10 +145,9 @@ impl Question {
             record(trace.at.age(cx.clock.now), trace.by, (trace.what.kind(), trace.what.describe()))
         };
         let mut traces: Vec<TraceRecord> = story.into_iter().map(seen).collect();
-        traces.extend(
-            earlier
-                .map(|ago| record(ago, self.node.clone(), ("failed-before", "was called failed then too"))),
-        );
+        traces.extend(earlier.map(|ago| {
+            record(ago, self.node.clone(), ("failed-before", "was also marked as failed at this time"))
+        }));
         let gone = cx.node.gone_for(&self.node).unwrap_or_default();
         let has_failed = member.as_ref().is_some_and(|member| member.status == Status::Failed);
         if let Some(absence) = cx.node.absence(&self.node) {
@@ -186,7 +185,7 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
         let is_near = |other: &Trace| trace.at.since(other.at).max(other.at.since(trace.at)) < WHY_SAME;
         let is_told = match trace.what {
             Observation::Heard => Some(place) != last_heard,
-            // The accuser itself says by what.
+            // The suspecting node reports its own evidence.
             Observation::Accused => traces.iter().any(|other| {
                 is_near(other) && other.by == trace.by && (other.what.is_found() && other.what.accuses())
             }),
@@ -205,7 +204,7 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
     story
 }
 
-/// Members that accuse many others which are there, and members that have failed or are accused by many.
+/// Members that suspect many live ones, and members that have failed or are suspected by many.
 fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
@@ -215,28 +214,28 @@ fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
         let Standout { node, accused, accusers, failures } = one;
         let (weight, what, remedy) = if accused.is_empty() {
             let failed = match failures {
-                0 => "was never called failed".to_owned(),
-                1 => "was called failed once".to_owned(),
-                _ => format!("was called failed {failures} times"),
+                0 => "was never marked as failed".to_owned(),
+                1 => "was marked as failed once".to_owned(),
+                _ => format!("was marked as failed {failures} times"),
             };
             let last = view
                 .journal
                 .failure_times(&node, cx.clock.now)
                 .last()
-                .map(|ago| format!(", last {} ago", span(ago)));
+                .map(|ago| format!(", most recently {} ago", span(ago)));
             let by = if accusers.is_empty() {
                 String::new()
             } else {
-                format!(", accused by {}", listed(&accusers))
+                format!(", suspected by {}", listed(&accusers))
             };
             (
                 if failures > 0 { "bad" } else { "odd" },
                 failed + &by + &last.unwrap_or_default(),
-                format!("{HINT}{node}' says by what"),
+                format!("{HINT}{node}' shows the evidence"),
             )
         } else {
-            let what = format!("accused {}, which others reach", listed(&accused));
-            ("bad", what, format!("its own network or load is the cause: 'villein doctor' on {node}"))
+            let what = format!("suspected {}, which other members can reach", listed(&accused));
+            ("bad", what, format!("the cause is its own network or load: run 'villein doctor' on {node}"))
         };
         Finding { weight: weight.into(), node, what: what.into(), remedy: remedy.into() }
     });

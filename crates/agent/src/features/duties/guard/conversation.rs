@@ -75,7 +75,7 @@ impl Conversation {
     /// Appends the inputs that the bytes so far hold. `Err` says how the agent has broken the protocol.
     pub fn read(&mut self, place: &Place, heard: &mut Vec<Input>) -> Result<(), &'static str> {
         while let Some((seq, response)) =
-            self.session.response().map_err(|_| "it says something that is no answer")?
+            self.session.response().map_err(|_| "it sent an invalid response")?
         {
             heard.push(match response {
                 Response::Record(Record::Lease(LeaseRecord::Held(held))) if seq == self.lease => {
@@ -110,10 +110,10 @@ fn remote_reason(held: &Held, place: &Place, asked: Nanos) -> Option<String> {
     let what = match () {
         () if held.boot.is_empty() => return None,
         () if held.boot.as_bytes() != place.boot.as_bytes() => "is on another host",
-        () if !is_near => "has another clock (CLOCK_BOOTTIME)",
+        () if !is_near => "has a different clock (CLOCK_BOOTTIME)",
         () => return None,
     };
-    Some(format!("the agent {what}, and a lease is measured with the clock of the agent's host"))
+    Some(format!("the agent {what}, but leases are timed by the clock of the agent's host"))
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ const CHECK_PREFIX: &str = "its check ";
 impl fmt::Display for CheckFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CheckFailure::TimedOut => write!(f, "{CHECK_PREFIX}takes too long"),
+            CheckFailure::TimedOut => write!(f, "{CHECK_PREFIX}timed out"),
             CheckFailure::Status(status) => write!(f, "{CHECK_PREFIX}fails with status {status}"),
         }
     }

@@ -1,4 +1,4 @@
-//! What a guard runs under its lease, and what the end of each command means.
+//! The commands that a guard runs under its lease, and what the exit of each one means.
 
 use super::eligibility::{CheckFailure, Checked, PROOF};
 use super::state::{GuardState, Phase, Then};
@@ -139,8 +139,8 @@ impl GuardState {
             (Job::Main, Phase::Working) if !self.wishes.serves => self.end(Then::Exit(status), out),
             (Job::Fence | Job::Main, Phase::Fencing | Phase::Working) => {
                 let name = self.named(job);
-                self.print(format!("The command of {name} has failed with status {status}."));
-                let pause = self.fitness.fail(format!("its {name} fails with status {status}"));
+                self.print(format!("The {name} command failed with status {status}."));
+                let pause = self.fitness.fail(format!("its {name} command failed with status {status}"));
                 let then = if job == Job::Main { Then::Again(pause) } else { self.again_or(pause) };
                 self.end(then, out);
             }
@@ -154,8 +154,8 @@ impl GuardState {
         if status == 0 && ran < AT_ONCE {
             (self.is_idle, self.phase) = (true, Phase::Idle);
             self.print(
-                "The command of 'run' has ended at once, with success. If it has started something, use 'start' and \
-                 'stop'. This host keeps the lease, and runs the command again when the configuration is read anew.",
+                "The 'run' command exited immediately with status 0. If it starts a daemon, use 'start' and 'stop'. \
+                 This host keeps the lease, and runs the command again at the next reload.",
             );
             return;
         }
@@ -163,10 +163,10 @@ impl GuardState {
         let pause = if ran >= PROOF {
             SECOND
         } else {
-            self.fitness.fail(format!("its command ends with status {status}"))
+            self.fitness.fail(format!("its command exited with status {status}"))
         };
         self.print(format!(
-            "The command has ended {how}. This host asks for the lease again in {}.",
+            "The command exited {how}. Requesting the lease again in {}.",
             duration_text(pause)
         ));
         self.end(Then::Again(pause), out);
@@ -183,8 +183,8 @@ impl GuardState {
         }
         if checked == Checked::Bad {
             let (name, failure) = (self.named(Job::Check), self.fitness.check_failure());
-            let does = if failure == Some(CheckFailure::TimedOut) { "takes too long" } else { "fails" };
-            self.print(format!("The command of {name} {does}: this host does not take the lease."));
+            let does = if failure == Some(CheckFailure::TimedOut) { "timed out" } else { "failed" };
+            self.print(format!("The {name} command {does}: this host is not eligible for the lease."));
         }
         if self.is_held() || self.phase == Phase::Asking || !self.wishes.waits && self.is_checked() {
             let then = self.again_or(0);
@@ -199,17 +199,17 @@ impl GuardState {
         let how = match self.ending.on_stopped(now, status) {
             None => return,
             Some(Stopped::Well(taken)) => return self.advise(taken),
-            Some(Stopped::Badly(status)) => format!("has failed with status {status}"),
-            Some(Stopped::Slowly(taken)) => format!("has not ended within {}", duration_text(taken)),
+            Some(Stopped::Badly(status)) => format!("failed with status {status}"),
+            Some(Stopped::Slowly(taken)) => format!("timed out after {}", duration_text(taken)),
         };
         let failed = self.ending.failed();
         self.stop_fails = match failed {
-            1 => format!("its {name} {how}"),
-            _ => format!("its {name} {how}, and {} times before", failed - 1),
+            1 => format!("its {name} command {how}"),
+            _ => format!("its {name} command {how} ({failed} attempts)"),
         };
         // A failure that goes on for days is told ever more rarely.
         if failed.is_power_of_two() {
-            self.print(format!("The command of {name} {how}. It is tried again."));
+            self.print(format!("The {name} command {how}. Retrying."));
         }
     }
 
@@ -229,8 +229,8 @@ impl GuardState {
         };
         let name = self.named(Job::Stop);
         self.print(format!(
-            "The command of {name} has taken {}. A host that is cut off has {} for it, and then the next one begins. \
-             {remedy} gives it enough time.",
+            "The {name} command took {}, but a partitioned host has only {} before another host takes over. \
+             Set {remedy} to allow enough time.",
             duration_text(taken),
             duration_text(time / share)
         ));
@@ -243,7 +243,7 @@ impl GuardState {
         }
         match self.phase {
             Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
-                self.print("No other agent has come.");
+                self.print("The agent did not come back.");
                 self.end(Then::Exit(LOST), out);
                 self.pass_ending(now, Then::Exit(LOST), out);
             }
@@ -272,7 +272,9 @@ impl GuardState {
         if !self.is_late && span.is_some_and(|(_, until)| now >= until) {
             self.is_late = true;
             if !is_done {
-                self.print("The lease is over, and what ran under it has not ended yet. The next host may have begun.");
+                self.print(
+                    "The lease has expired, but the job is still running. Another host may have taken over.",
+                );
             }
         }
         // The agent may be about to say why the lease ends.
@@ -283,7 +285,7 @@ impl GuardState {
             // The lease is not given back: it runs out.
             let name = self.named(Job::Stop);
             self.print(format!(
-                "The command of {name} has not succeeded. What it ends may still run here, and the lease runs out."
+                "The {name} command did not succeed. The job may still be running, and the lease will expire."
             ));
             self.status = None;
             return self.exit(LOST, out);
@@ -306,12 +308,11 @@ impl GuardState {
         match self.phase {
             Phase::Ending(_) if self.ending.failed() > 0 => (Ability::Stuck, self.stop_fails.clone()),
             Phase::Ending(_) if self.ending.is_stuck(now) => {
-                (Ability::Stuck, "something that it has started cannot be killed".to_owned())
+                (Ability::Stuck, "one of its processes cannot be killed".to_owned())
             }
             Phase::Idle => (
                 Ability::Idle,
-                "its command has ended at once; if that has started something, use 'start' and 'stop'"
-                    .to_owned(),
+                "its command exited immediately; if it starts a daemon, use 'start' and 'stop'".to_owned(),
             ),
             _ => match &*self.fitness.blocker() {
                 "" => (Ability::Able, String::new()),

@@ -21,7 +21,7 @@ impl GuardState {
         let is_other = self.held.as_ref().is_some_and(|known| known.number != held.number);
         if is_other {
             if self.is_held() {
-                self.print("The lease was lost, and got again with another number.");
+                self.print("The lease was lost, and reacquired with a new fencing token.");
                 self.lose(out);
             }
             // It is given back, unused, when what ran under the one before has ended.
@@ -51,7 +51,7 @@ impl GuardState {
             LeaseRecord::End(why) => self.on_end(now, &why, out),
             LeaseRecord::Quit(why) => {
                 if self.phase == Phase::Asking {
-                    self.print(format!("The lease cannot be had: {why}"));
+                    self.print(format!("Cannot acquire the lease: {why}"));
                 } else {
                     self.on_end(now, &why, out);
                 }
@@ -72,11 +72,11 @@ impl GuardState {
     fn on_refused(&mut self, why: &Text, is_quiet: bool, out: &mut Vec<Action>) {
         (self.is_asked, self.is_known) = (false, false);
         if self.is_held() {
-            self.print(format!("The lease ends: {why}"));
+            self.print(format!("Giving up the lease: {why}"));
             self.lose(out);
         } else if self.phase == Phase::Asking {
             if !is_quiet {
-                self.print(format!("The lease cannot be had: {why}"));
+                self.print(format!("Cannot acquire the lease: {why}"));
             }
             let then = match (self.wishes.is_duty, self.wishes.waits) {
                 (true, _) => Then::Again(self.fitness.fail(why.to_string())),
@@ -89,7 +89,7 @@ impl GuardState {
 
     fn on_end(&mut self, now: Nanos, why: &Text, out: &mut Vec<Action>) {
         if self.unexplained.take().is_some() || self.is_held() {
-            self.print(format!("The lease ends: {why}"));
+            self.print(format!("Giving up the lease: {why}"));
         }
         match self.phase {
             _ if self.is_held() => self.lose(out),
@@ -134,7 +134,7 @@ impl GuardState {
                 self.on_stop_requested(now, LOST, out);
             }
             _ => {
-                self.print(format!("{why} The next one is waited for."));
+                self.print(format!("{why} Waiting for the agent to come back."));
                 self.is_asked = false;
                 self.phase = Phase::Resting(now);
             }
@@ -194,8 +194,8 @@ impl GuardState {
     pub(super) fn explain(&mut self) {
         self.unexplained = None;
         self.print(match self.alone_since {
-            Some(_) => "The agent of this host is gone, and the next one did not extend the lease in time.",
-            None => "The lease was not extended in time.",
+            Some(_) => "The local agent exited, and no new agent renewed the lease in time.",
+            None => "The lease was not renewed in time.",
         });
     }
 }

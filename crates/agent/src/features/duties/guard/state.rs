@@ -1,4 +1,4 @@
-//! The story of a guard from one lease to the next.
+//! The state of a guard, and its phases from one lease to the next.
 
 use super::eligibility::{Eligibility, PROOF};
 use super::jobs::{NO_AGENT, PATIENCE};

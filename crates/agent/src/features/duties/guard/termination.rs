@@ -1,7 +1,7 @@
-//! Ends all that was run: in which order, when by force, and how often `-stop` is tried.
+//! Stops a job: in which order, when with SIGKILL, and how often `-stop` is retried.
 //!
-//! It does not know how the lease is given back. Invariant: it is done only when no process is left and `-stop`, if there
-//! is one, has succeeded, or an operator has said so.
+//! Releasing the lease is not its concern. Invariant: it is done only when no process is left and `-stop`, if there is one,
+//! has succeeded, or an operator has confirmed that the job has stopped.
 
 use super::{Action, Job, Nanos, SECOND};
 

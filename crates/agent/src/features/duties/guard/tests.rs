@@ -190,10 +190,10 @@ fn the_reason_for_the_end_of_a_lease_is_waited_for() {
         assert_eq!(world.said, [""; 0]);
         if reason {
             world.give(Input::Lease(LeaseRecord::End("b and c do not answer".into())));
-            assert_eq!(world.said, ["The lease ends: b and c do not answer"]);
+            assert_eq!(world.said, ["Giving up the lease: b and c do not answer"]);
         } else {
             world.pass(SECOND);
-            assert_eq!(world.said, ["The lease was not extended in time."]);
+            assert_eq!(world.said, ["The lease was not renewed in time."]);
         }
         assert_eq!(world.take().last(), Some(&Action::GiveBack));
     }
@@ -231,7 +231,7 @@ fn what_a_cut_off_host_has_started_is_ended_late_rather_than_never() {
         world.pass(SECOND);
         world.end(Job::Stop, 0);
         assert!(!world.has_run);
-        assert!(world.said.iter().any(|said| said.starts_with("The lease is over")), "{:?}", world.said);
+        assert!(world.said.iter().any(|said| said.starts_with("The lease has expired")), "{:?}", world.said);
         assert_eq!(world.take().last(), Some(&Action::GiveBack));
         world.give(Input::Returned);
         world.pass(1);
@@ -249,7 +249,7 @@ fn a_stop_that_fails_is_tried_until_it_succeeds() {
         world.end(Job::Stop, 1);
         world.pass(30 * SECOND);
     }
-    assert_eq!(world.state(), (Ability::Stuck, "its 'stop' has failed with status 1, and 9 times before"));
+    assert_eq!(world.state(), (Ability::Stuck, "its 'stop' command failed with status 1 (10 attempts)"));
     assert_eq!(world.said.len(), 4, "{:?}", world.said);
     assert!(!world.take().contains(&Action::GiveBack));
     world.end(Job::Stop, 0);
@@ -278,7 +278,7 @@ fn a_stop_that_takes_long_has_more_time_with_each_try() {
     world.pass(100 * SECOND);
     let (run, kill) = (Action::Run(Job::Stop), Action::KillStop);
     assert_eq!(world.take(), [kill.clone(), run.clone(), kill, run], "after 30 s, and after another 60 s");
-    assert_eq!(world.said[0], "The command of 'stop' has not ended within 30s. It is tried again.");
+    assert_eq!(world.said[0], "The 'stop' command timed out after 30s. Retrying.");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn villein_lock_tries_to_stop_for_a_minute() {
     assert!(
         !done.contains(&Action::GiveBack) && !done.iter().any(|done| matches!(done, Action::Farewell(_)))
     );
-    assert!(world.said.last().is_some_and(|said| said.contains("may still run here")), "{:?}", world.said);
+    assert!(world.said.last().is_some_and(|said| said.contains("may still be running")), "{:?}", world.said);
 }
 
 #[test]
@@ -323,8 +323,8 @@ fn the_time_that_stop_needs_is_told_when_it_is_known() {
     world.give(Input::Told(143));
     world.pass(8 * SECOND);
     world.end(Job::Stop, 0);
-    let said = "The command of 'stop' has taken 8s. A host that is cut off has 1.5s for it, and then the next one \
-                begins. \"ends_in\": \"9s\" gives it enough time.";
+    let said = "The 'stop' command took 8s, but a partitioned host has only 1.5s before another host takes over. \
+                Set \"ends_in\": \"9s\" to allow enough time.";
     assert_eq!(world.said, [said]);
 }
 
@@ -358,7 +358,7 @@ fn a_check_that_hangs_has_failed() {
     let mut world = World::new(Wishes { check: Some(5 * SECOND), ..wishes() });
     world.pass(6 * SECOND);
     assert_eq!(world.take(), [Action::Run(Job::Check), Action::KillCheck, Action::Run(Job::Check)]);
-    assert_eq!(world.state(), (Ability::Unable, "its check takes too long"));
+    assert_eq!(world.state(), (Ability::Unable, "its check timed out"));
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn whoever_does_not_wait_is_told_so_by_the_status() {
     }
     let mut world = World::new(Wishes { waits: false, ..wishes() });
     world.give(Input::Lease(taken));
-    assert_eq!(world.said, ["The lease cannot be had: x"]);
+    assert_eq!(world.said, ["Cannot acquire the lease: x"]);
     let mut world = World::new(Wishes { waits: false, has_fence: true, ..wishes() });
     world.hold();
     world.end(Job::Fence, 1);
@@ -412,7 +412,7 @@ fn what_an_earlier_guard_has_left_is_stopped_before_anything_else() {
     let mut world = World::after(service(), true);
     assert_eq!(world.take(), [Action::Run(Job::Stop)]);
     world.end(Job::Stop, 1);
-    assert_eq!(world.state(), (Ability::Stuck, "its 'stop' has failed with status 1"));
+    assert_eq!(world.state(), (Ability::Stuck, "its 'stop' command failed with status 1"));
     world.pass(SECOND);
     assert_eq!(world.take(), [Action::Run(Job::Stop)]);
     world.end(Job::Stop, 0);
@@ -451,7 +451,7 @@ fn a_duty_that_fails_is_tried_with_growing_pauses_and_takes_nothing_back() {
         world.end(Job::Main, 5);
         world.end(Job::Stop, 0);
         world.give(Input::Returned);
-        assert_eq!(world.state(), (Ability::Unable, "its 'start' fails with status 5"));
+        assert_eq!(world.state(), (Ability::Unable, "its 'start' command failed with status 5"));
         world.take();
         let began = world.now;
         while world.done.is_empty() {

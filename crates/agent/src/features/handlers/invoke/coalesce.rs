@@ -1,9 +1,8 @@
-//! Combines the member events that wait for a slow handler into few.
+//! Coalesces the member events that are queued for a slow handler.
 //!
-//! A full queue drops its oldest events. But a handler that keeps a list of members would then keep members for ever
-//! whose leave or failure it missed. So a handler that got all earlier events has the same list after the combined
-//! events as after the original ones. Invariant: there is at most one combined event of each kind, and leaves come
-//! before joins.
+//! A full queue drops its oldest events, so a handler that maintains a member list would never remove a member whose leave or
+//! failure it missed. The coalesced events give such a handler the same list as the original ones. Invariant: there is at
+//! most one coalesced event of each kind, and leaves come before joins.
 
 use crate::features::handlers::script::Job;
 use std::collections::BTreeMap;

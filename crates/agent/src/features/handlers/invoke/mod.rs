@@ -73,7 +73,7 @@ impl Handlers {
         }
     }
 
-    /// Gives the news that this agent is cut off, or is not any more, to the handlers that name it.
+    /// Passes a partition or a reconnection to the handlers that subscribe to it.
     pub(super) fn on_contact(&mut self, contact: Contact, cx: &mut Cx<'_>) {
         let wanted = self.queues_for(|filter| filter.names(contact));
         if !wanted.is_empty() {
@@ -158,7 +158,7 @@ impl Handlers {
         self.runs.values().map(Run::deadline).min()
     }
 
-    /// Replaces the handlers after the configuration was read again. A handler with the same filter and command as
+    /// Replaces the handlers after a reload. A handler with the same filter and command as
     /// before keeps its waiting events. Then each other new handler takes over the lane of an old one with the same
     /// filter, so that a changed command loses no event and runs after the script that it replaces. The events of the
     /// remaining old handlers are dropped. Running scripts go on unchanged.

@@ -138,7 +138,7 @@ impl EventsWriter {
         // The driver reports only failures, so the fault comes back if this write fails too.
         cx.faults.on_written(StateFile::Events);
         if self.records.len() > EVENTS_FILE_BYTES {
-            self.on_failed("there are too many", cx);
+            self.on_failed("too many events are queued", cx);
             self.records = events_file::header(self.mark);
         }
         cx.out.keep_only(&self.records);
@@ -159,7 +159,7 @@ impl EventsWriter {
     pub(super) fn on_failed(&mut self, why: &str, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         if self.failed.replace(now).is_none_or(|before| now > before + EVENTS_FILE_RETRY * 2) {
-            let text = format!("events that wait for handlers would not survive a restart: {why}");
+            let text = format!("cannot save queued handler events, so a restart would lose them: {why}");
             cx.log(Level::Warn, "agent", &text);
         }
         cx.faults.record(Fault::WriteFailed(StateFile::Events, why.to_owned()), now);

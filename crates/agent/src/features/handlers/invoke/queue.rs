@@ -163,7 +163,7 @@ impl HandlerQueue {
         cx.counters.handlers_dropped += count;
         if count > 0 {
             let command = escape::line(&self.handler.command);
-            let text = format!("Script '{command}' is no event handler any more, dropping {count} events");
+            let text = format!("Script '{command}' is no longer an event handler, dropping {count} events");
             cx.log(Level::Warn, "agent", &text);
         }
         self.queue.jobs

@@ -1,8 +1,8 @@
-//! Takes over the events and scripts that an earlier agent has left to its handlers.
+//! Takes over the queued events and running scripts of the previous agent.
 //!
-//! Decides which handler gets them, and what happens to an event whose script may have been interrupted. Serf and
-//! release 0.1.0 do not know the file: if one of them has run later events meanwhile, the old ones must not follow those.
-//! Invariant: each event goes on waiting, runs, or is named in the log.
+//! Decides which handler gets them, and what happens to an event whose script may have been interrupted. Serf and release
+//! 0.1.0 ignore the events file: if one of them has handled later events meanwhile, the old ones must not run after those.
+//! Invariant: each event stays queued, runs, or is logged as dropped.
 
 use super::Handlers;
 use super::queue::Waiting;
@@ -25,7 +25,7 @@ impl Handlers {
         let Kept { handlers, events, is_damaged, heard } = Kept::parse(file);
         let is_overtaken = heard.is_some_and(|heard| heard < last_event(cx));
         if is_damaged {
-            let text = "the events file was damaged: events that waited for handlers may be missing";
+            let text = "the events file is corrupt: queued handler events may have been lost";
             cx.log(Level::Warn, "agent", text);
         }
         let places = self.places(&handlers);
@@ -54,18 +54,18 @@ impl Handlers {
             }
         }
         if count > 0 {
-            let text = format!("events that waited for handlers when the last agent ended: {count}");
+            let text = format!("queued handler events restored from the previous run: {count}");
             cx.log(Level::Info, "agent", &text);
         }
         if !unanswered.is_empty() {
-            let text = format!("nobody waits any more for the answers to: {}", unanswered.join(", "));
+            let text = format!("dropping queries that expired during the restart: {}", unanswered.join(", "));
             cx.log(Level::Warn, "agent", &text);
         }
         if !overtaken.is_empty() {
             overtaken.dedup();
             let events = overtaken.join(", ");
             let text = format!(
-                "an older agent has run later events meanwhile, so these do not run any more: {events}"
+                "dropping queued events, because an older release has handled later ones since: {events}"
             );
             cx.log(Level::Warn, "agent", &text);
         }
@@ -73,7 +73,7 @@ impl Handlers {
             let command = handlers.get(&lane).map(|handler| escape::line(&handler.command));
             let (command, events) = (command.unwrap_or_default(), events.join(", "));
             let text =
-                format!("Script '{command}' is no event handler any more, dropping its events: {events}");
+                format!("Script '{command}' is no longer an event handler, dropping its events: {events}");
             cx.log(Level::Warn, "agent", &text);
         }
         self.rewrite_events_file(cx);
@@ -125,12 +125,12 @@ impl Handlers {
         let Run { lane, handler, mut event, .. } = run;
         event.interrupted = event.interrupted.saturating_add(1);
         let (command, title) = (escape::line(&handler.command), event.job.title());
-        let was = format!("Script '{command}' was running for '{title}' when the last agent ended");
+        let was = format!("Script '{command}' was running for '{title}' when the previous agent exited");
         let place = self.queues.iter_mut().find(|other| other.id == lane);
         if let Some(lane) = place {
             lane.on_gone();
             if handler.again && !event.job.is_query() && event.interrupted < HANDLER_INTERRUPTIONS {
-                cx.log(Level::Info, "agent", &format!("{was}, and runs again"));
+                cx.log(Level::Info, "agent", &format!("{was}; running it again"));
                 let handlers = [(lane.id, &*lane.handler)].into_iter();
                 self.events_file.event((event.number, event.interrupted), &event.job, handlers);
                 lane.put_back(event);
@@ -138,7 +138,7 @@ impl Handlers {
             }
         }
         self.events_file.done(event.number, lane);
-        let text = format!("{was}, and may not have come to its end; it does not run again");
+        let text = format!("{was}, and may not have finished; not running it again");
         cx.log(Level::Warn, "agent", &text);
     }
 
@@ -182,7 +182,7 @@ impl Handlers {
     }
 }
 
-/// Lamport time of the last event that the node has heard of, in this life or by its snapshot.
+/// Lamport time of the last event that the node has heard of, in this run or by its snapshot.
 fn last_event(cx: &Cx<'_>) -> u64 {
     cx.node.stats().event_time.saturating_sub(1)
 }

@@ -1,6 +1,6 @@
-//! One running script: when it is called slow, when it is ended, and the log lines about its end (agent.md 12.5).
+//! One running script: when it counts as slow, when it is stopped, and how its exit is logged (agent.md 12.5).
 //!
-//! Invariant: a script that was asked to end counts as failed, whatever it does then.
+//! Invariant: a script that has timed out counts as failed, whatever its exit status.
 
 use super::queue::Waiting;
 use crate::config::entry::handler::Handler;
@@ -95,7 +95,7 @@ impl Run {
         } else {
             let ran = duration(Duration::from_secs(ran.as_secs()));
             let remedy = if self.handler.timeout.is_none() {
-                "; the handler option 'timeout' would end it"
+                "; set the handler option 'timeout' to limit it"
             } else {
                 ""
             };
@@ -143,7 +143,7 @@ impl Run {
         if end.status == Some(&ChildStatus::Unknown) {
             let event = self.event.job.title();
             let text = format!(
-                "Script '{command}' for '{event}', which outlived its agent, has ended; its exit status is not known"
+                "Script '{command}' for '{event}', which outlived its agent, has exited with an unknown status"
             );
             cx.log(Level::Info, "agent", &text);
             return (exit, took, failure);
@@ -169,7 +169,7 @@ impl Run {
             (Some(_), Some(late)) => (Exit::TimedOut, Some(late)),
             (None, late) => {
                 let late = late.expect("only a script that ran out of time is given up");
-                (Exit::TimedOut, Some(late + " and cannot be ended; nobody waits for it any more"))
+                (Exit::TimedOut, Some(late + " and cannot be killed; abandoning it"))
             }
             (Some(ended @ &ChildStatus::Exited(status)), None) => (Exit::Status(status), failure(ended)),
             (Some(ended @ &ChildStatus::Signaled(signal)), None) => (Exit::Signal(signal), failure(ended)),
