@@ -415,7 +415,8 @@ mod tests {
              \t* Failed to resolve nobody: lookup nobody: no such host\n\
              \t* Failed to join 10.0.0.1: dial tcp 10.0.0.1:1: i/o timeout\n\
              \t* Failed to join 10.0.0.2: read tcp 10.0.0.2:1: i/o timeout\n\
-             \t* Failed to join 10.0.0.5: the peer closed the connection without an answer (is its label or key another?)\n\n"
+             \t* Failed to join 10.0.0.5: the peer closed the connection without an answer \
+             (check that its label and encryption key match)\n\n"
         );
     }
 
