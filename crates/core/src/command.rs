@@ -397,7 +397,7 @@ impl fmt::Display for CommandError {
             Self::JoinAfterLeave => f.write_str("Serf can't Join after Leave or Shutdown"),
             Self::RemovalTimedOut => f.write_str("timed out broadcasting node removal"),
             Self::MemberAlive(name) => {
-                write!(f, "member '{name}' is alive: it can leave by itself, or be stopped first")
+                write!(f, "member '{name}' is alive: run 'villein leave' on it, or stop its agent first")
             }
             Self::EventTooLong { limit, size } => {
                 write!(f, "user event exceeds configured limit of {limit} bytes before encoding ({size})")
@@ -411,7 +411,7 @@ impl fmt::Display for CommandError {
             Self::NotForAll { refusal, node } => {
                 write!(
                     f,
-                    "{refusal}; longer ones need the native dialect, and member {node} does not speak it"
+                    "{refusal}; a larger one requires the native dialect, which member {node} does not support"
                 )
             }
             Self::QueryTooLong { limit, size } => write!(f, "query exceeds limit of {limit} bytes ({size})"),
@@ -436,9 +436,9 @@ impl fmt::Display for CommandError {
             Self::TagsNotKept(why) => f.write_str(why),
             Self::LastIncarnation => {
                 f.write_str(
-                    "no change of this node is believed any more, because it is at the last incarnation ",
+                    "this node has reached the highest incarnation number, so other members ignore its updates: ",
                 )?;
-                f.write_str("there is: start it with another name")
+                f.write_str("restart it under a different name")
             }
             Self::UpdateTimedOut => f.write_str("timeout waiting for update broadcast"),
             Self::TooManyKeys(count) => {
@@ -448,7 +448,7 @@ impl fmt::Display for CommandError {
                 )?;
                 f.write_str("for it: first remove keys that are no longer used")
             }
-            Self::Busy => f.write_str("too many requests of this kind are under way"),
+            Self::Busy => f.write_str("too many requests of this kind are in progress"),
         }
     }
 }

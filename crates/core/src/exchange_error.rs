@@ -96,15 +96,15 @@ impl fmt::Display for ExchangeError {
         match self {
             Self::Connect(why) | Self::Broken(why) | Self::Malformed(why) => f.write_str(why),
             Self::Closed => {
-                f.write_str("the peer closed the connection without an answer (is its label or key another?)")
+                f.write_str("the peer closed the connection without an answer (check that its label and encryption key match)")
             }
             Self::CutOff => f.write_str("the peer closed the connection before its message was complete"),
             Self::ConnectTimedOut | Self::TimedOut => f.write_str("i/o timeout"),
             Self::Remote(why) => write!(f, "remote error: {why}"),
             Self::Versions { node, why } => write!(f, "Node '{node}' {why}"),
-            Self::Stranger(name) => write!(f, "{name} answers there, which is not of this cluster"),
-            Self::TooMany => f.write_str("too many connections are under way"),
-            Self::NoRoom => f.write_str("the connections under way hold too many bytes"),
+            Self::Stranger(name) => write!(f, "the address belongs to {name}, which is not a member of this cluster"),
+            Self::TooMany => f.write_str("too many open connections"),
+            Self::NoRoom => f.write_str("open connections have reached the buffer limit"),
         }
     }
 }

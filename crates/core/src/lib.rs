@@ -1,12 +1,12 @@
 //! The gossip protocol as a pure state machine: packets, ticks and commands in, actions out.
 //!
-//! This crate uses no sockets, clocks, threads or entropy; [`Node`] describes the contract. This crate decides what a
-//! node does. The crates above it decide what an operator sees, and how bytes reach the node.
+//! This crate uses no sockets, clocks, threads or entropy; [`Node`] describes the contract. It implements the
+//! protocol only. The crates above it provide the operator's interfaces and the I/O.
 //!
 //! # A node on a socket
 //!
-//! A program that drives a node performs the node's actions and tells it what happens. The node of this example is
-//! alone; other nodes join it when they get its address with [`Command::Join`](command::Command::Join).
+//! A driver feeds inputs to the node and performs the actions that it returns. This example runs a single node; other
+//! nodes can join it by passing its address to [`Command::Join`](command::Command::Join).
 //!
 //! ```
 //! use std::net::UdpSocket;

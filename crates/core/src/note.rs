@@ -94,26 +94,26 @@ notes! {
     /// A stream carried something else than a message.
     StreamRefused { from: SocketAddr, why: String } => Err, Memberlist, "failed to receive: {why} from={from}";
     /// A host uses an encryption key that this node's cluster does not have.
-    KeyOfStranger { from: IpAddr } => Warn, Memberlist, "{from} uses an encryption key that is not installed here, and is ignored. If that host belongs to this cluster: stop its agent, give it the keyring file of a member, and start it";
+    KeyOfStranger { from: IpAddr } => Warn, Memberlist, "ignoring {from}: it uses an encryption key that is not installed here. If it belongs to this cluster, stop its agent, copy a member's keyring file to it, and start the agent again";
     /// This node is alone, and the others use an encryption key that it does not have.
-    KeyOutdated { at: IpAddr } => Warn, Memberlist, "{at} uses an encryption key that this agent does not have, and nobody else is there. If the key was changed while this host was away: stop this agent, copy the keyring file of a member to this host, and start it";
+    KeyOutdated { at: IpAddr } => Warn, Memberlist, "{at} uses an encryption key that this agent does not have, and no other member is reachable. If the key was rotated while this host was down, stop this agent, copy a member's keyring file to this host, and start the agent again";
     /// A peer opened a stream while the largest allowed number was open, so this one was closed.
-    StreamLimit { from: SocketAddr } => Warn, Memberlist, "closed a connection from={from}: too many are open";
+    StreamLimit { from: SocketAddr } => Warn, Memberlist, "closed a connection from={from}: too many open connections";
     /// A ping was meant for another node.
     PingMisdirected { from: SocketAddr, node: Text } => Warn, Memberlist, "got a ping for unexpected node '{node}' from={from}";
     /// An ack or nack arrived that no probe waits for.
     AckUnexpected { from: SocketAddr, seq: u32 } => Trace, Memberlist, "late or unknown ack {seq} from={from}";
     /// More probes would be relayed than allowed.
-    RelayLimit { from: SocketAddr } => Warn, Memberlist, "ignoring an indirect ping from={from}: too many are under way";
+    RelayLimit { from: SocketAddr } => Warn, Memberlist, "ignoring an indirect ping from={from}: too many in progress";
     /// A message is too long for a datagram.
-    DatagramTooLong { to: SocketAddr, length: usize } => Warn, Memberlist, "dropped a message to {to}: {length} bytes do not fit a datagram";
+    DatagramTooLong { to: SocketAddr, length: usize } => Warn, Memberlist, "dropped a message to {to}: {length} bytes do not fit in a datagram";
     /// An alive message has an impossible address or version vector.
     AliveRefused { node: Text, why: &'static str } => Warn, Memberlist, "ignoring an alive message for '{node}': {why}";
     /// The node table is full.
-    TableFull { node: Text } => Warn, Memberlist, "ignoring node '{node}': the table is full";
+    TableFull { node: Text } => Warn, Memberlist, "ignoring node '{node}': the node table is full";
 
     /// Further warnings of the same kind, which are only counted.
-    MoreAlike { name: &'static str, count: usize } => Warn, Memberlist, "{count} more of the same: {name}";
+    MoreAlike { name: &'static str, count: usize } => Warn, Memberlist, "suppressed {count} similar messages: {name}";
 
     // Failure detection.
 
@@ -126,17 +126,17 @@ notes! {
     /// The probe over TCP connected and failed.
     ProbeTcpFailed { node: Text, why: ExchangeError } => Err, Memberlist, "Failed fallback ping: {why} ({node})";
     /// Only other nodes hear a member that this node has pinged.
-    ProbeRelayed { node: Text } => Debug, Memberlist, "{node} answered a ping of this node only over another one";
+    ProbeRelayed { node: Text } => Debug, Memberlist, "{node} answered an indirect ping, but not a direct one";
     /// This node accuses another one, which answers nothing.
-    FoundSilent { node: Text } => Debug, Memberlist, "accusing {node}: it answers no pings";
+    FoundSilent { node: Text } => Debug, Memberlist, "suspecting {node}: no response to pings";
     /// This node accuses another one, whose host says that nothing listens at its address.
-    FoundRefusing { node: Text } => Debug, Memberlist, "accusing {node}: nothing listens at its address";
+    FoundRefusing { node: Text } => Debug, Memberlist, "suspecting {node}: connection refused";
     /// A node is suspected that was not before.
     Suspected { node: Text, from: Text } => Debug, Memberlist, "{node} is suspected by {from}";
     /// A suspect has said that it is there.
     SuspicionRefuted { node: Text } => Debug, Memberlist, "{node} has refuted the suspicion";
     /// A node is called dead, by this node or by another one.
-    CalledDead { node: Text, from: Text } => Debug, Memberlist, "{node} is called dead by {from}";
+    CalledDead { node: Text, from: Text } => Debug, Memberlist, "{node} was marked as failed by {from}";
     /// Another node confirmed a suspicion.
     SuspicionConfirmed { node: Text, from: Text } => Debug, Memberlist, "suspicion of {node} confirmed by {from}";
     /// A suspicion ran out.
@@ -148,20 +148,20 @@ notes! {
     /// Another node has wrong data about this node.
     RefutedAlive { node: Text } => Warn, Memberlist, "Refuting an alive message for '{node}'";
     /// A message about this node has the last incarnation number, so this node cannot refute it.
-    Irrefutable { incarnation: u32 } => Warn, Memberlist, "cannot refute a message about this node: there is no incarnation after {incarnation}";
+    Irrefutable { incarnation: u32 } => Warn, Memberlist, "cannot refute a message about this node: incarnation {incarnation} is the highest possible";
     /// This node did not run for a while, for example because the machine was suspended.
-    Overslept { late: Duration } => Warn, Memberlist, "did not run for {:.1} s; not judging who was silent meanwhile", late.as_secs_f64();
+    Overslept { late: Duration } => Warn, Memberlist, "this agent was paused for {:.1} s; that time does not count towards failure detection", late.as_secs_f64();
     /// The local health score changed.
     HealthChanged { score: u32 } => Debug, Memberlist, "local health score is {score}";
     /// The name of a failed node is used at another address.
-    NameMoved { node: Text, from: SocketAddr, to: SocketAddr } => Info, Memberlist, "{node} has moved from {from}, where it failed, to {to}";
+    NameMoved { node: Text, from: SocketAddr, to: SocketAddr } => Info, Memberlist, "failed member {node} has moved from {from} to {to}";
     /// A name is used at two addresses.
     AddressConflict { node: Text, ours: SocketAddr, theirs: SocketAddr, state: u8 } => Err, Memberlist, "Conflicting address for {node}. Mine: {ours} Theirs: {theirs} Old state: {state}";
 
     // Streams.
 
     /// An answer that was sent over a stream did not arrive.
-    LetterLost { to: SocketAddr, why: ExchangeError } => Err, Serf, "Failed to send an answer to {to}: {why}";
+    LetterLost { to: SocketAddr, why: ExchangeError } => Err, Serf, "Failed to send a response to {to}: {why}";
     /// A full exchange of states begins.
     PushPullStarted { with: SocketAddr } => Debug, Memberlist, "Initiating push/pull sync with: {with}";
     /// A peer began a full exchange of states.
@@ -186,13 +186,13 @@ notes! {
     /// A member was forgotten on demand.
     MemberForcedReaped { name: Text, ip: IpAddr } => Info, Serf, "EventMemberReap (forced): {name} {ip}";
     /// A member has said that its agent is restarted.
-    MemberRestarts { name: Text } => Info, Serf, "the agent of {name} is being restarted";
+    MemberRestarts { name: Text } => Info, Serf, "the agent on {name} is restarting";
     /// The next agent of a member is there, and the application has noticed nothing.
-    MemberRestarted { name: Text } => Info, Serf, "the agent of {name} is back";
+    MemberRestarted { name: Text } => Info, Serf, "the agent on {name} has restarted";
     /// A member has said that its host shuts down.
-    MemberShutsDown { name: Text, within: Duration } => Info, Serf, "{name} shuts down; it counts as failed if it is not back within {}", crate::gotext::duration(Duration::from_secs(within.as_secs()));
+    MemberShutsDown { name: Text, within: Duration } => Info, Serf, "{name} is shutting down; it will be marked as failed unless it returns within {}", crate::gotext::duration(Duration::from_secs(within.as_secs()));
     /// This node goes without knowing that all members have heard why.
-    AbsenceUnconfirmed { count: usize } => Info, Serf, "members that have not confirmed that this agent comes back: {count}";
+    AbsenceUnconfirmed { count: usize } => Info, Serf, "members that did not acknowledge this agent's restart or reboot notice: {count}";
     /// This node tries to reach a failed member again.
     Reconnecting { name: Text, addr: SocketAddr } => Info, Serf, "attempting reconnect to {name} {addr}";
     /// No failed member is tried this time.
@@ -201,25 +201,25 @@ notes! {
     RefutedLeave => Debug, Serf, "Refuting an older leave intent";
     /// Another node has a Lamport time for this node's last intent that is not this node's own, perhaps that of a
     /// leave.
-    RefutedTime { ltime: u64 } => Debug, Serf, "Announcing this node again: its last intent is said to be of time {ltime}";
+    RefutedTime { ltime: u64 } => Debug, Serf, "Announcing this node again: a peer has Lamport time {ltime} for its last intent";
     /// Two nodes use the same name, which is not this node's.
     NameConflict { name: Text, ours: SocketAddr, theirs: SocketAddr } => Warn, Serf, "Name conflict for '{name}' both {ours} and {theirs} are claiming";
     /// Another node uses this node's name.
     OwnNameConflict { theirs: SocketAddr, resolution: bool } => Err, Serf, "Node name conflicts with another node at {theirs}. Names must be unique! (Resolution enabled: {resolution})";
     /// Others know this node at an address where it is not any more.
-    OldAddress { at: SocketAddr } => Info, Serf, "Others still know this node at {at}, where no other node is; they will soon know it here";
+    OldAddress { at: SocketAddr } => Info, Serf, "Other members still list this node at {at}, which no node uses now; they will learn its new address shortly";
     /// The vote about the name was won.
     NameConflictWon { matching: usize, responses: usize } => Info, Serf, "majority in name conflict resolution [{matching} / {responses}]";
     /// The vote about the name was lost.
     NameConflictLost { matching: usize, responses: usize } => Warn, Serf, "minority in name conflict resolution, quitting [{matching} / {responses}]";
     /// This node would have to give way to its rival, but has been in its cluster for too long.
-    NameKept { theirs: SocketAddr } => Err, Serf, "the node at {theirs} has this node's name too; this one stays, because it has been in its cluster for a while: rename or stop one of them";
+    NameKept { theirs: SocketAddr } => Err, Serf, "the node at {theirs} has the same name as this node, which keeps running because it is an established member: rename or stop one of them";
     /// A node of another cluster has an address that this node remembers.
-    Stranger { name: Text, addr: SocketAddr } => Warn, Serf, "{name} at {addr} is not of this cluster, and is left alone; 'villein join {addr}' would merge both";
+    Stranger { name: Text, addr: SocketAddr } => Warn, Serf, "ignoring {name} at {addr}: it belongs to a different cluster; to merge the two, run 'villein join {addr}'";
     /// The vote about the name ended in a tie; 0 / 0 if no member voted.
     NameConflictUndecided { matching: usize, responses: usize } => Warn, Serf, "no majority in name conflict resolution [{matching} / {responses}], staying for now";
     /// The other node with this node's name is gone, or has changed its name.
-    NameConflictOver { theirs: SocketAddr } => Info, Serf, "the node at {theirs} has given up our name";
+    NameConflictOver { theirs: SocketAddr } => Info, Serf, "name conflict resolved: the node at {theirs} no longer uses this node's name";
 
     // Events and queries.
 
@@ -230,7 +230,7 @@ notes! {
     /// An event is too old for the event buffer.
     EventTooOld { name: Text, ltime: u64, now: u64 } => Warn, Serf, "received old event {name} from time {ltime} (current: {now})";
     /// An event arrived while this node is joining, and cannot yet tell which events are older than the join.
-    EventBeforeJoin { name: Text, ltime: u64 } => Trace, Serf, "ignoring event {name} from time {ltime}: it came before the join was over";
+    EventBeforeJoin { name: Text, ltime: u64 } => Trace, Serf, "ignoring event {name} from time {ltime}: it arrived before the join completed";
     /// A query is too old for the query buffer.
     QueryTooOld { name: Text, ltime: u64, now: u64 } => Warn, Serf, "received old query {name} from time {ltime} (current: {now})";
     /// There are more events or queries at one Lamport time than are remembered.
@@ -244,7 +244,7 @@ notes! {
     /// A tag filter is not a valid regular expression.
     FilterInvalid { expr: Text, why: String } => Warn, Serf, "failed to compile filter regex ({expr}): {why}";
     /// A query has more filters than any honest one.
-    FilterLimit { name: Text, count: usize } => Warn, Serf, "dropped query '{name}': {count} filters are too many";
+    FilterLimit { name: Text, count: usize } => Warn, Serf, "dropped query '{name}': too many filters ({count})";
     /// A query filter cannot be decoded.
     FilterMalformed => Warn, Serf, "dropped a query: malformed filter";
     /// A relay request names an address that is no member's, or contains something else than a response.
@@ -254,7 +254,7 @@ notes! {
     /// A key query arrived.
     KeyQuery { name: &'static str } => Info, Serf, "Received {name} query";
     /// This node hands its key on to a member that has only the one before.
-    KeyHandedOn { to: SocketAddr } => Info, Serf, "handing the new encryption key on to {to}, which was away while it was changed";
+    KeyHandedOn { to: SocketAddr } => Info, Serf, "sending the new encryption key to {to}, which missed the key rotation";
     /// A key query could not be carried out.
     KeyQueryFailed { why: String } => Err, Serf, "{why}";
     /// This node's answer to a query could not be sent.
@@ -271,11 +271,11 @@ notes! {
     /// The vote about this node's name could not be started.
     VoteFailed { why: CommandError } => Err, Serf, "failed to start name conflict resolution query: {why}";
     /// Intents are remembered for the largest allowed number of names.
-    IntentsFull { name: Text } => Warn, Serf, "ignoring an intent for '{name}': too many are remembered";
+    IntentsFull { name: Text } => Warn, Serf, "ignoring an intent for '{name}': the intent buffer is full";
     /// The member table is full.
-    MembersFull { name: Text } => Warn, Serf, "ignoring member '{name}': the table is full";
+    MembersFull { name: Text } => Warn, Serf, "ignoring member '{name}': the member table is full";
     /// A leave step took too long and is skipped.
-    LeaveTimeout { after: Duration } => Warn, Serf, "leave was not gossiped to everybody within {:.1} s", after.as_secs_f64();
+    LeaveTimeout { after: Duration } => Warn, Serf, "timed out after {:.1} s while broadcasting the leave", after.as_secs_f64();
     // The snapshot.
 
     /// A line of the snapshot is unknown.
@@ -285,11 +285,11 @@ notes! {
     /// A Lamport time in the snapshot is not a number.
     SnapshotTimeBad { clock: &'static str, why: String, number: usize } => Warn, Serf, "Failed to convert {clock} time: {why} (line {number})";
     /// A Lamport time in the snapshot is higher than any cluster can have reached.
-    SnapshotTimeAbsurd { clock: &'static str, time: u64 } => Warn, Serf, "ignoring the {clock} time {time} of the snapshot: no cluster has counted so far";
+    SnapshotTimeAbsurd { clock: &'static str, time: u64 } => Warn, Serf, "ignoring the {clock} time {time} in the snapshot: it is implausibly high";
     /// There are more members than the snapshot keeps.
-    SnapshotMembersFull { name: Text } => Warn, Serf, "not keeping member '{name}' in the snapshot: it is full";
+    SnapshotMembersFull { name: Text } => Warn, Serf, "not saving member '{name}' in the snapshot: the member limit is reached";
     /// A join address is empty or too long for the snapshot.
-    SnapshotSeedOdd { seed: Text } => Warn, Serf, "not keeping the join address '{seed}' in the snapshot: it is empty or too long";
+    SnapshotSeedOdd { seed: Text } => Warn, Serf, "not saving the join address '{seed}' in the snapshot: it is empty or too long";
     /// This node had left, but joins again because it is configured to.
     SnapshotLeaveIgnored => Info, Serf, "Ignoring previous leave in snapshot";
     /// The snapshot could not be written.

@@ -567,7 +567,7 @@ mod tests {
             ),
             (
                 "event-clock: 18446744073709551615\n",
-                "ignoring the event time 18446744073709551615 of the snapshot: no cluster has counted so far",
+                "ignoring the event time 18446744073709551615 in the snapshot: it is implausibly high",
             ),
         ];
         for (file, expected) in rows {

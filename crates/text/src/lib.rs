@@ -1,8 +1,8 @@
 //! Names, tags and other text of a cluster: byte strings that are nearly always UTF-8.
 //!
-//! No agent checks whether they are UTF-8 (agent.md 20.6, rpc.md 2.1), so they are kept and passed on as bytes. Only
-//! [`Display`](fmt::Display) makes readable text of them. This crate is separate so that clients and nodes have the
-//! same type, and a client does not depend on the whole node.
+//! No agent checks whether they are UTF-8 (agent.md 20.6, rpc.md 2.1), so they are stored and forwarded as bytes. Only
+//! [`Display`](fmt::Display) converts them to readable text. This is a separate crate so that clients can share the
+//! type with nodes without depending on the whole node.
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

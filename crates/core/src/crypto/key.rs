@@ -193,15 +193,13 @@ impl KeyError {
     pub fn remedy(&self) -> &'static str {
         match self {
             KeyError::Size | KeyError::Base64 { .. } => "",
-            KeyError::Hex => {
-                "these are hex digits; write the key in base64, as 'openssl rand -base64 32' does"
-            }
+            KeyError::Hex => "the key is in hexadecimal; use base64, as printed by 'openssl rand -base64 32'",
             KeyError::Notation { notation, .. } => match notation {
-                Notation::UrlSafe => "this is URL-safe base64; write + instead of - and / instead of _",
+                Notation::UrlSafe => "the key is in URL-safe base64; replace - with + and _ with /",
                 Notation::Unpadded(1) => "write = at its end",
                 Notation::Unpadded(_) => "write == at its end",
-                Notation::FullWidth => "it has full-width characters; write plain ones",
-                Notation::Quoted => "leave out the quotes around it",
+                Notation::FullWidth => "the key contains full-width characters; use ASCII",
+                Notation::Quoted => "remove the surrounding quotes",
             },
         }
     }
@@ -308,10 +306,10 @@ mod tests {
     #[test]
     fn other_notations_are_known() {
         let hex = "0f08f9aecb040e7afa5d612b695c760bbe5af5f9d86ff3220e80b1d641816c04";
-        let size = "key size must be 16, 24 or 32 bytes: these are hex digits; write the key in base64, \
-                    as 'openssl rand -base64 32' does";
+        let size = "key size must be 16, 24 or 32 bytes: the key is in hexadecimal; use base64, \
+                    as printed by 'openssl rand -base64 32'";
         let byte = |at: usize, remedy| format!("illegal base64 data at input byte {at}: {remedy}");
-        let url_safe = "this is URL-safe base64; write + instead of - and / instead of _";
+        let url_safe = "the key is in URL-safe base64; replace - with + and _ with /";
         for (text, expected) in [
             (hex, size.to_owned()),
             (&hex[..48], size.to_owned()),
@@ -321,10 +319,10 @@ mod tests {
             ("ZmVkY2JhOTg3NjU0MzIxMA", byte(20, "write == at its end")),
             (
                 "Ｄwj5rssEDnr6XWEraVx2C75a9fnYb/MiDoCx1kGBbAQ=",
-                byte(0, "it has full-width characters; write plain ones"),
+                byte(0, "the key contains full-width characters; use ASCII"),
             ),
-            ("\"ZmVkY2JhOTg3NjU0MzIxMA==\"", byte(0, "leave out the quotes around it")),
-            ("“ZmVkY2JhOTg3NjU0MzIxMA==”", byte(0, "leave out the quotes around it")),
+            ("\"ZmVkY2JhOTg3NjU0MzIxMA==\"", byte(0, "remove the surrounding quotes")),
+            ("“ZmVkY2JhOTg3NjU0MzIxMA==”", byte(0, "remove the surrounding quotes")),
             ("not base64!", "illegal base64 data at input byte 3".to_owned()),
         ] {
             assert_eq!(Key::from_base64(text).expect_err("it is no key").to_string(), expected, "{text}");

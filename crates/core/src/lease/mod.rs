@@ -70,8 +70,8 @@ impl fmt::Display for TermsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             TermsError::Count(count) => write!(f, "there must be 1, 3, 5 or 7 voters, not {count}"),
-            TermsError::Twice(name) => write!(f, "the voter '{name}' is named twice"),
-            TermsError::Time(time) => write!(f, "a lease lasts from 1 s to 1 h, not {time:?}"),
+            TermsError::Twice(name) => write!(f, "the voter '{name}' is listed twice"),
+            TermsError::Time(time) => write!(f, "the lease time must be between 1 s and 1 h, not {time:?}"),
         }
     }
 }

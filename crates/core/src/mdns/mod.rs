@@ -130,13 +130,13 @@ pub enum Note {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Note::BadPackets(count) => write!(f, "Ignored {count} packets that are not understood"),
-            Note::TooManyHosts(count) => write!(f, "Ignored {count} answers: too many hosts"),
+            Note::BadPackets(count) => write!(f, "Ignored {count} malformed packets"),
+            Note::TooManyHosts(count) => write!(f, "Ignored {count} responses: too many hosts"),
             Note::Failed { via: Via::Query, to, reason } => {
                 write!(f, "Failed to poll for new hosts: cannot send to {to}: {reason}")
             }
             Note::Failed { via: Via::Group, to, reason } => {
-                write!(f, "Failed to answer a question: cannot send to {to}: {reason}")
+                write!(f, "Failed to respond to a query: cannot send to {to}: {reason}")
             }
         }
     }

@@ -193,7 +193,7 @@ impl Events {
         let ltime = event.ltime;
         let length = event.name.len() + event.payload.map_or(0, <[u8]>::len);
         if length > limits::LONG_EVENT {
-            return Err(Note::SerfMalformed { why: "an event longer than any may be".to_owned() });
+            return Err(Note::SerfMalformed { why: "event exceeds the maximum size".to_owned() });
         }
         self.clock.witness(ltime)?;
         let was_delivered = ltime <= self.resumed.last() && self.resumed.contains(Offer::of(event));

@@ -56,12 +56,13 @@ impl Serf {
     pub(super) fn merge_state(&mut self, bytes: &[u8], join: bool, cx: &mut Cx<'_>) {
         let (mut state, rest) = match decode_with_rest(bytes) {
             Ok((SerfMessage::PushPull(state), rest)) => (state, rest),
-            Ok(_) => return cx.note(Note::SerfMalformed { why: "an exchange without a state".to_owned() }),
+            Ok(_) => return cx.note(Note::SerfMalformed { why: "push/pull without a state".to_owned() }),
             Err(error) => return cx.note(Note::SerfMalformed { why: error.to_string() }),
         };
         if !is_sound(&state) {
-            return cx
-                .note(Note::SerfMalformed { why: "a state with times beyond its own clocks".to_owned() });
+            return cx.note(Note::SerfMalformed {
+                why: "state contains Lamport times ahead of its own clocks".to_owned(),
+            });
         }
         let is_of_before = self.is_of_before(&state, join, cx.now);
         // A clock shows the time of the next message; the peer has seen the one before.
@@ -78,7 +79,7 @@ impl Serf {
         }
         let too_long = drop_long_names(&mut state);
         if too_long > 0 {
-            let why = format!("{too_long} names in a state, longer than any node's");
+            let why = format!("state contains {too_long} node names that exceed the maximum length");
             cx.note(Note::SerfMalformed { why });
         }
         if is_of_before {

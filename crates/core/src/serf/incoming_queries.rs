@@ -95,7 +95,7 @@ impl IncomingQueries {
     fn hear(&mut self, query: &Query<'_>) -> Result<bool, Note> {
         let ltime = query.ltime;
         if query.name.len() + query.payload.map_or(0, <[u8]>::len) > limits::USER_EVENT {
-            return Err(Note::SerfMalformed { why: "a query longer than any may be".to_owned() });
+            return Err(Note::SerfMalformed { why: "query exceeds the maximum size".to_owned() });
         }
         self.clock.witness(ltime)?;
         if ltime < self.min_time {
@@ -151,10 +151,10 @@ impl Serf {
     /// Handles a query.
     pub(super) fn on_query(&mut self, query: &Query<'_>, cx: &mut Cx<'_>) {
         let Some(addr) = WireAddr::from_bytes(query.addr) else {
-            return cx.note(Note::SerfMalformed { why: "a query without an address".to_owned() });
+            return cx.note(Note::SerfMalformed { why: "query has no reply address".to_owned() });
         };
         if is_harmful(query) {
-            return cx.note(Note::SerfMalformed { why: "a key query without a request".to_owned() });
+            return cx.note(Note::SerfMalformed { why: "key query has no request".to_owned() });
         }
         let allowance = match filters::allowance(query) {
             Ok(allowance) => allowance,
@@ -359,7 +359,7 @@ impl Serf {
         let bytes = self.encode(&SerfMessage::Relay(relay));
         if bytes.len() > self.settings.query_response_size_limit {
             // The response itself is on its way.
-            return cx.note(Note::RelayRefused { to, why: "the relayed form is too long" });
+            return cx.note(Note::RelayRefused { to, why: "the relay message is too large" });
         }
         for to in self.relays(wanted, cx) {
             send_user(to, &bytes, cx);
@@ -383,14 +383,15 @@ impl Serf {
     /// host can be flooded through it (gossip.md 20.3).
     pub(super) fn on_relay(&mut self, relay: &Relay<'_>, cx: &mut Cx<'_>) {
         let Some(addr) = WireAddr::from_bytes(relay.addr) else {
-            return cx.note(Note::SerfMalformed { why: "a relay without an address".to_owned() });
+            return cx
+                .note(Note::SerfMalformed { why: "relay message has no destination address".to_owned() });
         };
         let to = SocketAddr::new(addr.ip(), relay.port);
         if !self.is_member(relay.name, to) {
-            return cx.note(Note::RelayRefused { to, why: "it is no member" });
+            return cx.note(Note::RelayRefused { to, why: "the destination is not a member" });
         }
         if !matches!(decode_serf(relay.inner), Ok(SerfMessage::Response(_))) {
-            return cx.note(Note::RelayRefused { to, why: "it is no query response" });
+            return cx.note(Note::RelayRefused { to, why: "the message is not a query response" });
         }
         send_user(to, relay.inner, cx);
     }

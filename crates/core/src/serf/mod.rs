@@ -305,7 +305,7 @@ impl Serf {
             }
             SerfMessage::Noted(noted) => self.on_noted(noted, cx),
             SerfMessage::PushPull(_) => {
-                cx.note(Note::SerfMalformed { why: "a state outside of an exchange".to_owned() });
+                cx.note(Note::SerfMalformed { why: "state received outside a push/pull".to_owned() });
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::wire::serf::{decode_key_response, encode_key_request};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Text for a member that gives no reason.
-const NO_REASON: &str = "failed without a reason";
+const NO_REASON: &str = "failed without an error message";
 
 /// Key operations that run, and those that wait.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ impl Tally {
             Ok(answer) => answer,
             Err(error) => {
                 report.failures += 1;
-                report.messages.insert(from, format!("unreadable answer: {error}").into());
+                report.messages.insert(from, format!("malformed response: {error}").into());
                 return;
             }
         };
@@ -86,7 +86,7 @@ impl Tally {
             if report.keys.len() < limits::REPORTED_KEYS || report.keys.contains_key(&key) {
                 *report.keys.entry(key).or_default() += 1;
             } else {
-                message = "more keys than are counted".into();
+                message = "too many distinct keys to report".into();
             }
         }
         // Each member has one primary key, so there are no more of them than members.
@@ -270,9 +270,9 @@ mod tests {
         assert_eq!(report.silent, ["x", "y"]);
         let said: Vec<String> =
             report.messages.iter().map(|(name, message)| format!("{name}: {message}")).collect();
-        assert_eq!(said[..2], ["b: no room", "c: failed without a reason"]);
+        assert_eq!(said[..2], ["b: no room", "c: failed without an error message"]);
         assert!(
-            said[2].starts_with("d: unreadable answer: ") && said[3].starts_with("e: unreadable answer: ")
+            said[2].starts_with("d: malformed response: ") && said[3].starts_with("e: malformed response: ")
         );
         assert_eq!(said.len(), 4);
     }
@@ -285,6 +285,9 @@ mod tests {
             tally(&[("a", answer(&listed(&keys, b""))), ("b", answer(&listed(&keys[..1], b"")))], &[]);
         assert_eq!(report.keys.len(), limits::REPORTED_KEYS);
         assert_eq!(report.keys["0000"], 2);
-        assert_eq!(report.messages, BTreeMap::from([("a".into(), "more keys than are counted".into())]));
+        assert_eq!(
+            report.messages,
+            BTreeMap::from([("a".into(), "too many distinct keys to report".into())])
+        );
     }
 }

@@ -43,7 +43,9 @@ impl Swim {
             self.validate_node_names && alive.node != self.name.as_bytes() && !is_plain_name(alive.node);
         let admitted = match (is_myself, is_odd) {
             (true, _) => Ok((self.addr, self.versions)),
-            (false, true) => Err("its name is too long or has other than letters, digits, '-', '_' and '.'"),
+            (false, true) => Err(
+                "its name is too long or contains characters other than letters, digits, '-', '_' and '.'",
+            ),
             (false, false) => admit(alive),
         };
         let (addr, versions) = match admitted {

@@ -33,7 +33,7 @@ impl Swim {
     /// Pings a node for another one.
     pub(super) fn on_indirect_ping(&mut self, from: Peer, request: &IndirectPing<'_>, cx: &mut Cx<'_>) {
         let Some(target) = WireAddr::from_bytes(request.target) else {
-            let why = "the target's address has an impossible length".into();
+            let why = "the target address has an invalid length".into();
             return cx.note(Note::MessageMalformed { from: from.addr, why });
         };
         if self.relays.len() >= limits::RELAYED_PROBES {

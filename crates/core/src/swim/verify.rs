@@ -45,7 +45,7 @@ fn admit_versions(vsn: &[u8]) -> Result<Versions, &'static str> {
     let speaks = current == CURRENT && SERF.contains(&serf);
     let understands = (min..=max).contains(&CURRENT) && serf_min <= *SERF.start() && serf_max >= *SERF.end();
     if !(speaks && understands) {
-        return Err("its protocol versions are not those of all members");
+        return Err("its protocol versions are incompatible with the cluster");
     }
     Ok(Versions(bytes))
 }

@@ -42,12 +42,12 @@ impl Refusal {
             Refusal::NotEncrypted => "Encryption is configured but the packet is not encrypted",
             Refusal::Undecryptable => "No installed keys could decrypt the message",
             Refusal::Crc => "checksum mismatch",
-            Refusal::Compound => "compound header cut off",
-            Refusal::CompoundTruncated => "compound cut off, some parts are lost",
-            Refusal::Compression => "compressed data is broken",
-            Refusal::TooLong => "unfolds to more bytes than allowed",
+            Refusal::Compound => "truncated compound header",
+            Refusal::CompoundTruncated => "truncated compound message, some parts are lost",
+            Refusal::Compression => "corrupt compressed data",
+            Refusal::TooLong => "decompressed size exceeds the limit",
             Refusal::TooDeep => "too many nested layers",
-            Refusal::TooManyParts => "too many unreadable parts",
+            Refusal::TooManyParts => "too many malformed parts",
             Refusal::UnknownType(_) => "unknown message type",
         }
     }
