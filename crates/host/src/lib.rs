@@ -1,11 +1,11 @@
 //! Everything that an agent needs from the operating system, except an event loop.
 //!
-//! The [`Driver`](driver::Driver) gives inputs to an [`Agent`](villein_agent::Agent) and performs the actions that the
-//! agent asks for. Everything that happens outside arrives through one bounded [`Inbox`](inbox::Inbox), which reader
-//! tasks and plain threads (children, names, signals) fill. [`serve`] runs all tasks on the
+//! The [`Driver`](driver::Driver) feeds inputs to an [`Agent`](villein_agent::Agent) and performs the actions that the
+//! agent returns. All external events arrive through one bounded [`Inbox`](inbox::Inbox), filled by reader tasks and
+//! plain threads (child processes, name resolution, signals). [`serve`] runs all tasks on the
 //! [`EventLoop`](serve::EventLoop) of a runtime.
 //!
-//! Invariant: nothing here makes the driver wait. Slow work happens on threads, and its result arrives in the inbox.
+//! Invariant: nothing here blocks the driver. Slow work runs on threads, and its result arrives in the inbox.
 //!
 //! ```
 //! use villein_host::internal::os::machine;

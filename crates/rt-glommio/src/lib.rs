@@ -1,9 +1,9 @@
-//! Event loop over io_uring, made of `glommio`. The whole agent runs in one thread.
+//! Event loop over io_uring, built on `glommio`. The whole agent runs in one thread.
 //!
-//! Implements the operations that [`villein_host::serve`] needs of an event loop, and decides nothing. glommio waits
-//! for timers, for sockets and for connections to be established, and carries the bytes of connections. It does not
-//! accept connections, because children would inherit those that its `accept` creates. It does not receive datagrams
-//! either, because one is lost when its receive operation is cancelled. So glommio never gets those sockets.
+//! Implements the operations that [`villein_host::serve`] needs from an event loop, and contains no policy. glommio
+//! handles timers, socket readiness, outgoing connections and stream I/O. It does not accept connections, because child
+//! processes would inherit the sockets that its `accept` creates. It does not receive datagrams either, because
+//! cancelling a receive loses one. Listeners and datagram sockets are therefore never handed to glommio.
 //!
 //! ```
 //! use std::time::Duration;
@@ -12,7 +12,7 @@
 //!
 //! match Glommio::new() {
 //!     Ok(event_loop) => event_loop.block_on(Uring::sleep(Duration::from_millis(1))),
-//!     Err(why) => println!("there is no io_uring here: {why}"),
+//!     Err(why) => println!("io_uring is unavailable: {why}"),
 //! }
 //! ```
 

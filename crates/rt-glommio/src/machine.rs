@@ -20,18 +20,18 @@ pub(crate) fn check(entries: u32) -> Result<(), String> {
     let (locked, _) = getrlimit(Resource::RLIMIT_MEMLOCK).map_err(|error| refused(&error.into()))?;
     locked_memory(locked)?;
     operations(entries).map_err(|error| refused(&error))?;
-    a_thread().map_err(|error| format!("a thread cannot be started: {}", os_words(&error)))
+    a_thread().map_err(|error| format!("cannot start a thread: {}", os_words(&error)))
 }
 
 /// Explains to the operator why io_uring is not available.
 pub(crate) fn refused(error: &io::Error) -> String {
     let hint = match error.raw_os_error().map(nix::errno::Errno::from_raw) {
         Some(nix::errno::Errno::EPERM | nix::errno::Errno::EACCES) => {
-            " (a container's seccomp profile or the setting kernel.io_uring_disabled forbids it)"
+            " (blocked by the container's seccomp profile or by kernel.io_uring_disabled)"
         }
-        Some(nix::errno::Errno::ENOSYS) => " (this kernel has none)",
+        Some(nix::errno::Errno::ENOSYS) => " (not supported by this kernel)",
         Some(nix::errno::Errno::ENOMEM) => {
-            " (the limit of locked memory is used up: raise it, as `ulimit -l` does)"
+            " (the locked memory limit is exhausted: raise it with `ulimit -l`)"
         }
         _ => "",
     };
@@ -41,7 +41,7 @@ pub(crate) fn refused(error: &io::Error) -> String {
 fn locked_memory(limit: u64) -> Result<(), String> {
     if limit < LOCKED_MEMORY {
         return Err(format!(
-            "io_uring needs {} KiB of locked memory and the limit is {} KiB: raise it, as `ulimit -l` does",
+            "io_uring needs {} KiB of locked memory, but the limit is {} KiB: raise it with `ulimit -l`",
             LOCKED_MEMORY >> 10,
             limit >> 10
         ));
@@ -96,6 +96,9 @@ mod tests {
     #[test]
     fn what_forbids_it_is_named() {
         let why = refused(&nix::errno::Errno::EPERM.into());
-        assert!(why.starts_with("io_uring: operation not permitted (a container's seccomp profile"), "{why}");
+        assert!(
+            why.starts_with("io_uring: operation not permitted (blocked by the container's seccomp profile"),
+            "{why}"
+        );
     }
 }

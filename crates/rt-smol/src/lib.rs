@@ -1,10 +1,10 @@
-//! Event loop over epoll, made of `smol` and its `async-io`.
+//! Event loop over epoll, built on `smol` and its `async-io`.
 //!
-//! Implements the operations that [`villein_host::serve`] needs of an event loop, and decides nothing but who waits for
-//! the sockets. `async-io` has a thread of its own for that. While little happens, the agent's thread leaves the wait to
-//! it ([`smol::future::block_on`]): if both can wait, each event wakes both, twice. While much happens, the agent's
-//! thread waits itself ([`smol::block_on`]), which saves two changes of threads for each request.
-//! `docs/performance.md` has the figures beside a loop that calls epoll itself.
+//! Implements the operations that [`villein_host::serve`] needs from an event loop. Its only policy is which thread
+//! polls the sockets. Under light load the agent's thread leaves that to the `async-io` thread
+//! ([`smol::future::block_on`]), because if both may poll, each event wakes both of them twice. Under heavy load the
+//! agent's thread polls directly ([`smol::block_on`]), which saves two context switches per request.
+//! `docs/internals/decisions.md` explains the choice of event loop.
 //!
 //! ```
 //! use std::time::Duration;

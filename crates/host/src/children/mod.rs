@@ -164,7 +164,8 @@ impl Children {
     fn has_room(&self) -> Result<(), String> {
         let has_room = Arc::strong_count(&self.places) <= limits::CHILDREN;
         has_room.then_some(()).ok_or_else(|| {
-            "too many children are running, or hold the output of one that has ended".to_owned()
+            "too many child processes are running, or have exited with their output still held open"
+                .to_owned()
         })
     }
 

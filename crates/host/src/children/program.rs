@@ -67,7 +67,7 @@ impl RunningProgram {
 /// Starts a program. Its input is in the pipe, or a thread writes the rest.
 pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::Result<RunningProgram> {
     let Some((name, words)) = program.words.split_first() else {
-        return Err(io::Error::other("no program is named"));
+        return Err(io::Error::other("the command is empty"));
     };
     let (stdin, to_child) = io::pipe()?;
     let ((output, stdout), (errors, stderr)) = (io::pipe()?, io::pipe()?);
@@ -113,7 +113,7 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
 fn run_as(command: &mut Command, name: &[u8]) -> io::Result<Uid> {
     let shown = String::from_utf8_lossy(name);
     let user = crate::os::accounts::user_named(&shown)?;
-    let user = user.ok_or_else(|| io::Error::other(format!("this host has no user {shown}")))?;
+    let user = user.ok_or_else(|| io::Error::other(format!("user {shown} does not exist on this host")))?;
     command
         .env("HOME", &user.dir)
         .env("SHELL", &user.shell)

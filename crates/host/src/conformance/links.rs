@@ -134,7 +134,7 @@ async fn too_much_for_one_peer_is_a_failure<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.links.write(CONN, &vec![1; limits::WRITE_BUFFER]);
     lab.links.write(CONN, b"x");
-    assert_eq!(lab.next().await, ConnArrival::Failed("too much is waiting to be written".to_owned()));
+    assert_eq!(lab.next().await, ConnArrival::Failed("the write buffer is full".to_owned()));
 }
 
 async fn a_connection_that_cannot_be_made_is_a_failure<L: EventLoop>() {

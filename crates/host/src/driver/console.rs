@@ -54,7 +54,8 @@ impl Console {
         let Some(writer) = &self.writer else { return };
         let mut piece = Vec::new();
         if self.dropped > 0 {
-            let what = format!("Output was not read in time: {} pieces are missing here", self.dropped);
+            let what =
+                format!("Output was not read fast enough: {} messages were dropped here", self.dropped);
             let line = match self.format {
                 LogFormat::Text => format!("==> {what}"),
                 LogFormat::Json => format!(r#"{{"level":"WARN","component":"agent","message":"{what}"}}"#),
@@ -145,7 +146,7 @@ mod tests {
     #[test]
     fn a_reader_that_sleeps_costs_output_and_nothing_else() {
         for (format, said) in
-            [(LogFormat::Text, " pieces are missing here\n"), (LogFormat::Json, " here\"}\n")]
+            [(LogFormat::Text, " messages were dropped here\n"), (LogFormat::Json, " here\"}\n")]
         {
             let (sender, _inbox) = inbox();
             let (mut reader, writer) = io::pipe().expect("a pipe");

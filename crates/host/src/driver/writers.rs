@@ -201,8 +201,8 @@ impl Writers {
                 self.entry = entry;
                 return None;
             }
-            Some(Err(())) => "the disk is too slow",
-            None => "the disk was too slow",
+            Some(Err(())) => "the disk cannot keep up with writes",
+            None => "the disk could not keep up with writes",
         };
         if let Some(events) = self.events.take() {
             events.give_up();
@@ -321,7 +321,7 @@ fn submit(place: &mut Option<Worker<FileJob>>, job: FileJob, inbox: &Sender) -> 
         })
     });
     let (job, why) = match worker {
-        Ok(worker) => (worker.submit(job).err()?, "too many files wait to be read or written".to_owned()),
+        Ok(worker) => (worker.submit(job).err()?, "too many file operations are pending".to_owned()),
         Err(error) => (job, os_words(&error)),
     };
     Some(job.refuse(&why))
@@ -425,10 +425,10 @@ mod tests {
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         outlets.saves = Some(full());
         outlets.reads = Some(full());
-        let why = "open t: too many files wait to be read or written".to_owned();
+        let why = "open t: too many file operations are pending".to_owned();
         let saved = Arrival::Saved { id: SaveId(1), result: Err(why) };
         assert_eq!(outlets.save(SaveId(1), Path::new("t"), b""), Some(saved));
-        let why = "Error reading configuration: too many files wait to be read or written".to_owned();
+        let why = "Error reading configuration: too many file operations are pending".to_owned();
         assert_eq!(outlets.read_config(&[]), Some(Arrival::ConfigRead(Err(why))));
         assert_eq!(inbox.take(), None);
     }

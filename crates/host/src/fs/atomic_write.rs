@@ -87,7 +87,9 @@ impl Unsaved {
         match self {
             Unsaved::Refused(why) => why.clone(),
             Unsaved::Failed(failure) => failure.message(path),
-            Unsaved::Changed(_) => format!("write {}: somebody else has just removed it", path.display()),
+            Unsaved::Changed(_) => {
+                format!("write {}: another process removed the file during the update", path.display())
+            }
         }
     }
 }
@@ -267,7 +269,11 @@ mod tests {
         assert!(matches!(changed, Err(Unsaved::Changed(Some(now))) if now == b"two\n"));
         assert_eq!((folder.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
         fs::remove_file(&path).expect("it is there");
-        assert!(exchanged(Some("two\n"), "x").expect_err("it is gone").ends_with("has just removed it"));
+        assert!(
+            exchanged(Some("two\n"), "x")
+                .expect_err("it is gone")
+                .ends_with("removed the file during the update")
+        );
     }
 
     #[test]

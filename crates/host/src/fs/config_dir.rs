@@ -13,10 +13,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 /// Beginnings of names that programs give to files of their own, and the reason for such files.
-const LEFT: [(&[u8], &str); 2] = [
-    (b"._", "macOS leaves such files beside those that it copies"),
-    (b".#", "editors leave such files while the real one is open"),
-];
+const LEFT: [(&[u8], &str); 2] =
+    [(b"._", "it is a macOS metadata file"), (b".#", "it is an editor's lock file")];
 
 /// Ends of names that other programs use for configuration, or that editors make of `.json`.
 const LIKELY: [&str; 11] =
@@ -51,7 +49,7 @@ impl Listing {
                     likely.push(name.to_string_lossy().into_owned());
                 }
             } else if let Some((_, why)) = LEFT.iter().find(|(start, _)| name.as_bytes().starts_with(start)) {
-                left.push(format!("{}: is not read: {why}", path.display()));
+                left.push(format!("{}: skipped: {why}", path.display()));
             } else if read.len() == limits::CONFIG_FILES {
                 let bound = limits::CONFIG_FILES;
                 return Err(format!("it holds more than {bound} configuration files"));
@@ -115,8 +113,8 @@ mod tests {
         }
         symlink("me@host.1:2", folder.at(".#agent.json")).expect("a link can be made");
         let expected = [
-            ".#agent.json: is not read: editors leave such files while the real one is open",
-            "._agent.json: is not read: macOS leaves such files beside those that it copies",
+            ".#agent.json: skipped: it is an editor's lock file",
+            "._agent.json: skipped: it is a macOS metadata file",
         ];
         let (files, passed_over) = listed(&folder);
         assert_eq!(files, [".hidden.json", "agent.json"]);

@@ -38,7 +38,7 @@ pub fn read_config(paths: &[PathBuf]) -> Result<ConfigRead, String> {
             total += bytes.len();
             if total > limits::CONFIG_BYTES {
                 let bound = limits::CONFIG_BYTES;
-                return Err(read_error(&path, &format!("all files together are larger than {bound} bytes")));
+                return Err(read_error(&path, &format!("the files exceed {bound} bytes in total")));
             }
             read.files.push(ConfigFile { path: path.display().to_string(), bytes });
         }
@@ -98,7 +98,8 @@ pub fn check_distinct(template: &Path, target: &Path) -> Result<(), String> {
     if template == target || identity(template).is_some_and(|one| identity(target) == Some(one)) {
         let name = template.display();
         return Err(format!(
-            "{name} would be overwritten by its own output: keep the template in another file"
+            "{name} would be overwritten by its own output: use different paths for the template and the \
+             generated file"
         ));
     }
     Ok(())
@@ -320,7 +321,7 @@ pub(crate) mod tests {
         let few = vec![full; limits::CONFIG_BYTES / limits::FILE];
         assert_eq!(read_config(&few).map(|read| read.files.len()), Ok(few.len()));
         let why = read_config(&[few, vec![folder.with("more", "1")]].concat()).expect_err("it is too much");
-        assert!(why.contains("more': all files together"), "{why}");
+        assert!(why.contains("more': the files exceed"), "{why}");
         fs::create_dir(folder.at("d")).expect("a directory can be made");
         for number in 0..=limits::CONFIG_FILES {
             folder.with(&format!("d/{number}.json"), "");

@@ -78,7 +78,9 @@ fn is_recording(path: &Path) -> Result<bool, String> {
     let Some(file) = open(path)? else { return Ok(false) };
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
         let path = path.display();
-        return Err(format!("open {path}: another agent records into this file (each needs one of its own)"));
+        return Err(format!(
+            "open {path}: another agent is recording to this file (give each agent its own)"
+        ));
     }
     check_beginning(&file, path).map(|()| true)
 }
@@ -100,7 +102,7 @@ fn check_beginning(file: &File, path: &Path) -> Result<(), String> {
         return Ok(());
     }
     let path = path.display();
-    Err(format!("open {path}: this file is there and is not a recording (move it away, or name another)"))
+    Err(format!("open {path}: the file exists and is not a recording (move it, or choose another path)"))
 }
 
 /// Writes a recording.
@@ -176,11 +178,11 @@ impl Recorder {
         put_input(&self.scribe, clock, input.clone(), &mut self.frame);
         let length = self.length + self.frame.len() as u64;
         let (end, why) = if length > self.limit << 20 {
-            (End::Full, format!("it has reached its limit of {} MiB", self.limit))
+            (End::Full, format!("it has reached its size limit of {} MiB", self.limit))
         } else if self.submit_frame() {
             return Ok(());
         } else {
-            (End::Behind, "the disk is too slow for what is to be written".to_owned())
+            (End::Behind, "the disk cannot keep up with writes".to_owned())
         };
         self.frame.clear();
         self.end(end);
@@ -296,7 +298,7 @@ mod tests {
             assert_eq!(mode & 0o777, 0o600);
             let why = Recording::create(&path, 1).expect_err("it is in use");
             assert!(
-                why.ends_with("another agent records into this file (each needs one of its own)"),
+                why.ends_with("another agent is recording to this file (give each agent its own)"),
                 "{why}"
             );
             let (mut recorder, _inbox) = start(recording);
@@ -317,7 +319,7 @@ mod tests {
             let refused = |path: &Path| {
                 let path = path.display();
                 format!(
-                    "open {path}: this file is there and is not a recording (move it away, or name another)"
+                    "open {path}: the file exists and is not a recording (move it, or choose another path)"
                 )
             };
             let create = |path: &Path| {
@@ -351,7 +353,7 @@ mod tests {
                 Err(why) => break why,
             }
         };
-        assert_eq!(ended, "it has reached its limit of 1 MiB");
+        assert_eq!(ended, "it has reached its size limit of 1 MiB");
         recorder.worker.close().wait(Instant::now() + Duration::from_mins(1));
         assert_eq!(read(&path), (count, recording::Ending::Proper(End::Full)));
         assert!(fs::metadata(&path).expect("it is there").len() > (1 << 20) - 2000);
@@ -369,7 +371,7 @@ mod tests {
                 break why;
             }
         };
-        assert_eq!(ended, "the disk is too slow for what is to be written");
+        assert_eq!(ended, "the disk cannot keep up with writes");
         assert!(recorder.length < 3 * limits::RECORDING_BACKLOG as u64);
     }
 

@@ -128,7 +128,7 @@ impl Snapshot {
             let _ = fs::remove_file(compact(&snapshot.target));
             return Ok((snapshot, bytes));
         }
-        Err(format!("open {}: somebody replaces it again and again", path.display()))
+        Err(format!("open {}: another process keeps replacing the file", path.display()))
     }
 
     /// The path as the operator wrote it.
@@ -274,7 +274,7 @@ fn lock(file: &File, path: &Path, kind: Kind) -> Result<(), String> {
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => {
             let (path, noun) = (path.display(), kind.noun);
-            Err(format!("open {path}: another agent uses this file (each needs {noun} of its own)"))
+            Err(format!("open {path}: another agent is using this file (each agent needs {noun} of its own)"))
         }
         // Some network file systems have no locks. Serf's agent works there, so this one must work too.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(()),
@@ -336,9 +336,7 @@ impl Writer {
         match refused {
             None => None,
             Some(Job::Append(_) | Job::Sync) if was_crowded => None,
-            Some(_) => {
-                Some(Arrival::StoreFailed("the disk is too slow for what is to be written".to_owned()))
-            }
+            Some(_) => Some(Arrival::StoreFailed("the disk cannot keep up with writes".to_owned())),
         }
     }
 
@@ -484,7 +482,7 @@ mod tests {
     fn one_agent_has_it_before_and_after_a_replacement() {
         let folder = Folder::new();
         let path = folder.at("s");
-        let refusal = format!("open {}: another agent uses this file", path.display());
+        let refusal = format!("open {}: another agent is using this file", path.display());
         let (mut snapshot, _) = open(&path);
         for _ in 0..2 {
             let why = Snapshot::open(&path).expect_err("it is locked");

@@ -156,8 +156,8 @@ pub fn dns(text: &str) -> Result<(Listeners, String), String> {
 /// [`dns`] with a typed error.
 pub(crate) fn try_dns(text: &str) -> Result<(Listeners, String), BindError> {
     let failed =
-        |why: String, remedy: &str| format!("Cannot answer DNS on '{text}': {why} ({remedy} with dns_addr)");
-    let another = "choose another address, such as 127.0.0.1:7353,";
+        |why: String, remedy: &str| format!("Cannot serve DNS on '{text}': {why} (set dns_addr to {remedy})");
+    let another = "another address, such as 127.0.0.1:7353";
     let (parsed, _, hosts) = client_addrs(text).map_err(|why| failed(why, another))?;
     let mut refused = BindError::default();
     for addr in hosts {
@@ -170,7 +170,7 @@ pub(crate) fn try_dns(text: &str) -> Result<(Listeners, String), BindError> {
             Err(Refused { transport, addr, error }) => {
                 let why = format!("listen {} {addr}: bind: {}", transport.to_lowercase(), os_words(&error));
                 let remedy = match error.kind() {
-                    io::ErrorKind::PermissionDenied => "choose a port from 1024 on, such as 7353,",
+                    io::ErrorKind::PermissionDenied => "a port of 1024 or higher, such as 7353",
                     _ => another,
                 };
                 refused = BindError { message: failed(why, remedy), kind: Some(error.kind()) };
@@ -304,13 +304,13 @@ mod tests {
     fn a_dns_address_that_does_not_work_has_a_remedy() {
         let (first, shown) = dns("127.0.0.1:0").expect("there are free ports");
         assert_eq!(shown, format!("127.0.0.1:{}", first.port));
-        let remedy = "(choose another address, such as 127.0.0.1:7353, with dns_addr)";
+        let remedy = "(set dns_addr to another address, such as 127.0.0.1:7353)";
         for (text, why) in [
             (&*shown, &*format!("listen tcp {shown}: bind: address already in use")),
             ("192.0.2.1:7353", "listen tcp 192.0.2.1:7353: bind: cannot assign requested address"),
             ("127.0.0.1", "address 127.0.0.1: missing port in address"),
         ] {
-            let refused = format!("Cannot answer DNS on '{text}': {why} {remedy}");
+            let refused = format!("Cannot serve DNS on '{text}': {why} {remedy}");
             assert_eq!(dns(text).map(|(_, shown)| shown), Err(refused));
         }
     }

@@ -146,8 +146,9 @@ impl BindPlan {
                 let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
                 self.bind = Bind { ip: loopback, host_is_empty: false, ..self.bind };
                 let warning = format!(
-                    "this host has no private address, so the agent listens on 127.0.0.1 alone, where no other host reaches \
-                     it, until one comes; for a cluster on public addresses, set \"interface\" or \"bind\"{key}"
+                    "this host has no private address, so the agent listens only on 127.0.0.1 and is \
+                     unreachable from other hosts until it gets one; for a cluster on public addresses, \
+                     set \"interface\" or \"bind\"{key}"
                 );
                 Ok(Advertised { addr: WireAddr::from_ip(loopback), port: None, warning: Some(warning) })
             }
@@ -241,7 +242,7 @@ pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
     let bound =
         file.advertise.as_ref().and_then(|_| resolved(&file.bind)).filter(|bound| !bound.is_unspecified());
     if let Some(bound) = bound.filter(|bound| bound.is_ipv4() != ip.is_ipv4() && !bound.is_loopback()) {
-        let why = format!("others are told {ip}, but the agent listens on {bound} alone: leave \"bind\" out");
+        let why = format!("the agent advertises {ip} but listens only on {bound}: remove \"bind\"");
         return Some((key, why));
     }
     // Who writes a loopback address and joins by name is trying a cluster out on one host.
@@ -255,7 +256,8 @@ pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
     let places = seeds.map(|seed| Text::from(seed.rsplit(|byte| *byte == b'/').next().unwrap_or_default()));
     let has_others = places.filter_map(|place| host(&place)).any(is_elsewhere);
     let why = format!(
-        "others are told {ip}, where no other host reaches this one: name an address of its network, or the \"interface\""
+        "the agent advertises {ip}, which other hosts cannot reach: use this host's network address, or \
+         set \"interface\""
     );
     (has_others && (ip.is_loopback() || (ip.is_ipv6() && is_link_local(ip)))).then_some((key, why))
 }
@@ -265,7 +267,9 @@ fn advertised(text: &Text, bind: Bind) -> Result<SocketAddr, String> {
     let text = text.to_string();
     let mut addr = parse_advertise(&text)?;
     if addr.ip().is_unspecified() {
-        return Err(format!("address {text}: no host can be reached there: name an address of this one"));
+        return Err(format!(
+            "address {text}: other hosts cannot connect to an unspecified address: use an address of this host"
+        ));
     }
     if HostPort::parse(&text)?.port.is_none() && bind.port != 0 {
         addr.set_port(bind.port);
@@ -300,7 +304,7 @@ fn listening(file: &File) -> Result<(Bind, bool), String> {
 
 fn is_here(ip: IpAddr) -> Result<(), String> {
     let is_here = bind::is_here(ip).is_ok() || is_being_checked(ip);
-    is_here.then_some(()).ok_or_else(|| format!("this machine does not have the address {ip}"))
+    is_here.then_some(()).ok_or_else(|| format!("this host does not have the address {ip}"))
 }
 
 /// Puts an address that was chosen from those of the machine into the long form (16 bytes), which every Serf agent
@@ -346,7 +350,9 @@ mod tests {
         assert_eq!(told(":7999", "10.0.0.1").as_deref(), Ok("10.0.0.1:7999"));
         assert_eq!(told(":7999", "10.0.0.1:7").as_deref(), Ok("10.0.0.1:7"));
         assert_eq!(told("", "fd00::1").as_deref(), Ok("[fd00::1]:7946"));
-        assert!(told("", "0.0.0.0").is_err_and(|why| why.contains("no host can be reached there")));
+        assert!(
+            told("", "0.0.0.0").is_err_and(|why| why.contains("cannot connect to an unspecified address"))
+        );
         let doubted = |bind: &str, advertise: Option<&str>, seed: &str| {
             let advertise = advertise.map(Text::from);
             let file = File { bind: text(bind), advertise, retry_join: vec![seed.into()], ..File::default() };
@@ -394,9 +400,9 @@ mod tests {
         let expected = [
             ("interface", "nosuch0: no such network interface"),
             ("mdns.interface", "nosuch1: no such network interface"),
-            ("bind", "this machine does not have the address 192.0.2.1"),
+            ("bind", "this host does not have the address 192.0.2.1"),
             ("advertise", "address 10.0.0.1/24: '/' cannot stand there: leave out the netmask"),
-            ("rpc_addr", "this machine does not have the address 192.0.2.1"),
+            ("rpc_addr", "this host does not have the address 192.0.2.1"),
             ("dns_addr", "address 127.0.0.1: missing port in address"),
         ];
         assert_eq!(hindrances(&file), expected.map(|(key, why)| (key, why.to_owned())));

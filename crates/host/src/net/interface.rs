@@ -100,7 +100,7 @@ impl Interface {
         let interface = interface_of(name);
         let index = if_nametoindex(interface).map_err(|_| absent())?;
         if interface != name {
-            return Err(format!("{}, but the label of an address: write {interface}", absent()));
+            return Err(format!("{} (this is an address label): write {interface}", absent()));
         }
         let all = all();
         let mut own: Vec<&InterfaceAddr> = all.iter().filter(|addr| addr.name == name).collect();

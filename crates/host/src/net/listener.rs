@@ -75,7 +75,7 @@ impl Listener {
         check_place(path)?;
         if path.exists() {
             if UnixStream::connect(path).is_ok() {
-                return Err(format!("another program listens on {}", path.display()));
+                return Err(format!("another process is listening on {}", path.display()));
             }
             fs::remove_file(path).map_err(|error| failed("remove", &error))?;
         }
@@ -104,19 +104,16 @@ pub(crate) fn check_place(path: &Path) -> Result<(), String> {
         let shown = path.display().to_string();
         let remedy = match shown.strip_prefix("unix:/") {
             Some(rest) => format!("write /{}", rest.trim_start_matches('/')),
-            None => "write the whole path, from the first / on".to_owned(),
+            None => "write the full path, starting with /".to_owned(),
         };
-        return Err(format!("'{shown}' is no absolute path: {remedy}"));
+        return Err(format!("'{shown}' is not an absolute path: {remedy}"));
     }
     if path.as_os_str().len() > SOCKET_PATH {
-        return Err(format!(
-            "{} is longer than the {SOCKET_PATH} bytes that a socket may have",
-            path.display()
-        ));
+        return Err(format!("{} exceeds the limit of {SOCKET_PATH} bytes for a socket path", path.display()));
     }
     match fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => {
-            Err(format!("{} is there, and is no socket", path.display()))
+            Err(format!("{} exists and is not a socket", path.display()))
         }
         _ => Ok(()),
     }
@@ -158,7 +155,7 @@ mod tests {
             let listener = Listener::unix(&path).expect("it is free");
             assert_eq!(mode(&path), 0o660);
             let why = Listener::unix(&path).expect_err("somebody listens");
-            assert!(why.contains("another program listens"), "{why}");
+            assert!(why.contains("another process is listening"), "{why}");
             // The second listener has found the first one by a connection.
             listener.accept().expect("the second listener has come");
             let mut client = UnixStream::connect(&path).expect("somebody listens");

@@ -158,12 +158,14 @@ fn open_at(port: u16, interface: Option<&Interface>, families: &[Family]) -> Res
             Ok(pair) => {
                 let trouble = pair.membership.trouble.as_ref();
                 opened.troubles.extend(trouble.map(|why| {
-                    format!("nobody is discovered over {name} until there is a route: {}", os_words(why))
+                    format!("discovery over {name} is unavailable until there is a route: {}", os_words(why))
                 }));
                 opened.pairs.push(pair);
             }
             Err(why) if is_absent(&why) => {}
-            Err(why) => opened.troubles.push(format!("nobody is discovered over {name}: {}", os_words(&why))),
+            Err(why) => {
+                opened.troubles.push(format!("discovery over {name} is unavailable: {}", os_words(&why)))
+            }
         }
     }
     if opened.pairs.iter().all(|pair| pair.membership.trouble.is_some()) {

@@ -77,7 +77,7 @@ impl Resolver {
         self.open.fetch_add(1, Ordering::Relaxed);
         if self.requests.try_send(Request { id, host: host.to_owned(), port, lookup }).is_err() {
             self.open.fetch_sub(1, Ordering::Relaxed);
-            return Some(Err(format!("lookup {host}: too many names are being looked up")));
+            return Some(Err(format!("lookup {host}: too many lookups in progress")));
         }
         None
     }

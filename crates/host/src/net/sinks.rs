@@ -247,7 +247,7 @@ fn deliver_all(pieces: &Jobs<Vec<u8>>, target: Target, lost: &AtomicU64, tell: i
     while let Some(piece) = pieces.next() {
         let lost = lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            tell(format!("{}: too slow, {lost} pieces are lost", delivery.target.shown()));
+            tell(format!("{}: the receiver is too slow, dropped {lost} messages", delivery.target.shown()));
         }
         if let Err(why) = delivery.deliver(&piece, Instant::now()) {
             tell(why);
@@ -503,7 +503,7 @@ mod tests {
         let told: Vec<String> = results.try_iter().collect();
         assert_eq!(
             told,
-            ["bogus host:9: too slow, 3 pieces are lost", "lookup bogus host: no such host"],
+            ["bogus host:9: the receiver is too slow, dropped 3 messages", "lookup bogus host: no such host"],
             "it fails besides"
         );
     }

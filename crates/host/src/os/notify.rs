@@ -34,8 +34,7 @@ const JOURNAL: &str = "JOURNAL_STREAM";
 pub const VARIABLES: [&str; 4] = [SOCKET, JOURNAL, "WATCHDOG_PID", "WATCHDOG_USEC"];
 
 /// Status text of a service that stopped because another member has its name.
-const NAME_LOST: &str =
-    "another member has the name of this one: give this one another name (node_name) and start it again";
+const NAME_LOST: &str = "another member has the same name: set a unique node_name and start the agent again";
 
 /// Service manager that wants to be told about this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +89,7 @@ pub(crate) fn connect(name: &OsStr) -> Result<UnixDatagram, String> {
         [b'/', ..] => SocketAddr::from_pathname(name),
         _ => {
             let name = name.display();
-            return Err(format!("{SOCKET} is '{name}', which is no path from the root and no @NAME"));
+            return Err(format!("{SOCKET} is '{name}', which is neither an absolute path nor @NAME"));
         }
     };
     let connected = || {
@@ -132,7 +131,7 @@ pub(crate) fn text(states: &[ServiceState]) -> String {
             ServiceState::NameLost => put(NotifyState::Status(NAME_LOST)),
             ServiceState::Clearing => {
                 put(NotifyState::Stopping);
-                put(NotifyState::Status("ending the duties of this host"));
+                put(NotifyState::Status("stopping the duties on this host"));
             }
         }
     }
@@ -247,10 +246,10 @@ mod tests {
         let absent = folder.at("n").into_os_string();
         let cases = [
             (absent.clone(), format!("{}: no such file or directory", absent.display())),
-            ("n".into(), "NOTIFY_SOCKET is 'n', which is no path from the root and no @NAME".to_owned()),
+            ("n".into(), "NOTIFY_SOCKET is 'n', which is neither an absolute path nor @NAME".to_owned()),
             (
                 "vsock:2:9".into(),
-                "NOTIFY_SOCKET is 'vsock:2:9', which is no path from the root and no @NAME".to_owned(),
+                "NOTIFY_SOCKET is 'vsock:2:9', which is neither an absolute path nor @NAME".to_owned(),
             ),
         ];
         for (socket, why) in cases {

@@ -51,7 +51,9 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     let mut lines: Vec<String> =
         warnings.by_ref().take(REMARKS).map(|warning| origins.told(warning)).collect();
     lines.extend(
-        warnings.next().map(|_| "'villein validate' shows more remarks about the settings".to_owned()),
+        warnings.next().map(|_| {
+            "there are more configuration warnings: run 'villein validate' to see them all".to_owned()
+        }),
     );
     lines
 }
@@ -96,9 +98,9 @@ fn user(name: &Text) -> Option<Flaw> {
     };
     let remedy = match meant {
         Ok(Some(user)) => format!("write {}", user.name),
-        _ => "add the user, or name another one".to_owned(),
+        _ => "create the user, or specify a different one".to_owned(),
     };
-    Some(Flaw::new(format!("this host has no user {name}"), remedy))
+    Some(Flaw::new(format!("user {name} does not exist on this host"), remedy))
 }
 
 /// Judges an agent that keeps files, and after a restart has no way to know that there are other members.
@@ -116,5 +118,5 @@ fn joins_itself(file: &File) -> Option<Flaw> {
         port.is_none_or(|port| port == own.port.unwrap_or(GOSSIP_PORT)) && host.parse().is_ok_and(is_here)
     };
     let reason = "names only this host, so after a restart its files lack the others until one of them calls";
-    file.retry_join.iter().all(is_own).then(|| Flaw::new(reason, "name a second host, or set snapshot_path"))
+    file.retry_join.iter().all(is_own).then(|| Flaw::new(reason, "add a second host, or set snapshot_path"))
 }

@@ -149,7 +149,7 @@ pub(crate) fn check_events(path: &Path, known: &[u8]) -> Result<(), String> {
     if is_events_file(known) {
         return Ok(());
     }
-    Err(format!("{} is no events file (name another file, or move it away)", path.display()))
+    Err(format!("{} is not an events file (move it, or choose another path)", path.display()))
 }
 
 /// Checks that the content of the snapshot file is a snapshot, so that the agent may write to the file.
@@ -159,7 +159,7 @@ pub(crate) fn check_snapshot(path: &Path, known: &[u8]) -> Result<(), String> {
     }
     let path = path.display();
     Err(format!(
-        "{path} is no snapshot: none of its lines is a record of one (name another file, or move it away)"
+        "{path} is not a snapshot: it contains no snapshot records (move it, or choose another path)"
     ))
 }
 

@@ -26,11 +26,13 @@ pub(super) fn why_not(words: &[&str]) -> Option<String> {
     let (program, arguments) = words.split_first()?;
     let Some(path) = find(Path::new(program)) else {
         return Some(match () {
-            () if program.contains(' ') => format!("'{program}' is one word: leave out the quotes"),
-            () if Path::new(program).is_file() => {
-                format!("{program} is in no directory of PATH: write ./{program}")
+            () if program.contains(' ') => {
+                format!("'{program}' is treated as a single command name: remove the quotes")
             }
-            () => format!("{program} is in no directory of PATH"),
+            () if Path::new(program).is_file() => {
+                format!("{program} was not found in PATH: use ./{program}")
+            }
+            () => format!("{program} was not found in PATH"),
         });
     };
     // Without a PATH the shell has directories of its own.
@@ -38,7 +40,7 @@ pub(super) fn why_not(words: &[&str]) -> Option<String> {
         return None;
     }
     if program.contains(" -") && !path.exists() {
-        return Some(format!("'{program}' is one word: leave out the quotes"));
+        return Some(format!("'{program}' is treated as a single command name: remove the quotes"));
     }
     of_file(&path).or_else(|| {
         let (_, minds_line_ends) = INTERPRETERS.iter().find(|(name, _)| path.ends_with(name))?;
@@ -93,9 +95,7 @@ fn missing(needed: &Needed) -> Option<String> {
         return Some(format!("its interpreter {} does not exist", interpreter.display()));
     }
     let program = Path::new(OsStr::from_bytes(needed.program.as_ref()?));
-    find(program)
-        .is_none()
-        .then(|| format!("its interpreter {} is in no directory of PATH", program.display()))
+    find(program).is_none().then(|| format!("its interpreter {} was not found in PATH", program.display()))
 }
 
 #[cfg(test)]
@@ -124,10 +124,7 @@ mod tests {
             ("#!/bin/sh\r\n", Some("its first line ends with a carriage return")),
             ("#!/none/bash\n", Some("its interpreter /none/bash does not exist")),
             ("#!/usr/bin/env sh\n", None),
-            (
-                "#!/usr/bin/env no-such-shell\n",
-                Some("its interpreter no-such-shell is in no directory of PATH"),
-            ),
+            ("#!/usr/bin/env no-such-shell\n", Some("its interpreter no-such-shell was not found in PATH")),
         ];
         for (text, expected) in cases {
             let path = folder.join("x.sh");

@@ -159,7 +159,7 @@ impl Diagnostics {
             file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
         {
             let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
-            let missing = folder.map(|folder| format!("there is no folder {}", folder.display()));
+            let missing = folder.map(|folder| format!("directory {} does not exist", folder.display()));
             let why = missing.map_or_else(|| files::check_savable(path), Err);
             self.settings.extend(
                 why.err().map(|why| Diagnostic::new(Severity::Error, format!("files[{index}].path"), why)),
@@ -310,10 +310,7 @@ fn clashes(file: &File) -> Vec<Diagnostic> {
     };
     let found = (1..given.len()).filter_map(|last| {
         let (key, _) = given[..last].iter().find(|earlier| clashes(earlier, &given[last]))?;
-        Some(Diagnostic::fatal(
-            &given[last].0,
-            format!("{} is the address of '{key}' as well", given[last].1),
-        ))
+        Some(Diagnostic::fatal(&given[last].0, format!("{} is already used by '{key}'", given[last].1)))
     });
     found.collect()
 }

@@ -16,7 +16,7 @@ use villein_core::text::Text;
 use villein_core::{character, limits};
 
 /// Warning about a file with a key or a token.
-const EXPOSED: &str = "every user of this host may read the file, and with it control the cluster: chmod o-r";
+const EXPOSED: &str = "the file is world-readable and contains a key or token that gives access to the cluster: run chmod o-r on it";
 
 /// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
 pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
@@ -32,17 +32,17 @@ pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<D
     let has_token = file.rpc_auth.is_some() || file.http_read_token.is_some();
     if let Some(shown) = file.http_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token) {
         let why =
-            "without a token other hosts see nothing but whether this agent is ready: set http_read_token";
+            "without a token, other hosts can only check whether this agent is ready: set http_read_token";
         warn("http_addr", format!("HTTP listens on '{shown}': {why}"));
     }
     let encrypts = file.encrypt_key.is_some() || file.keyring_file.is_some();
     let verified = [
-        ("gossip_verify_outgoing", file.gossip_verify_outgoing, "this agent sends in plain text"),
-        ("gossip_verify_incoming", file.gossip_verify_incoming, "this agent accepts plain text"),
+        ("gossip_verify_outgoing", file.gossip_verify_outgoing, "this agent sends unencrypted gossip"),
+        ("gossip_verify_incoming", file.gossip_verify_incoming, "this agent accepts unencrypted gossip"),
     ];
     for (setting, verified, effect) in verified {
         if encrypts && verified == Some(false) {
-            warn(setting, format!("{setting} is false: {effect} although it has keys"));
+            warn(setting, format!("{setting} is false: {effect} even though it has encryption keys"));
         }
     }
     warnings
@@ -101,7 +101,7 @@ fn lint_name(name: &[u8]) -> Option<&'static str> {
     } else if has(char::is_whitespace) {
         Some("contains white space")
     } else if has(|character| matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')) {
-        Some("contains characters that cannot be seen")
+        Some("contains invisible characters")
     } else if has(|character| !character.is_ascii() && character::plain(character) == Some('"')) {
         Some("contains typographic quotes")
     } else if has(|character| matches!(character, '/' | '|')) {
@@ -132,8 +132,8 @@ mod tests {
         assert_eq!(about(&open), [""; 0], "without keys there is nothing to insist on");
         let keyed = File { encrypt_key: Some("key".into()), ..open };
         let wanted = [
-            "gossip_verify_outgoing is false: this agent sends in plain text although it has keys",
-            "gossip_verify_incoming is false: this agent accepts plain text although it has keys",
+            "gossip_verify_outgoing is false: this agent sends unencrypted gossip even though it has encryption keys",
+            "gossip_verify_incoming is false: this agent accepts unencrypted gossip even though it has encryption keys",
         ];
         assert_eq!(about(&keyed), wanted);
     }

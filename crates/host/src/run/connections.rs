@@ -233,7 +233,7 @@ impl<L: EventLoop> Links<L> {
         if link.share.bytes.get() + bytes.len() > limits::WRITE_BUFFER {
             let inbox = self.inbox.clone();
             link.task = self.executor.spawn(async move {
-                let why = "too much is waiting to be written".to_owned();
+                let why = "the write buffer is full".to_owned();
                 let _ = inbox.conn(conn, ConnArrival::Failed(why)).await;
             });
             return;

@@ -38,7 +38,7 @@ pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
     let (run_files, warning) = match run_files(file, name) {
         Ok(files) => (files, None),
         Err(why) => {
-            let warning = format!("a restart of this agent will move its duties: {why} (see run_dir)");
+            let warning = format!("duties will fail over when this agent restarts: {why} (see run_dir)");
             (Text::default(), Some(warning))
         }
     };
@@ -85,7 +85,7 @@ fn open(folder: &Path) -> Result<(), String> {
     }
     let is_ours = [0, Uid::effective().as_raw()].contains(&found.uid());
     if !is_ours || found.permissions().mode() & 0o022 != 0 {
-        return Err(format!("open {}: others can write into it", folder.display()));
+        return Err(format!("open {}: the directory is writable by other users", folder.display()));
     }
     access(folder, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| refused(&errno.into()))
 }
@@ -200,7 +200,7 @@ mod tests {
         let (new, file) = (folder.at("new"), folder.at("file"));
         assert_eq!((open(&new), open(&new)), (Ok(()), Ok(())), "it is made once");
         fs::set_permissions(&new, fs::Permissions::from_mode(0o777)).expect("it is ours");
-        assert!(open(&new).is_err_and(|why| why.ends_with("others can write into it")));
+        assert!(open(&new).is_err_and(|why| why.ends_with("is writable by other users")));
         fs::write(&file, "").expect("the folder can be written");
         assert_eq!(open(&file), Err(format!("open {}: not a directory", file.display())));
         assert!(open(&folder.at("none/new")).is_err());

@@ -69,7 +69,10 @@ impl Rebinder {
             let report = |is_open, line| {
                 self.inbox.put_blocking(Arrival::Listening { addr: taken.addr.clone(), is_open, line }).ok()
             };
-            report(false, format!("{}; the agent runs without it, and tries again", taken.why))?;
+            report(
+                false,
+                format!("{}; the agent continues without this listener and keeps retrying", taken.why),
+            )?;
             let sockets = loop {
                 thread::sleep(limits::PORT_RETRY);
                 if let Some(sockets) = taken.open() {
@@ -78,7 +81,7 @@ impl Rebinder {
             };
             self.sockets.send(sockets).ok()?;
             let what = if taken.port == Port::Dns { "DNS" } else { "HTTP" };
-            report(true, format!("{what} is answered on {} now", taken.addr))
+            report(true, format!("{what} is now listening on {}", taken.addr))
         };
         // The address may be a name, and the system's resolver needs a stack of the usual size.
         thread::Builder::new().name("port".to_owned()).spawn(wait).map(drop)

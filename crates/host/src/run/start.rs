@@ -110,13 +110,12 @@ impl Opened {
     fn answers(&self, dns_domain: Option<&str>) -> Vec<(Level, String)> {
         let http = self.http.iter().map(|Clients { shown, .. }| {
             let host = if shown.starts_with(':') { "127.0.0.1" } else { "" };
-            let page = format!("HTTP is answered, and the cluster shown, on http://{host}{shown}/");
-            shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP is answered on the socket {path}"))
+            let page = format!("HTTP API and web UI listening on http://{host}{shown}/");
+            shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP API listening on the socket {path}"))
         });
         let dns = self.dns.as_ref().zip(dns_domain);
-        let dns = dns.map(|((_, shown), domain)| {
-            format!("members have DNS names below {domain}, on {shown} for UDP and TCP")
-        });
+        let dns =
+            dns.map(|((_, shown), domain)| format!("DNS for {domain} listening on {shown} (UDP and TCP)"));
         http.chain(dns).map(|line| (Level::Info, line)).collect()
     }
 }
@@ -316,7 +315,7 @@ fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<St
             Some(why) => why.to_owned(),
         },
     };
-    let warning = format!("events that wait for handlers would not survive a restart: {why}");
+    let warning = format!("events queued for handlers will not survive a restart: {why}");
     Ok((None, Some(warning).filter(|_| !handlers.is_empty())))
 }
 
@@ -329,7 +328,7 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
     let recording =
         Recording::create(path, limit).map_err(|why| format!("{FAILED}: cannot record: {why}"))?;
     let path = path.display();
-    let line = format!("recording into {path}, up to {limit} MiB; the file holds keys, tokens and payloads");
+    let line = format!("recording to {path}, up to {limit} MiB; the file contains keys, tokens and payloads");
     Ok(Some((recording, line)))
 }
 
@@ -347,7 +346,7 @@ fn open(file: &File, place: &BindPlan, families: Option<&[Family]>) -> Result<Op
     let (mut http, mut dns, mut taken) = (Vec::new(), None, Vec::new());
     for text in http_addrs.into_iter().map(Text::to_string) {
         let failed = |bind::BindError { message, kind }| bind::BindError {
-            message: format!("Cannot answer HTTP on '{text}': {message} (see http_addr)"),
+            message: format!("Cannot serve HTTP on '{text}': {message} (see http_addr)"),
             kind,
         };
         match bind::try_clients(&text).map_err(failed) {
