@@ -19,7 +19,7 @@ pub(crate) fn bind<const N: usize>(
     let (placed, named): (&[Value], Kwargs) = from_args(given)?;
     let is_taken = |name: &str| names.iter().skip(placed.len()).any(|known| *known == name);
     if placed.len() > N || !named.args().all(is_taken) {
-        let why = format!("has wrong arguments; these exist: {}", names.join(", "));
+        let why = format!("has invalid arguments; the accepted ones are: {}", names.join(", "));
         return Err(Error::new(ErrorKind::TooManyArguments, why));
     }
     let mut placed = placed.iter().cloned();
@@ -34,7 +34,7 @@ impl Argument {
 
     pub(crate) fn needed(&self) -> Result<&Value, Error> {
         let missing =
-            || Error::new(ErrorKind::MissingArgument, format!("lacks the argument '{}'", self.name));
+            || Error::new(ErrorKind::MissingArgument, format!("is missing the argument '{}'", self.name));
         self.given.as_ref().ok_or_else(missing)
     }
 
@@ -48,13 +48,13 @@ impl Argument {
 
     pub(crate) fn count(&self, usual: usize) -> Result<usize, Error> {
         let count = self.some().map_or(Some(usual), Value::as_usize);
-        count.ok_or_else(|| invalid(format!("needs a whole number from 0 on as '{}'", self.name)))
+        count.ok_or_else(|| invalid(format!("requires a non-negative integer for '{}'", self.name)))
     }
 
     /// A number of characters or lines that the filter adds.
     pub(crate) fn width(&self, usual: usize) -> Result<usize, Error> {
         let width = Some(self.count(usual)?).filter(|width| *width <= WIDTH);
-        width.ok_or_else(|| invalid(format!("takes {WIDTH} at most as '{}'", self.name)))
+        width.ok_or_else(|| invalid(format!("accepts at most {WIDTH} for '{}'", self.name)))
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn unfit(value: &Value, wanted: &str) -> Error {
     let mut start = Start(String::new());
     // The error only says that the value goes on.
     let _ = write!(start, "{value}");
-    invalid(format!("is {}, which is no {wanted}", quoted(&start.0)))
+    invalid(format!("is {}, which is not a valid {wanted}", quoted(&start.0)))
 }
 
 /// The start of a text that may be endless.

@@ -54,7 +54,7 @@ fn multiply(budget: &Budget, left: &Value, right: &Value) -> Result<Value, Error
     }
     let times = times
         .as_usize()
-        .ok_or_else(|| invalid("repeats a text or a list, and needs a whole number from 0 on"))?;
+        .ok_or_else(|| invalid("repeats a string or list, which requires a non-negative integer"))?;
     match what.as_str() {
         Some(text) => budget.text(times, text.len()).and_then(|()| adopt(budget, text.repeat(times).into())),
         None => repeat(budget, std::slice::from_ref(what), times),

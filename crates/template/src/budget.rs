@@ -17,8 +17,8 @@ pub(crate) const SLOT: usize = 24;
 const OVERHEAD: usize = 64;
 
 /// What a template that is out of steps or work is told.
-pub(crate) const TOO_LONG: &str = "takes too long: it exceeds the work limit of templates; avoid nested loops over long \
-                                   lists, and collect with append or update, not with +, union or combine";
+pub(crate) const TOO_LONG: &str = "exceeds the work limit for templates; avoid nested loops over long lists, \
+     and build collections with append or update rather than +, union or combine";
 
 #[derive(Debug)]
 pub(crate) struct Budget {
@@ -83,8 +83,8 @@ impl Budget {
         }
         fits().then_some(()).ok_or_else(|| {
             exceeded(format!(
-                "needs more than {} MiB, the memory limit of templates; look for a value that is repeated, or added \
-                 to itself in a loop",
+                "exceeds the memory limit for templates ({} MiB); look for a value that is repeated, or \
+                 added to itself in a loop",
                 MEMORY >> 20
             ))
         })
@@ -206,7 +206,7 @@ impl Drop for Footprint {
 pub(crate) fn check_output(bytes: usize) -> Result<(), Error> {
     (bytes <= OUTPUT).then_some(()).ok_or_else(|| {
         exceeded(format!(
-            "prints more than {} MiB, the output limit of templates; look for a loop or a macro that repeats too much",
+            "exceeds the output limit for templates ({} MiB); look for a loop or macro that repeats too often",
             OUTPUT >> 20
         ))
     })

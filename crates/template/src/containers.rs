@@ -48,7 +48,7 @@ pub(crate) fn add(environment: &mut Environment<'_>) {
     environment.add_function("cycler", |state: &State, values: Rest<Value>| {
         // A cycler hides its items, so a chain of them could not be measured.
         if values.iter().any(|value| value.kind() == ValueKind::Plain) {
-            return Err(invalid("takes only texts, numbers, lists and dictionaries"));
+            return Err(invalid("accepts only strings, numbers, lists and dictionaries"));
         }
         let budget = &Run::of(state).budget;
         budget.reserve(budget.measure(values.iter())?.values, SLOT)?;
@@ -188,8 +188,7 @@ fn entries(budget: &Budget, sources: &[Value]) -> Result<Vec<(Value, Value)>, Er
         if is_list(source) {
             for pair in source.try_iter()? {
                 let pair: Vec<Value> = defined(&pair)?.try_iter()?.take(3).collect();
-                let pair: [Value; 2] =
-                    pair.try_into().map_err(|_| invalid("needs pairs of a key and a value"))?;
+                let pair: [Value; 2] = pair.try_into().map_err(|_| invalid("requires key-value pairs"))?;
                 all.push(pair.into());
             }
         } else {
@@ -207,7 +206,7 @@ pub(crate) fn change(
     arguments: &[Value],
 ) -> Result<Value, Error> {
     let foreign =
-        || invalid("changes a value that the template has not made: copy it with set, or with dict()");
+        || invalid("modifies a value that the template did not create: copy it first with set or dict()");
     let level = footprint(value).ok_or_else(foreign)?.level.load(Relaxed);
     for argument in arguments {
         check_apart(budget, defined(argument)?, value, deeper(level)?)?;
@@ -230,7 +229,7 @@ fn check_apart(budget: &Budget, value: &Value, container: &Value, level: usize) 
         _ => pairs(value)?.into_iter().flat_map(<[Value; 2]>::from).collect(),
     };
     if minijinja::tests::is_sameas(value, container) {
-        return Err(invalid("puts a value into itself"));
+        return Err(invalid("inserts a value into itself"));
     }
     if let Some(footprint) = footprint(value) {
         footprint.level.fetch_max(level, Relaxed);
@@ -271,10 +270,10 @@ impl List {
             ("insert", [index, item]) => (place(index)?..place(index)?, vec![item.clone()]),
             ("remove", [wanted]) => one(costs::search(budget, own, wanted, |item| item == wanted)?)?,
             ("pop", [] | [_]) => one(Some(place(arguments.first().unwrap_or(&Value::from(-1)))?))?,
-            _ => return Err(invalid("is no method of lists, or has wrong arguments")),
+            _ => return Err(invalid("is not a list method, or has invalid arguments")),
         };
         if !new.is_empty() && length + new.len() > ITEMS {
-            return Err(invalid(format!("makes a list of more than {ITEMS} items")));
+            return Err(invalid(format!("creates a list of more than {ITEMS} items")));
         }
         budget.work(length - place.start + new.len(), SLOT)?;
         let new = new.into_iter().map(|item| adopt(budget, item)).collect::<Result<Vec<_>, _>>()?;
@@ -346,7 +345,7 @@ impl Dictionary {
                 keys.retain(|other| other != key);
                 Ok(Some(values.remove(key).or_else(|| usual.first().cloned()).unwrap_or_default()))
             }
-            _ => Err(invalid("is no method of dictionaries, or has wrong arguments")),
+            _ => Err(invalid("is not a dictionary method, or has invalid arguments")),
         }
     }
 }

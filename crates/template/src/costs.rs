@@ -154,7 +154,7 @@ pub(crate) fn format(
             spec.split(|character: char| !character.is_ascii_digit()).filter(|digits| !digits.is_empty());
         let width = numbers.map(|digits| digits.parse().unwrap_or(usize::MAX)).max().unwrap_or(0);
         if width > FORMAT_WIDTH {
-            return Err(invalid(format!("takes {FORMAT_WIDTH} at most as a width or precision")));
+            return Err(invalid(format!("accepts a width or precision of at most {FORMAT_WIDTH}")));
         }
         length = length.saturating_add(width).saturating_add(arguments.printed());
     }

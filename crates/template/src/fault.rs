@@ -67,9 +67,11 @@ impl Fault {
                 (Cause::Value, part, why)
             }
             ErrorKind::UnknownFilter | ErrorKind::UnknownTest => (Cause::Text, "", why),
-            ErrorKind::TemplateNotFound => {
-                (Cause::Text, "", "a template reads no other file: copy the text into this one".to_owned())
-            }
+            ErrorKind::TemplateNotFound => (
+                Cause::Text,
+                "",
+                "templates cannot load other files: copy the content into this template".to_owned(),
+            ),
             _ => (Cause::Text, part, why),
         };
         Fault::about(cause, line, part, &why)

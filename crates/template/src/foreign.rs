@@ -25,25 +25,29 @@ const GO: [&str; 14] = [
 pub(crate) fn explain(source: &str, offset: usize, why: &str) -> Option<String> {
     let (before, rest) = source.split_at_checked(offset)?;
     if let Some(word) = why.strip_prefix("unknown statement ") {
-        return statement(word, before).map(|meant| format!("'{word}' is no statement here: write {meant}"));
+        return statement(word, before).map(|meant| format!("unknown statement '{word}': use {meant}"));
     }
     if why.contains("end of input") {
         if let Some(open) = open_block(source)
             .filter(|_| source.rfind("{%") < source.rfind("%}") && source.rfind("{{") <= source.rfind("}}"))
         {
-            return Some(format!("'{open}' has no end: write {{% end{open} %}}"));
+            return Some(format!("'{open}' is never closed: add {{% end{open} %}}"));
         }
     } else if why.contains("end of comment") && source.contains("${#") {
-        return Some("the shell's ${# begins a comment: put {% raw %} and {% endraw %} around it".to_owned());
+        return Some(
+            "the shell syntax ${# starts a Jinja2 comment: wrap it in {% raw %} and {% endraw %}".to_owned(),
+        );
     }
     let open = before.rfind("{{").filter(|&at| !before[at..].contains("}}") && !before[at..].contains("{%"));
     if let Some(language) = open.and_then(|at| language(&source[at + 2..], source)) {
         return Some(format!(
-            "this looks like {language}; write Jinja2, such as {LOOP}, or keep it as text between {{% raw %}} and {{% endraw %}}"
+            "this looks like {language}; use Jinja2 syntax, such as {LOOP}, or wrap it in {{% raw %}} and \
+             {{% endraw %}} to keep it as text"
         ));
     }
     character(rest).or_else(|| {
-        (before.ends_with('|') && rest.starts_with('|')).then(|| "'||' is no operator: write or".to_owned())
+        (before.ends_with('|') && rest.starts_with('|'))
+            .then(|| "'||' is not an operator: use 'or'".to_owned())
     })
 }
 
@@ -53,11 +57,7 @@ fn language(tag: &str, source: &str) -> Option<&'static str> {
     let first = inner.split_whitespace().next()?;
     if inner.starts_with(['.', '$']) || inner.starts_with("/*") || GO.contains(&first) {
         let is_chart = [".Values", ".Release", ".Chart"].iter().any(|name| source.contains(name));
-        Some(if is_chart {
-            "a Go template of Helm"
-        } else {
-            "a Go template, as consul-template and confd have them"
-        })
+        Some(if is_chart { "a Helm Go template" } else { "a Go template for consul-template or confd" })
     } else {
         tag.starts_with(['#', '/', '^', '>', '!', '&', '{']).then_some("Mustache or Handlebars")
     }
@@ -69,16 +69,16 @@ fn character(rest: &str) -> Option<String> {
         '‘' | '’' | '‚' | '´' | '`' => ("a typographic quote", "'"),
         '“' | '”' | '„' | '«' | '»' => ("a typographic quote", "\""),
         '–' | '—' | '−' => ("a dash", "-"),
-        '&' => ("no operator", "and"),
-        '!' if !rest.starts_with("!=") => ("no operator", "not"),
-        '?' => ("no operator", "A if CONDITION else B"),
+        '&' => ("not an operator", "and"),
+        '!' if !rest.starts_with("!=") => ("not an operator", "not"),
+        '?' => ("not an operator", "A if CONDITION else B"),
         _ if found.is_ascii() => return None,
         '\u{a0}' | '\u{202f}' => ("a no-break space", "a plain space"),
         '\u{200b}'..='\u{200f}' | '\u{feff}' => ("invisible", "a plain space"),
         _ if found.is_whitespace() => ("an unusual space", "a plain space"),
         _ => ("not allowed outside of quotes", "ASCII"),
     };
-    Some(format!("'{found}' (U+{:04X}) is {name}: write {meant} instead", u32::from(found)))
+    Some(format!("'{found}' (U+{:04X}) is {name}: use {meant} instead", u32::from(found)))
 }
 
 fn statement(word: &str, before: &str) -> Option<String> {
@@ -114,13 +114,13 @@ pub(crate) fn copied_as_text(source: &str) -> Option<String> {
         return None;
     }
     let languages = [
-        ("<%", "ERB or EPP, as Chef and Puppet have them"),
-        ("%{ ", "a template of Terraform"),
-        ("${", "a variable for envsubst or Terraform"),
+        ("<%", "an ERB or EPP template for Chef or Puppet"),
+        ("%{ ", "a Terraform template"),
+        ("${", "an envsubst or Terraform variable"),
     ];
     let (mark, language) = languages.into_iter().find(|(mark, _)| source.contains(mark))?;
     Some(format!(
-        "'{}' looks like {language}, and is copied as it is; write Jinja2, such as {LOOP}",
+        "'{}' looks like {language} and is copied unchanged; use Jinja2 syntax, such as {LOOP}",
         mark.trim()
     ))
 }

@@ -43,8 +43,8 @@ impl Header {
         for setting in line.split(',').map(str::trim).filter(|setting| !setting.is_empty()) {
             if header.take(setting, &mut delimiters).is_none() {
                 header.remarks.push(format!(
-                    "'{setting}' behind #jinja2: has no effect; settings are like trim_blocks: False, \
-                     newline_sequence: '\\r\\n', variable_start_string: '[%'"
+                    "'{setting}' in the #jinja2: header is ignored; valid settings look like trim_blocks: \
+                     False, newline_sequence: '\\r\\n', variable_start_string: '[%'"
                 ));
             }
         }
@@ -53,9 +53,10 @@ impl Header {
         syntax.block_delimiters(block, block_end).variable_delimiters(variable, variable_end);
         match syntax.comment_delimiters(comment, comment_end).build() {
             Ok(syntax) => header.syntax = syntax,
-            Err(_) => header
-                .remarks
-                .push("the delimiters behind #jinja2: have no effect: they must differ".to_owned()),
+            Err(_) => header.remarks.push(
+                "the delimiters in the #jinja2: header are ignored: they must differ from each other"
+                    .to_owned(),
+            ),
         }
         let (start, end) = header.syntax.comment_delimiters();
         let text = if header.whitespace.trim_blocks {

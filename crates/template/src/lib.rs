@@ -1,8 +1,8 @@
-//! Jinja2 templates as Ansible fills them in: its settings, its common filters, and Python's lists and operators.
+//! Jinja2 templates as Ansible renders them: its settings, its common filters, and Python's lists and operators.
 //!
-//! The engine is `minijinja`. This crate knows nothing of members or files. A template may change its own lists while it
-//! runs, but nothing of that outlives the run, and it reads no file, clock or environment. Invariant: equal text and equal
-//! values make equal output, within bounds on work, memory and output.
+//! The engine is `minijinja`. This crate knows nothing about members or files. A template may modify its own lists, but
+//! no state survives a render, and it cannot read files, the clock or the environment. Invariant: the same source and
+//! values produce the same output, within limits on work, memory and output size.
 //!
 //! ```
 //! use villein_template::{Template, context};

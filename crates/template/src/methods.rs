@@ -75,7 +75,7 @@ fn of_text(state: &State, own: &str, name: &str, arguments: &[Value]) -> Result<
         "ljust" | "rjust" => {
             let [width, fill] = bind(arguments, ["width", "fillchar"])?;
             let fill = Some(fill.text(" ")?).filter(|fill| fill.chars().count() == 1);
-            let fill = fill.ok_or_else(|| invalid("needs one character as 'fillchar'"))?;
+            let fill = fill.ok_or_else(|| invalid("requires a single character for 'fillchar'"))?;
             let padding = fill.repeat(width.width(0)?.saturating_sub(own.chars().count()));
             if name == "ljust" { [own, &padding] } else { [&padding, own] }.concat().into()
         }

@@ -13,7 +13,7 @@ use minijinja::value::Rest;
 use minijinja::{Environment, Error, FormatStyle, State, Value, format_filter};
 
 /// Beginning of the message about a text that is compared with a number.
-pub(crate) const MISMATCH: &str = "compares the text";
+pub(crate) const MISMATCH: &str = "compares the string";
 
 pub(crate) fn add(environment: &mut Environment<'_>) {
     environment.add_function("__compare", chain);
@@ -66,7 +66,10 @@ pub(crate) fn holds(state: &State, left: &Value, operator: &str, right: &Value) 
     let equals = |right: &Value| alike(left, right).is_ok_and(|(left, right)| left == right);
     let order = || {
         alike(left, right).map(|(left, right)| left.cmp(&right)).map_err(|text| {
-            invalid(format!("{MISMATCH} {} with a number; with | int such a text counts as 0", quoted(text)))
+            invalid(format!(
+                "{MISMATCH} {} with a number; add | int to treat such a string as 0",
+                quoted(text)
+            ))
         })
     };
     Ok(match operator {
@@ -99,7 +102,7 @@ fn modulo(state: &State, left: &Value, right: &Value) -> Result<Value, Error> {
     check_defined(state, [left, right])?;
     if let Some(format) = left.as_str() {
         if !format.contains('%') {
-            return Err(invalid("divides a text: write | int behind the text"));
+            return Err(invalid("divides a string: convert it with | int first"));
         }
         let budget = &Run::of(state).budget;
         costs::format(budget, FormatStyle::Printf, format, budget.measure([right])?)?;

@@ -341,7 +341,7 @@ fn check_chains<'a>(tokens: impl Iterator<Item = (Token<'a>, Span)>) -> Result<(
         }
         if length > CHAIN {
             let line = span.start_line;
-            let why = format!("the expression in line {line} has more than {CHAIN} parts: split it with set");
+            let why = format!("the expression on line {line} has more than {CHAIN} parts: split it with set");
             return Err(Error::new(ErrorKind::InvalidOperation, why));
         }
     }

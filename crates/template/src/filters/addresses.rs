@@ -37,9 +37,8 @@ fn ipwrap(state: &State, value: &Value) -> Outcome {
 /// The addresses of a list that fit; for one value, the address or false. A query is `address` or a network.
 fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -> Outcome {
     let wanted = query.filter(|query| !["", "address"].contains(query)).map(|query| {
-        network(query).ok_or_else(|| {
-            invalid("has an unknown query: write 'address', or a network such as '10.0.0.0/8'")
-        })
+        network(query)
+            .ok_or_else(|| invalid("has an unknown query: use 'address', or a network such as '10.0.0.0/8'"))
     });
     let wanted = wanted.transpose()?;
     let choose = |value: &Value| {

@@ -95,7 +95,7 @@ fn check_attribute(state: &State, arguments: &[Value]) {
     let lacks = |item: Value| is_map(&item) && !has(&item, key);
     if !has(named, "default") && length(list) > 0 && list.try_iter().is_ok_and(|mut all| all.all(lacks)) {
         let why = "which no item has: correct the name, or add default=''";
-        Run::of(state).remark(format!("map asks for the attribute {}, {why}", quoted(key)));
+        Run::of(state).remark(format!("map uses the attribute {}, {why}", quoted(key)));
     }
 }
 
@@ -140,7 +140,7 @@ fn product(lists: Arguments) -> Outcome {
         }
         let list = items(list)?;
         if rows.len().saturating_mul(list.len()) > ITEMS {
-            return Err(invalid(format!("makes a list of more than {ITEMS} items")));
+            return Err(invalid(format!("creates a list of more than {ITEMS} items")));
         }
         rows = rows
             .iter()
@@ -194,7 +194,7 @@ fn merged(
                 "prepend" | "prepend_rp" => [after, before].concat(),
                 _ => {
                     return Err(invalid(
-                        "has an unknown list_merge: write replace, keep, append, prepend, append_rp or prepend_rp",
+                        "has an unknown list_merge: use replace, keep, append, prepend, append_rp or prepend_rp",
                     ));
                 }
             });

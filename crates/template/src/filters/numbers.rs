@@ -40,7 +40,7 @@ fn truth(state: &State, value: &Value) -> Outcome<bool> {
         "false" | "no" | "off" | "0" | "n" | "f" | "" => false,
         _ => {
             Run::of(state).remark(format!(
-                "{} | bool counts as true, but is no word for it: write true or false",
+                "{} | bool is treated as true, but is not a recognised boolean: use true or false",
                 quoted(word)
             ));
             true
@@ -88,7 +88,7 @@ fn round(value: Value, arguments: Arguments) -> Outcome {
         "common" => return filters::round(value, precision),
         "ceil" => f64::ceil,
         "floor" => f64::floor,
-        _ => return Err(invalid("has an unknown method: write common, ceil or floor")),
+        _ => return Err(invalid("has an unknown method: use common, ceil or floor")),
     };
     let scale: f64 = format!("1e{}", precision.unwrap_or(0)).parse().expect("it is a number");
     Ok((cut(f64::try_from(value)? * scale) / scale).into())
@@ -109,7 +109,7 @@ fn version(state: &State, value: &Value, arguments: Arguments) -> Outcome<bool> 
         "loose" => parts,
         "strict" => strict_parts,
         "semver" | "semantic" => semantic_parts,
-        _ => return Err(invalid("has an unknown version_type: write loose, strict or semver")),
+        _ => return Err(invalid("has an unknown version_type: use loose, strict or semver")),
     };
     let operator = match operator.text("eq")?.as_str() {
         "=" => "==".to_owned(),
@@ -117,7 +117,7 @@ fn version(state: &State, value: &Value, arguments: Arguments) -> Outcome<bool> 
         known @ ("==" | "!=" | "<" | "<=" | ">" | ">=" | "eq" | "ne" | "lt" | "le" | "gt" | "ge") => {
             known.to_owned()
         }
-        _ => return Err(invalid("has an unknown operator: write ==, !=, <, <=, > or >=")),
+        _ => return Err(invalid("has an unknown operator: use ==, !=, <, <=, > or >=")),
     };
     let (own, other) = (parts(value)?, parts(other.needed()?)?);
     match own.iter().zip(&other).find(|(own, other)| own != other) {

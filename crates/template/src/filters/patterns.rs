@@ -56,7 +56,7 @@ fn replacement(python: &str, regex: &Regex) -> Outcome<String> {
     if let Some(byte) = python.bytes().find(|byte| (1..8).contains(byte)) {
         return Err(Error::new(
             ErrorKind::BadEscape,
-            format!("has \\{byte}, which is a control character in a template: write \\\\{byte}"),
+            format!("contains \\{byte}, which is a control character in a template: use \\\\{byte}"),
         ));
     }
     let python = python.replace('$', "$$");
@@ -70,7 +70,7 @@ fn replacement(python: &str, regex: &Regex) -> Outcome<String> {
             if !is_numbered && !regex.capture_names().any(|name| name == Some(group)) {
                 return Err(Error::new(
                     ErrorKind::BadEscape,
-                    format!("refers to the group {group}, which its expression does not have"),
+                    format!("refers to group {group}, which the regular expression does not have"),
                 ));
             }
             new.extend(["${", group, "}"]);

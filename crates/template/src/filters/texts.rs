@@ -11,7 +11,7 @@ pub(super) fn add(to: &mut Collection<'_>) {
     to.filter("b64encode", |text: String| BASE64_STANDARD.encode(text));
     to.filter("b64decode", |value: &Value| {
         let bytes = BASE64_STANDARD.decode(text(value)?.trim()).ok();
-        bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| unfit(value, "text in Base64"))
+        bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| unfit(value, "Base64 string"))
     });
     to.filter("basename", |path: String| path.rsplit('/').next().unwrap_or_default().to_owned());
     to.filter("dirname", dirname);
@@ -89,7 +89,7 @@ fn comment(text: String, arguments: Arguments) -> Outcome<String> {
         "c" => ("", "// ", ""),
         "cblock" => ("/*", " * ", " */"),
         "xml" => ("<!--", " - ", "-->"),
-        _ => return Err(invalid("has an unknown style: write plain, c, cblock, erlang or xml")),
+        _ => return Err(invalid("has an unknown style: use plain, c, cblock, erlang or xml")),
     };
     let mark = decoration.text(mark)?;
     let bare = mark.trim_end();
