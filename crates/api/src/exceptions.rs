@@ -19,7 +19,9 @@ impl Exceptions {
             if let Some(heading) = line.strip_prefix('[') {
                 releases = heading.trim_end_matches(']').split(' ').collect();
                 if let Some(release) = releases.iter().find(|release| !UNCHECKED_RELEASES.contains(release)) {
-                    return Err(format!("unrepairable.txt: no break of release {release} may be listed"));
+                    return Err(format!(
+                        "unrepairable.txt: breaking changes to release {release} cannot be listed"
+                    ));
                 }
                 continue;
             }

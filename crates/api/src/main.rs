@@ -73,7 +73,7 @@ fn check() -> Result<(), String> {
             problems.len()
         ));
     }
-    println!("api: no new break since {}", breaks.into_keys().collect::<Vec<_>>().join(", "));
+    println!("api: no new breaking changes since {}", breaks.into_keys().collect::<Vec<_>>().join(", "));
     Ok(())
 }
 

@@ -158,7 +158,7 @@ impl Cluster {
             }
             cluster.join(lacking)?;
         }
-        Err(format!("{size} agents do not become a cluster"))
+        Err(format!("{size} agents did not form a cluster"))
     }
 
     fn command(&self, number: usize) -> Command {
@@ -167,7 +167,7 @@ impl Cluster {
 
     fn connect(&mut self, number: usize) -> Result<(), String> {
         self.lines.open(rpc_addr(number), Duration::from_millis(2)).map(drop).map_err(|error| {
-            format!("{error}\nThis says why, outside of the benchmark: {:?}", self.command(number))
+            format!("{error}\nTo see why, run this outside the benchmark: {:?}", self.command(number))
         })
     }
 
@@ -211,9 +211,7 @@ impl Cluster {
         for number in 0..self.agents.len() {
             while self.alive(number)? < members {
                 if begin.elapsed() > PATIENCE {
-                    return Err(format!(
-                        "agent {number} does not count {members} members after {PATIENCE:?}"
-                    ));
+                    return Err(format!("agent {number} does not see {members} members after {PATIENCE:?}"));
                 }
                 self.lines.rest(POLL)?;
             }
@@ -256,8 +254,8 @@ impl Cluster {
             match content {
                 Content::Record(record) => return Ok(Some((line, at, record))),
                 Content::Answer(_) => {}
-                Content::Refusal(text) => return Err(format!("agent {line} refuses: {text}")),
-                Content::End => return Err(format!("agent {line} hangs up")),
+                Content::Refusal(text) => return Err(format!("agent {line} returned an error: {text}")),
+                Content::End => return Err(format!("agent {line} closed the connection")),
             }
         }
         Ok(None)

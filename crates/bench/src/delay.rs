@@ -54,7 +54,7 @@ impl Delay {
     pub(crate) fn end(self) -> Result<(), String> {
         drop(self.end);
         let held = self.thread.join().expect("it does not panic");
-        held.map_err(|error| format!("packets were lost instead of late: {error}"))
+        held.map_err(|error| format!("packets were dropped instead of delayed: {error}"))
     }
 }
 

@@ -166,7 +166,7 @@ impl Results {
             format!(", {}{of} Serf's", times(ratio))
         });
         let ours = row.unit.show(ours);
-        Some((holds, format!("{}: {name} {ours}{compared}; wanted is {wanted}", row.name)))
+        Some((holds, format!("{}: {name} {ours}{compared}; the target is {wanted}", row.name)))
     }
 
     fn table(&self) -> Table {
@@ -177,7 +177,7 @@ impl Results {
                 columns.push("ratio");
             }
         }
-        self.rows.iter().fold(Table::new("Medians, with the least and the most", columns), |table, row| {
+        self.rows.iter().fold(Table::new("Medians, with minimum and maximum", columns), |table, row| {
             let mut cells = vec![row.name.clone()];
             for program in 0..self.programs.len() {
                 cells.push(row.cell(program));

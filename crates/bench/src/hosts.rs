@@ -119,7 +119,8 @@ impl Host {
             let _ = fs::remove_file(file.path());
         }
         let script = [HOST, if self.kind == Kind::Villein { VILLEIN } else { KEEPALIVED }].concat();
-        let this = std::env::current_exe().map_err(|error| format!("this program has no path: {error}"))?;
+        let this = std::env::current_exe()
+            .map_err(|error| format!("cannot find the path of this binary: {error}"))?;
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--", "unshare", "--net", "--pid", "--fork"]);
         command.args(["--mount-proc", "--kill-child", "sh", "-c", &script, "sh", &address(self.number)]);
@@ -205,7 +206,7 @@ fn wait_for_network(process: &str) -> Result<(), String> {
         match network(process) {
             Ok(other) if other != own => return Ok(()),
             Ok(_) => std::thread::yield_now(),
-            Err(error) => return Err(format!("a host does not start: {error}")),
+            Err(error) => return Err(format!("a host failed to start: {error}")),
         }
     }
 }

@@ -119,19 +119,19 @@ impl Lines {
         let deadline = Instant::now() + PATIENCE;
         let mut kept = VecDeque::new();
         let answer = loop {
-            let Some(arrival) = self.next(deadline)? else { break Err("no answer".to_owned()) };
+            let Some(arrival) = self.next(deadline)? else { break Err("no response".to_owned()) };
             let is_answer = (arrival.line, arrival.seq) == (line, seq);
             match arrival.content {
                 Content::Answer(body) if is_answer => break Ok(body),
                 Content::Refusal(text) if is_answer => break Err(text.to_string()),
-                Content::End if arrival.line == line => break Err("the connection ends".to_owned()),
+                Content::End if arrival.line == line => break Err("connection closed".to_owned()),
                 _ => kept.push_back(arrival),
             }
         };
         kept.append(&mut self.arrivals);
         self.arrivals = kept;
         let command = || String::from_utf8_lossy(request.command()).into_owned();
-        answer.map_err(|error| format!("agent {line}, asked for {}: {error}", command()))
+        answer.map_err(|error| format!("agent {line}, request {}: {error}", command()))
     }
 
     /// Stops reading a connection. Its end is not reported either.
@@ -184,7 +184,7 @@ impl Lines {
             return Ok(());
         }
         line.session.push(&self.chunk[..count]);
-        let broken = |error| format!("agent {number} does not speak the protocol: {error}");
+        let broken = |error| format!("protocol error from agent {number}: {error}");
         while let Some((seq, response)) = line.session.response().map_err(broken)? {
             let content = match response {
                 Response::Record(record) => Content::Record(record),
@@ -250,9 +250,7 @@ mod tests {
             lines.send(line, &Request::Stream(Stream { filter: "user".into() })).expect("it is sent");
         let stats = lines.call(line, &Request::Stats).expect("it is answered");
         assert_eq!(stats, [0x80], "an empty map");
-        assert!(
-            lines.call(line, &Request::Leave).expect_err("it is refused").ends_with("asked for leave: no")
-        );
+        assert!(lines.call(line, &Request::Leave).expect_err("it is refused").ends_with("request leave: no"));
 
         let deadline = Instant::now() + PATIENCE;
         let mut next =

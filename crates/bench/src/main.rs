@@ -1,6 +1,6 @@
 //! Measures Villein and Serf on real sockets: `cargo xtask bench`.
 //!
-//! Every program is measured from outside and in the same way. The programs take turns, so that other load on the
+//! Every binary is measured externally and in the same way. Their runs are interleaved, so that other load on the
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.
 
 mod beat;
@@ -47,13 +47,13 @@ struct Arguments {
 const USAGE: &str = "\
 Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
 
-  --quick          Small clusters and one run, to see that it works
-  --runs N         How often each program is measured, in turns [default: 3]
-  --villein PATH   Measure this program and build none; can be given several times
-  --alone          Leave Serf out
-  --out FOLDER     Where pages, pictures and JSON are written [default: target/bench]
+  --quick          Smoke test: small clusters and a single run
+  --runs N         Number of interleaved runs per binary [default: 3]
+  --villein PATH   Measure this binary instead of building one; can be repeated
+  --alone          Skip the comparison with Serf
+  --out DIR        Output directory for HTML reports, plots and JSON [default: target/bench]
 
-Without a scenario all are run:
+Scenarios (default: all):
 ";
 
 fn help() -> String {
@@ -86,7 +86,7 @@ fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> Result<(), String> {
     let find = |name: &String| {
         let found = scenarios::ALL.iter().find(|scenario| scenario.name == name);
-        found.ok_or_else(|| format!("there is no scenario '{name}'.\n\n{}", help()))
+        found.ok_or_else(|| format!("unknown scenario '{name}'.\n\n{}", help()))
     };
     let mut chosen: Vec<&Scenario> = arguments.what.iter().map(find).collect::<Result<_, _>>()?;
     if chosen.is_empty() {
@@ -107,7 +107,7 @@ fn run(arguments: &Arguments) -> Result<(), String> {
 fn turn() -> io::Result<File> {
     let file = File::create(env::temp_dir().join("villein-bench.lock"))?;
     if file.try_lock().is_err() {
-        eprintln!("another benchmark runs on this machine; this one waits until it is over");
+        eprintln!("waiting for another benchmark on this machine to finish");
         file.lock()?;
     }
     Ok(file)
@@ -186,7 +186,7 @@ fn programs(arguments: &Arguments) -> Result<(Vec<Program>, bool), String> {
             Ok((programs, true))
         }
         None => {
-            eprintln!("`serf` (Debian's package `serf`) is not installed: nothing is compared");
+            eprintln!("`serf` (Debian package `serf`) is not installed: skipping the comparison");
             Ok((programs, false))
         }
     }
@@ -198,12 +198,12 @@ fn build() -> Result<PathBuf, String> {
     eprintln!("$ cargo {}", arguments.join(" "));
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo).args(arguments).status();
-    let this = env::current_exe().map_err(|error| format!("this program has no path: {error}"))?;
+    let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
     let target = this.ancestors().nth(2).expect("cargo puts programs into a folder for each profile");
     match built {
         Ok(status) if status.success() => Ok(target.join("release/villein")),
-        Ok(_) => Err("villein is not built".to_owned()),
-        Err(error) => Err(format!("cargo cannot be run: {error}")),
+        Ok(_) => Err("the build of villein failed".to_owned()),
+        Err(error) => Err(format!("cannot run cargo: {error}")),
     }
 }
 
@@ -211,13 +211,13 @@ fn build() -> Result<PathBuf, String> {
 fn version(program: &Path) -> String {
     let printed =
         Command::new(program).arg("version").output().map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&printed).lines().next().unwrap_or("no version").to_owned()
+    String::from_utf8_lossy(&printed).lines().next().unwrap_or("unknown version").to_owned()
 }
 
 fn machine() -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    format!("{cores} processors, Linux {}", kernel.trim())
+    format!("{cores} CPUs, Linux {}", kernel.trim())
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ impl Network {
     /// program stays in the host's network, and nothing can be counted.
     pub(crate) fn new() -> Network {
         let made = unshare(CloneFlags::CLONE_NEWNET)
-            .map_err(|error| format!("no network namespace ({error}); root can have one"))
+            .map_err(|error| format!("cannot create a network namespace ({error}); run as root"))
             .and_then(|()| run("ip", &["link", "set", "lo", "up"], ""));
         Network { shared: made.err() }
     }
@@ -115,7 +115,8 @@ impl Network {
     /// than others: it continues after the rule that held it back.
     pub(crate) fn delay(&self, by: Duration) -> Result<Delay, String> {
         self.is_own()?;
-        let delay = Delay::new(by).map_err(|error| format!("no packets from the kernel: {error}"))?;
+        let delay = Delay::new(by)
+            .map_err(|error| format!("cannot receive packets from the kernel's queue: {error}"))?;
         run("iptables-restore", &[], delay::RULES)?;
         Ok(delay)
     }
@@ -126,10 +127,10 @@ impl Network {
         let listed = run("nft", &["list", "counters"], "")?;
         let numbers: Vec<f64> = listed.split_whitespace().filter_map(|word| word.parse().ok()).collect();
         let [_, datagram_bytes, _, stream_bytes] = numbers[..] else {
-            return Err(format!("nft lists other counters: {listed}"));
+            return Err(format!("unexpected counters from nft: {listed}"));
         };
         let statistics = fs::read_to_string("/proc/thread-self/net/snmp")
-            .map_err(|error| format!("read the statistics of the network: {error}"))?;
+            .map_err(|error| format!("read network statistics: {error}"))?;
         Ok(Traffic { datagrams: received(&statistics), datagram_bytes, stream_bytes })
     }
 

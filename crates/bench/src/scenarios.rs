@@ -53,17 +53,17 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    convergence, "how long an event takes until every agent shows it";
-    wire, "what members say to each other: idle, for an event, for a join";
-    query, "how soon all answers to a query are there, and its end";
-    footprint, "memory, threads, wake-ups and processor time of agents that have nothing to do";
-    join, "how long it takes when many join one seed at once, and what it costs";
-    detection, "how soon an agent that is killed, cut off or frozen is reported, and its return";
-    rpc, "how many requests an agent answers, and what they cost";
-    handlers, "how many handlers an agent runs, and whether a slow one holds up anything";
-    overload, "how many events per second reach everybody, and what too many do";
-    growth, "what many files and many pages cost an agent with many members, and whether it answers pings meanwhile";
-    voters, "what ten leases cost a voter while all hosts wait for them";
-    duties, "whether one host at a time does what one host shall do, and for how long nobody does, while hosts fail";
-    loss, "who is believed dead, and what is missed, while packets are lost";
+    convergence, "time for an event to reach every agent";
+    wire, "network traffic when idle, per event and per join";
+    query, "time until all query responses arrive, and until the query ends";
+    footprint, "memory, threads, wake-ups and CPU time of idle agents";
+    join, "time and cost of many agents joining one seed at once";
+    detection, "time to detect a killed, partitioned or frozen agent, and its recovery";
+    rpc, "RPC throughput and cost per request";
+    handlers, "handler throughput, and whether a slow handler blocks anything";
+    overload, "maximum event rate that reaches all agents, and behaviour above it";
+    growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
+    voters, "cost of ten leases to a voter while all hosts wait for them";
+    duties, "failover time and mutual exclusion of duties while hosts fail";
+    loss, "false positives and missed events under packet loss";
 }

@@ -230,7 +230,7 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Violation { at, rule, what } = self;
-        write!(f, "broken after {:.3} s: {rule}: {what}", at.as_nanos() as f64 / 1e9)
+        write!(f, "rule violated after {:.3} s: {rule}: {what}", at.as_nanos() as f64 / 1e9)
     }
 }
 

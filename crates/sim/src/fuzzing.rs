@@ -44,12 +44,12 @@ fn wanted(arguments: &[String]) -> Result<(Vec<&'static str>, u32), String> {
     while let Some(argument) = arguments.next() {
         if argument == "--seconds" {
             let number = arguments.next().and_then(|number| number.parse().ok());
-            seconds = number.filter(|number| *number > 0).ok_or("--seconds needs a number above 0")?;
+            seconds = number.filter(|number| *number > 0).ok_or("--seconds requires a positive number")?;
         } else {
             let mut names = TARGETS.iter().map(|(name, _)| *name);
             targets.push(names.find(|name| name == argument).ok_or_else(|| {
                 let names: Vec<&str> = TARGETS.iter().map(|(name, _)| *name).collect();
-                format!("there is no target '{argument}', but {}", names.join(", "))
+                format!("unknown target '{argument}'; the targets are {}", names.join(", "))
             })?);
         }
     }
@@ -62,12 +62,12 @@ fn wanted(arguments: &[String]) -> Result<(Vec<&'static str>, u32), String> {
 fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
     let installed = Command::new("cargo-fuzz").arg("--version").output();
     if !installed.is_ok_and(|output| output.status.success()) {
-        return Err("cargo-fuzz is missing: cargo install cargo-fuzz".to_owned());
+        return Err("cargo-fuzz is not installed: run 'cargo install cargo-fuzz'".to_owned());
     }
     if run_target(CANARY, CANARY_SECONDS)?.finding.is_none() {
-        return Err(format!("the fault of the canary was not found within {CANARY_SECONDS} s"));
+        return Err(format!("the fuzzer did not find the canary's planted bug within {CANARY_SECONDS} s"));
     }
-    println!("\nThe canary was found, as it should be.");
+    println!("\nThe fuzzer found the canary's planted bug, as expected.");
     let mut outcomes = Vec::new();
     // The result of the first is told also if another cannot be run.
     let result = targets.iter().try_for_each(|target| {
@@ -87,7 +87,7 @@ fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
     }
     for (target, outcome) in &outcomes {
         if let Some(path) = &outcome.finding {
-            println!("\nTo see it again: cargo fuzz run -s none {target} {}", path.display());
+            println!("\nTo reproduce: cargo fuzz run -s none {target} {}", path.display());
         }
     }
     result.map(|()| outcomes.iter().all(|(_, outcome)| outcome.finding.is_none()))
@@ -104,7 +104,7 @@ fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
     let arguments = [&["run", "-s", "none", target], &limits[..]].concat();
     let complaint = cargo_fuzz(&arguments, |line| outcome.read(line))?;
     if let (Some(said), None) = (&complaint, &outcome.finding) {
-        return Err(format!("{target} could not be run: {said}"));
+        return Err(format!("cannot run {target}: {said}"));
     }
     if target == CANARY {
         // The next search is to find it alone.
@@ -118,7 +118,7 @@ fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
 /// One input for each branch is enough to go on from. How often each was taken would make ten times as many.
 fn cut_down(target: &str) -> Result<(), String> {
     match cargo_fuzz(&["cmin", "-s", "none", target, "--", "-use_counters=0"], |_| ())? {
-        Some(said) => Err(format!("the corpus of {target} could not be cut down: {said}")),
+        Some(said) => Err(format!("cannot minimise the corpus of {target}: {said}")),
         None => Ok(()),
     }
 }
@@ -167,7 +167,7 @@ fn files(folder: &Path) -> BTreeSet<OsString> {
 /// Runs cargo-fuzz. `Some` has what libFuzzer said if it ended badly.
 fn cargo_fuzz(arguments: &[&str], mut read: impl FnMut(&str)) -> Result<Option<String>, String> {
     println!("\n$ cargo fuzz {}", arguments.join(" "));
-    let failed = |error| format!("cargo-fuzz cannot be run: {error}");
+    let failed = |error| format!("cannot run cargo-fuzz: {error}");
     let mut command = Command::new("cargo");
     command.arg("fuzz").args(arguments).current_dir(root()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
@@ -211,7 +211,9 @@ mod tests {
         let wanted = |words: &str| wanted(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
         assert_eq!(wanted("rpc --seconds 5 mdns"), Ok((vec!["rpc", "mdns"], 5)));
         assert_eq!(wanted("").map(|(targets, _)| targets.len()), Ok(TARGETS.len()));
-        assert!(wanted("rcp").is_err_and(|why| why.starts_with("there is no target 'rcp', but config,")));
+        assert!(
+            wanted("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are config,"))
+        );
         assert!(wanted("--seconds 0").is_err());
     }
 }

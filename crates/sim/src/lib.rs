@@ -1,8 +1,8 @@
-//! A seeded world of nodes on a simulated network.
+//! Deterministic simulation of nodes on a simulated network.
 //!
-//! The nodes are those of production, driven through their public interface. Everything around them (time, network,
-//! disks, operators) is simulated and follows from one [seed](seed::Seed). A [`World`](world::World) is only a driver
-//! and decides nothing: [deeds](world::Deed) change it, and [watchers](world::Watcher) observe it.
+//! The nodes run production code, driven through their public interface. Everything around them (time, network,
+//! disks, operators) is simulated and derived from one [seed](seed::Seed). A [`World`](world::World) is only a driver
+//! and contains no policy: [deeds](world::Deed) change it, and [watchers](world::Watcher) observe it.
 //!
 //! ```
 //! use villein_sim::{cluster::Cluster, seed::Seed};

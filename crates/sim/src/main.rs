@@ -14,21 +14,21 @@ use villein_sim::{leases, pages, say, swarm};
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask sim", disable_help_flag = true)]
 struct Arguments {
-    /// Things to run: `swarm`, `leases`, `agents`, `all`, or scenarios by their names
+    /// What to run: `swarm`, `leases`, `agents`, `all`, or scenario names
     what: Vec<String>,
-    /// Any text, such as the hash of a commit; equal seeds make equal runs
+    /// Any string, such as a commit hash; the same seed gives the same run
     #[arg(long, default_value = "1")]
     seed: String,
-    /// Small worlds, to see quickly that it works
+    /// Smoke test with small clusters
     #[arg(long)]
     quick: bool,
-    /// Worlds as large as those of the published experiments; takes long, and up to 16 GiB
+    /// Use the cluster sizes of the published experiments; slow, and needs up to 16 GiB of memory
     #[arg(long, conflicts_with = "quick")]
     full: bool,
-    /// Where pages and plots are written
-    #[arg(long, value_name = "FOLDER", default_value = "target/sim")]
+    /// Output directory for HTML reports and plots
+    #[arg(long, value_name = "DIR", default_value = "target/sim")]
     out: PathBuf,
-    /// Show this, and run nothing
+    /// Show this help and exit
     #[arg(long, short)]
     help: bool,
     #[command(flatten)]
@@ -49,15 +49,15 @@ fn list() -> String {
         ("swarm", swarm::ABOUT),
         ("leases", leases::ABOUT),
         ("agents", agents::ABOUT),
-        ("digests", "whether ten seeds still make the runs that they made"),
+        ("digests", "check that ten fixed seeds still produce the recorded runs"),
     ]
     .map(line);
-    format!("What there is to run:\n{}{scenarios}", checks.concat())
+    format!("Checks and scenarios:\n{}{scenarios}", checks.concat())
 }
 
 /// List of all scenarios and options. The product does not use clap's own help either.
 fn help() -> String {
-    let mut lines = vec!["Usage: cargo xtask sim WHAT ... [OPTIONS]\n".to_owned(), list()];
+    let mut lines = vec!["Usage: cargo xtask sim SCENARIO ... [OPTIONS]\n".to_owned(), list()];
     let mut heading = None;
     for flag in Arguments::command().get_arguments().filter(|argument| !argument.is_positional()) {
         if heading.as_deref() != Some(flag.get_help_heading().unwrap_or("Options")) {
@@ -76,7 +76,7 @@ fn help() -> String {
         lines.push(format!("  --{:<19} {help}{default}", name.join(" ")));
     }
     lines.push(
-        "\nFor example: cargo xtask sim settings --nodes=100 --latency=20 --loss=5 --profile=wan".to_owned(),
+        "\nExample: cargo xtask sim settings --nodes=100 --latency=20 --loss=5 --profile=wan".to_owned(),
     );
     lines.join("\n")
 }
@@ -128,7 +128,7 @@ fn run(arguments: &Arguments) -> Result<bool, String> {
         let chosen: Vec<&Scenario> =
             scenarios::ALL.iter().filter(|scenario| name == "all" || scenario.name == name).collect();
         if chosen.is_empty() {
-            return Err(format!("there is no scenario '{name}'. {}", list()));
+            return Err(format!("unknown scenario '{name}'. {}", list()));
         }
         for scenario in chosen {
             holds &= answer(scenario, arguments)?;
@@ -144,7 +144,7 @@ fn digests() -> bool {
     say::line(now.trim_end());
     if known != now {
         eprintln!(
-            "nodes do other things than before; if that is wanted: cargo xtask sim digests > {DIGESTS}"
+            "node behaviour has changed; if that is intended, run: cargo xtask sim digests > {DIGESTS}"
         );
     }
     known == now

@@ -66,17 +66,17 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    "settings" => settings::run, "how a cluster like yours would do (see the options about clusters)";
-    "convergence" => convergence::run, "how fast an event reaches everybody, with and without losses";
-    "detection" => detection::run, "how soon a crash is noticed, and what watching costs";
-    "lifeguard" => lifeguard::run, "how often slow members make healthy ones look dead";
-    "flipflop" => rapid::flipflop, "what all believe while some members are deaf half of the time";
-    "loss80" => rapid::loss, "what all believe while some members lose 80 % of their packets";
-    "bootstrap" => bootstrap::run, "how long it takes when everybody joins one seed at once";
-    "mass-restart" => restart::run, "how long it takes when nearly everybody restarts at once";
-    "split" => split::run, "whether two halves find together that have forgotten each other";
-    "coordinates" => coordinates::run, "how well network coordinates estimate round trips";
-    "growth" => growth::run, "what an event, a new member and a failure cost each member, as clusters grow";
-    "services" => services::run, "what the change of a service costs, beside that of a tag";
-    "starvation" => starvation::run, "whether events get through while hundreds join";
+    "settings" => settings::run, "predict how your cluster would perform (see the cluster options)";
+    "convergence" => convergence::run, "event propagation time, with and without packet loss";
+    "detection" => detection::run, "failure detection time, and the cost of probing";
+    "lifeguard" => lifeguard::run, "false positives caused by slow members";
+    "flipflop" => rapid::flipflop, "membership stability while some members receive nothing half of the time";
+    "loss80" => rapid::loss, "membership stability while some members lose 80 % of their packets";
+    "bootstrap" => bootstrap::run, "convergence time when all nodes join one seed at once";
+    "mass-restart" => restart::run, "convergence time when nearly all nodes restart at once";
+    "split" => split::run, "recovery from a partition after both sides have reaped each other";
+    "coordinates" => coordinates::run, "accuracy of round-trip times estimated from network coordinates";
+    "growth" => growth::run, "per-member cost of an event, a join and a failure as the cluster grows";
+    "services" => services::run, "cost of a service change, compared with a tag change";
+    "starvation" => starvation::run, "event delivery while hundreds of nodes join";
 }

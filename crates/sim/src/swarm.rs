@@ -26,22 +26,22 @@ use std::thread;
 use trace::Trace;
 
 /// Purpose, in one line.
-pub const ABOUT: &str = "many small worlds full of faults; every rule must hold in all of them";
+pub const ABOUT: &str = "check the protocol's rules in many small clusters with injected faults";
 
 /// Number of worlds from which on a campaign fails if a fault, a note or a rule never came up.
 const WHOLE: u64 = 200;
 
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Of a swarm")]
+#[command(next_help_heading = "Options for `swarm`")]
 pub struct Campaign {
-    /// How many worlds the swarm has
+    /// Number of random worlds to run
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub seeds: u64,
-    /// Kinds of faults that do not strike, with commas between them; all else happens as before
+    /// Comma-separated kinds of faults to disable; the rest of the run is unchanged
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_enum)]
     pub without: Vec<Fault>,
-    /// Show what happens in the world, line by line
+    /// Print a line-by-line trace of the world
     #[arg(long)]
     pub trace: bool,
 }
@@ -109,7 +109,7 @@ pub fn run(seed: &Seed, arguments: &Campaign) -> Result<bool, String> {
 fn summary(tally: &Tally, gaps: &[String]) -> String {
     let unseen = match gaps {
         [] => String::new(),
-        gaps => format!("never seen, so that nothing is proved about it: {}\n", gaps.join(", ")),
+        gaps => format!("not covered by these worlds: {}\n", gaps.join(", ")),
     };
     let verdict = match tally.failures {
         0 => "every rule held".to_owned(),
@@ -143,6 +143,6 @@ fn live_safely(seed: &Seed, without: &BTreeSet<Fault>, is_traced: bool) -> Resul
         || if is_traced { life::live(seed, without, &mut Trace) } else { life::live(seed, without, &mut ()) };
     catch_unwind(AssertUnwindSafe(live)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
-        text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("for no reason").to_owned()
+        text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no panic message").to_owned()
     })
 }

@@ -24,11 +24,11 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             let (times, late) = measure(&mut cluster, run.pick(30, 5), false)?;
             figures.put(format!("{title}: median"), Unit::Seconds, quantile(&times, 0.5));
             // With some tens of events, this is also the limit below which 99 % stay.
-            figures.put(format!("{title}: longest"), Unit::Seconds, quantile(&times, 1.0));
+            figures.put(format!("{title}: maximum"), Unit::Seconds, quantile(&times, 1.0));
             if (profile, *size) == ("lan", 100) {
                 figures.target(Target::AtMost(1.0 / 40.0));
             }
-            figures.put(format!("{title}: not everywhere after {PATIENCE:?}"), Unit::Share, late);
+            figures.put(format!("{title}: not on all agents after {PATIENCE:?}"), Unit::Share, late);
             figures.target(Target::Within(0.0));
             if profile == "lan" {
                 let (times, _) = measure(&mut cluster, run.pick(5, 2), true)?;

@@ -17,7 +17,7 @@ const CHANCE: f64 = 1.1;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Ways to fail, and the longest time until all know, as a ratio to Serf.
-const WAYS: [(&str, f64); 3] = [("killed", 0.5), ("cut off", 0.8), ("frozen", 0.8)];
+const WAYS: [(&str, f64); 3] = [("killed", 0.5), ("partitioned", 0.8), ("frozen", 0.8)];
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     for size in run.pick(&[5, 20, 50][..], &[5]) {
@@ -31,7 +31,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
                 let begin = Instant::now();
                 match way {
                     "killed" => cluster.kill(victim),
-                    "cut off" => cluster.network.cut_off(host(victim))?,
+                    "partitioned" => cluster.network.cut_off(host(victim))?,
                     _ => cluster.agents[victim].freeze()?,
                 }
                 failures.push(reports(&mut cluster, "EventMemberFailed", victim, witnesses, begin)?);
@@ -46,7 +46,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             figures.put(format!("{way}, last report among {size}"), Unit::Seconds, median(&last));
             figures.target(Target::AtMost(most));
         }
-        figures.put(format!("last report of a return among {size}"), Unit::Seconds, median(&returns));
+        figures.put(format!("last report of a recovery among {size}"), Unit::Seconds, median(&returns));
         figures.target(Target::AtMost(CHANCE));
     }
     Ok(())

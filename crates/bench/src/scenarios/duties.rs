@@ -39,8 +39,8 @@ const FAULTS: [(&str, Fault); 11] = [
     ("the agent is killed", Fault::Signal(&["agent"], Signal::SIGKILL)),
     ("the guards are killed", Fault::Signal(&["lock-guard"], Signal::SIGKILL)),
     ("all of Villein is killed", Fault::Signal(&["agent", "lock-guard"], Signal::SIGKILL)),
-    ("the agent stands still", Fault::Freeze(&["agent"])),
-    ("the host stands still", Fault::Freeze(&[])),
+    ("the agent is frozen", Fault::Freeze(&["agent"])),
+    ("the host is frozen", Fault::Freeze(&[])),
     ("the cable is pulled", Fault::Cable),
     ("the power fails", Fault::Power),
     ("the host is drained", Fault::Drain),
@@ -90,7 +90,7 @@ struct Seen {
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     if run.program.name == "serf" {
-        figures.note("knows no duties");
+        figures.note("duties are not supported");
         return Ok(());
     }
     let _network = Network::new();
@@ -147,7 +147,7 @@ impl Group {
         let begin = Instant::now();
         while self.duties.iter().any(|duty| self.holder(duty).is_none()) || !is_answered(self.address) {
             if begin.elapsed() > START {
-                return Err(format!("no host with {:?} takes the duties", self.kind));
+                return Err(format!("no host with {:?} acquired the duties", self.kind));
             }
             thread::sleep(PACE);
         }
@@ -250,9 +250,9 @@ impl Group {
                 let hit = struck().filter(|one| one.duties.contains(duty));
                 let gaps: Vec<f64> = hit.map(|one| longest_gap(work.iter().copied(), one.time)).collect();
                 if let Some(longest) = gaps.iter().copied().reduce(f64::max) {
-                    figures.put(format!("{of}{fault}: nobody has the {duty}"), Unit::Seconds, median(&gaps));
+                    figures.put(format!("{of}{fault}: no host has the {duty}"), Unit::Seconds, median(&gaps));
                     figures.put(
-                        format!("{of}{fault}: nobody has the {duty}, longest"),
+                        format!("{of}{fault}: no host has the {duty}, maximum"),
                         Unit::Seconds,
                         longest,
                     );
@@ -270,7 +270,7 @@ impl Group {
 
 /// Configuration of a host with Villein. All offer the same duties.
 fn configuration(number: usize, address: &str) -> Result<String, String> {
-    let this = env::current_exe().map_err(|error| format!("this program has no path: {error}"))?;
+    let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
     let hold = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../dist/hold-address");
     let hold = format!("exec {} {address} eth0", hold.display());
     let seeds: Vec<String> = (0..HOSTS).map(hosts::address).collect();

@@ -17,9 +17,9 @@ const KNOCK: Duration = Duration::from_micros(100);
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let path = &run.program.path;
     let binary = fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    figures.put("size of the program", Unit::Bytes, binary.len() as f64);
+    figures.put("binary size", Unit::Bytes, binary.len() as f64);
     let starts: Vec<f64> = (0..run.pick(20, 3)).map(|_| start(run)).collect::<Result<_, _>>()?;
-    figures.put("start to the first RPC answer", Unit::Seconds, median(&starts));
+    figures.put("time from start to first RPC response", Unit::Seconds, median(&starts));
     figures.target(Target::AtMost(0.5));
     run.pick(&[1, 10, 50, 100][..], &[1, 10]).iter().try_for_each(|size| idle(run, *size, figures))
 }
@@ -50,8 +50,8 @@ fn idle(run: &Run<'_>, size: usize, figures: &mut Figures) -> Result<(), String>
             figures.target(Target::AtMost(most));
         }
     };
-    put("processor time per agent and minute", Unit::Seconds, usage.cpu / agent_seconds * 60.0, Some(0.1));
-    put("wake-ups per agent and second", Unit::Count, usage.wakeups / agent_seconds, Some(0.1));
+    put("CPU time per agent per minute", Unit::Seconds, usage.cpu / agent_seconds * 60.0, Some(0.1));
+    put("wake-ups per agent per second", Unit::Count, usage.wakeups / agent_seconds, Some(0.1));
     let memory = cluster.memory()?;
     let of = |what: fn(&Memory) -> f64| mean(&memory.iter().map(what).collect::<Vec<_>>());
     put("resident memory", Unit::Bytes, of(|memory| memory.resident), Some(1.0 / 3.0));

@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let help = Command::new(&run.program.path).arg("-help").output().map_err(|error| error.to_string())?;
     if !String::from_utf8_lossy(&help.stderr).contains("render") {
-        figures.note("This program has neither files nor a page.");
+        figures.note("This binary has no generated files or web UI.");
         return Ok(());
     }
     let folder = env::temp_dir().join(format!("villein-growth-{}", std::process::id()));
@@ -76,10 +76,10 @@ fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) 
         written.join().expect("it only looks at files").and(silence)
     })?;
     let work = cpu()? - before;
-    put(&format!("processor time for {files} files"), Unit::Seconds, work, None);
-    put("longest wait for the answer to a ping meanwhile", Unit::Seconds, silence, None);
+    put(&format!("CPU time for {files} files"), Unit::Seconds, work, None);
+    put("maximum ping latency while rendering", Unit::Seconds, silence, None);
     put(
-        "the same, of that time",
+        "maximum ping latency as a share of that CPU time",
         Unit::Share,
         silence / work,
         (members > 1000).then_some(Target::Within(0.1)),
@@ -88,7 +88,7 @@ fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) 
     let memory = Memory::of(agent.process()).map_err(io::Error::other)?;
     put("resident memory afterwards", Unit::Bytes, memory.resident, None);
     put(
-        "the same, of the most",
+        "resident memory as a share of the peak",
         Unit::Share,
         memory.resident / memory.peak,
         (members > 1000).then_some(Target::Within(0.5)),
@@ -101,8 +101,8 @@ fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) 
         costs.push(cpu()? - before);
         thread::sleep(REST);
     }
-    put("processor time for 100 streams of pages", Unit::Seconds, costs[1], Some(Target::Within(0.3)));
-    put("the same, in that for one", Unit::Count, costs[1] / costs[0], None);
+    put("CPU time for 100 web UI streams", Unit::Seconds, costs[1], Some(Target::Within(0.3)));
+    put("CPU time for 100 streams relative to one", Unit::Count, costs[1] / costs[0], None);
     Ok(())
 }
 
@@ -140,7 +140,7 @@ fn wait_until(is_so: impl Fn() -> bool) -> io::Result<()> {
     let begin = Instant::now();
     while !is_so() {
         if begin.elapsed() > PATIENCE {
-            return Err(io::Error::other("the files are not written"));
+            return Err(io::Error::other("the files were not written"));
         }
         thread::sleep(Duration::from_millis(100));
     }

@@ -17,14 +17,14 @@ const SLOW: u64 = 2;
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let runs = run.pick(500, 50);
-    figures.put("shells that a loop runs per second", Unit::Count, shells(runs)?);
+    figures.put("shells started per second by a plain loop", Unit::Count, shells(runs)?);
     let trace = env::temp_dir().join(format!("villein-bench-{}", process::id()));
     let counted = count(run, runs, &trace.display().to_string());
     // The file does not exist if no handler ran.
     let _ = fs::remove_file(&trace);
     figures.put("handlers run per second", Unit::Count, counted?);
     figures.target(Target::AtLeast(1.2));
-    figures.put("a stream waits for a slow handler", Unit::Seconds, wait(run)?);
+    figures.put("stream delay caused by a slow handler", Unit::Seconds, wait(run)?);
     figures.target(Target::Within(0.1));
     Ok(())
 }
@@ -73,5 +73,5 @@ fn wait(run: &Run<'_>) -> Result<f64, String> {
             return Ok((at - begin).as_secs_f64());
         }
     }
-    Err("the event after a slow handler is never shown".to_owned())
+    Err("the event after a slow handler was never delivered".to_owned())
 }

@@ -14,19 +14,19 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let nearly = size * 9 / 10;
     cluster.wait(nearly)?;
     figures.put(
-        format!("until each of {size} counts {nearly}"),
+        format!("time until all {size} agents see {nearly} members"),
         Unit::Seconds,
         begin.elapsed().as_secs_f64(),
     );
     let usage = cluster.usage()?;
-    figures.put(
-        "processor time per agent until then, its start included",
-        Unit::Seconds,
-        usage.cpu / size as f64,
-    );
+    figures.put("CPU time per agent until then, including startup", Unit::Seconds, usage.cpu / size as f64);
     figures.target(Target::AtMost(1.0 / 3.0));
     cluster.wait(size)?;
-    figures.put(format!("until each of {size} counts {size}"), Unit::Seconds, begin.elapsed().as_secs_f64());
+    figures.put(
+        format!("time until all {size} agents see {size} members"),
+        Unit::Seconds,
+        begin.elapsed().as_secs_f64(),
+    );
     figures.target(Target::AtMost(1.0 / 2.5));
     Ok(())
 }

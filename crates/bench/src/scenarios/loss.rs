@@ -22,12 +22,12 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let mut cluster = Cluster::formed(run.program, size, &[])?;
     cluster.stream("user,member-failed")?;
     if let Err(reason) = cluster.network.lose(LOST) {
-        figures.note(format!("nothing is lost: {reason}"));
+        figures.note(format!("cannot inject packet loss: {reason}"));
         return Ok(());
     }
     let delay = cluster.network.delay(DELAY);
     if let Err(reason) = &delay {
-        figures.note(format!("packets are lost but not late: {reason}"));
+        figures.note(format!("cannot inject delay, only packet loss: {reason}"));
     }
     let end = Instant::now() + Duration::from_secs(run.pick(180, 10));
     let (mut fired, mut shown, mut failures) = (0_usize, 0_usize, 0_usize);
@@ -53,9 +53,9 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     if let Ok(delay) = delay {
         delay.end()?;
     }
-    figures.put(format!("reports of failures that are none, of {size} agents"), Unit::Count, failures as f64);
+    figures.put(format!("false failure reports among {size} agents"), Unit::Count, failures as f64);
     figures.target(Target::AtMost(1.0));
-    figures.put("events shown, of all on all agents", Unit::Share, shown as f64 / (fired * size) as f64);
+    figures.put("events delivered, across all agents", Unit::Share, shown as f64 / (fired * size) as f64);
     figures.target(Target::AtLeast(1.0));
     Ok(())
 }

@@ -46,26 +46,34 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             sustained = flood.accepted;
         }
         if ALWAYS.contains(rate) {
-            figures.put(format!("shown by the worst agent at {rate}/s"), Unit::Share, flood.worst);
+            figures.put(format!("delivered by the worst agent at {rate}/s"), Unit::Share, flood.worst);
             figures.put(format!("accepted per second at {rate}/s"), Unit::Count, flood.accepted);
             figures.put(
-                format!("median until shown at {rate}/s"),
+                format!("median delivery time at {rate}/s"),
                 Unit::Seconds,
                 quantile(&flood.times, 0.5),
             );
-            figures.put(format!("99 % until shown at {rate}/s"), Unit::Seconds, quantile(&flood.times, 0.99));
-            figures.put(format!("most memory of an agent at {rate}/s"), Unit::Bytes, flood.memory);
+            figures.put(
+                format!("99th percentile delivery time at {rate}/s"),
+                Unit::Seconds,
+                quantile(&flood.times, 0.99),
+            );
+            figures.put(format!("peak memory of an agent at {rate}/s"), Unit::Bytes, flood.memory);
         }
     }
-    figures.put("events per second that reach all of 10", Unit::Count, sustained);
+    figures.put("events per second that reach all 10 agents", Unit::Count, sustained);
     figures.target(Target::AtLeast(20.0));
     let (payload, rates) = LOADED;
     for rate in run.pick(rates, &[25]) {
         let flood = flood(run, *rate, payload)?;
         let title = format!("{rate}/s of {payload} bytes");
-        figures.put(format!("shown by the worst agent at {title}"), Unit::Share, flood.worst);
+        figures.put(format!("delivered by the worst agent at {title}"), Unit::Share, flood.worst);
         figures.put(format!("accepted per second at {title}"), Unit::Count, flood.accepted);
-        figures.put(format!("99 % until shown at {title}"), Unit::Seconds, quantile(&flood.times, 0.99));
+        figures.put(
+            format!("99th percentile delivery time at {title}"),
+            Unit::Seconds,
+            quantile(&flood.times, 0.99),
+        );
     }
     Ok(())
 }
@@ -93,8 +101,11 @@ fn flood(run: &Run<'_>, rate: u32, payload: usize) -> Result<Flood, String> {
         // An event is due every millisecond or so. Until then the streams are read.
         let Some((line, at, record)) = cluster.record(now + Duration::from_millis(1))? else { continue };
         if let Record::User(event) = record {
-            let number: usize =
-                event.name.to_string().parse().map_err(|_| "an event of nobody".to_owned())?;
+            let number: usize = event
+                .name
+                .to_string()
+                .parse()
+                .map_err(|_| "received an event that the benchmark did not send".to_owned())?;
             times.push((at - sent[number]).as_secs_f64());
             (shown[line], last) = (shown[line] + 1, at);
         }

@@ -31,13 +31,13 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         (0..run.pick(5, 2)).map(|_| ask(&mut cluster, asker)).collect::<Result<_, _>>()?;
     let of = |what: fn(&Course) -> f64| median(&courses.iter().map(what).collect::<Vec<_>>());
     let least = |what: fn(&Course) -> usize| courses.iter().map(what).min().unwrap_or(0) as f64 / size as f64;
-    figures.put("last answer", Unit::Seconds, of(|course| course.last));
+    figures.put("last response", Unit::Seconds, of(|course| course.last));
     figures.target(Target::AtMost(1.0 / 20.0));
     figures.put("end of the command", Unit::Seconds, of(|course| course.end));
-    figures.put("from the last answer to the end", Unit::Seconds, of(|course| course.end - course.last));
+    figures.put("from the last response to the end", Unit::Seconds, of(|course| course.end - course.last));
     figures.target(Target::Within(0.01));
-    figures.put("answers, at worst", Unit::Share, least(|course| course.answers));
-    figures.put("acknowledgements, at worst", Unit::Share, least(|course| course.acks));
+    figures.put("responses, worst case", Unit::Share, least(|course| course.answers));
+    figures.put("acknowledgements, worst case", Unit::Share, least(|course| course.acks));
     Ok(())
 }
 
@@ -69,5 +69,5 @@ fn ask(cluster: &mut Cluster, asker: usize) -> Result<Course, String> {
             _ => {}
         }
     }
-    Err(format!("a query does not end within {PATIENCE:?}"))
+    Err(format!("a query did not finish within {PATIENCE:?}"))
 }

@@ -26,11 +26,11 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.target(Target::AtLeast(3.0));
         figures.put(format!("{title}: median"), Unit::Seconds, quantile(&calls.times, 0.5));
         figures.put(format!("{title}: 99 %"), Unit::Seconds, quantile(&calls.times, 0.99));
-        figures.put(format!("{title}: processor time of the agent"), Unit::Seconds, calls.cpu);
+        figures.put(format!("{title}: CPU time of the agent"), Unit::Seconds, calls.cpu);
         figures.target(Target::AtMost(1.0 / 3.0));
     }
     figures.put(
-        "answers per second of a program that only answers",
+        "responses per second of a baseline server that does no work",
         Unit::Count,
         floor(run, &mut cluster.lines)?,
     );
@@ -45,18 +45,18 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         );
         figures.target(Target::AtLeast(2.0));
         figures.put(
-            format!("the same, {connections} at once: median"),
+            format!("event latency, {connections} at once: median"),
             Unit::Seconds,
             quantile(&calls.times, 0.5),
         );
         figures.put(
-            format!("the same, {connections} at once: 99 %"),
+            format!("event latency, {connections} at once: 99th percentile"),
             Unit::Seconds,
             quantile(&calls.times, 0.99),
         );
     }
     let together = ask_together(run, &mut alone.lines, &vec![Request::Event(deploy()); 16])?;
-    figures.put("events accepted per second, 16 together on one connection", Unit::Count, together);
+    figures.put("events accepted per second, 16 pipelined on one connection", Unit::Count, together);
     figures.target(Target::AtLeast(2.0));
     Ok(())
 }
@@ -71,7 +71,7 @@ fn ask_together(run: &Run<'_>, lines: &mut Lines, requests: &[Request]) -> Resul
         for _ in requests {
             match lines.next(Instant::now() + PATIENCE)?.map(|arrival| arrival.content) {
                 Some(Content::Answer(_)) => count += 1,
-                other => return Err(format!("{other:?} is no answer")),
+                other => return Err(format!("unexpected response: {other:?}")),
             }
         }
     }
@@ -80,7 +80,7 @@ fn ask_together(run: &Run<'_>, lines: &mut Lines, requests: &[Request]) -> Resul
 
 /// Requests per second over one connection to a minimal server, which is the upper limit on this machine.
 fn floor(run: &Run<'_>, lines: &mut Lines) -> Result<f64, String> {
-    let failed = |error: io::Error| format!("a program that only answers: {error}");
+    let failed = |error: io::Error| format!("baseline server: {error}");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
     let addr = listener.local_addr().map_err(failed)?;
     // The thread ends with the connection, or with this program.
@@ -139,7 +139,7 @@ fn ask(run: &Run<'_>, cluster: &mut Cluster, connections: usize, request: &Reque
     let mut times = Vec::new();
     while let Some(arrival) = cluster.lines.next(end)? {
         let Content::Answer(_) = arrival.content else {
-            return Err(format!("{:?} is no answer", arrival.content));
+            return Err(format!("unexpected response: {:?}", arrival.content));
         };
         times.push((arrival.at - sent[arrival.line]).as_secs_f64());
         if arrival.at >= end {

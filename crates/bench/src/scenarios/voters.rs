@@ -17,7 +17,7 @@ const SETTLING: Duration = Duration::from_secs(20);
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     if run.program.name == "serf" {
-        figures.note("knows no leases");
+        figures.note("leases are not supported");
         return Ok(());
     }
     let config = env::temp_dir().join(format!("villein-voters-{}.json", std::process::id()));
@@ -29,9 +29,9 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let _ = fs::remove_file(config);
     let costs = costs?;
     for (size, cost) in sizes.iter().zip(&costs) {
-        figures.put(format!("processor time of a voter a minute, among {size}"), Unit::Seconds, *cost);
+        figures.put(format!("CPU time of a voter per minute, among {size}"), Unit::Seconds, *cost);
     }
-    figures.put("the second, in the first", Unit::Count, costs[1] / costs[0]);
+    figures.put("ratio of the larger cluster to the smaller", Unit::Count, costs[1] / costs[0]);
     figures.target(Target::Within(2.0));
     Ok(())
 }

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 /// Purpose, in one line.
-pub const ABOUT: &str = "whole agents under overlapping drains, restarts, reloads and failing disks";
+pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, reloads and disk failures";
 
 /// Number of worlds from which on a campaign fails if an operation or a rule never came up.
 const FULL_CAMPAIGN: u64 = 200;
@@ -39,21 +39,21 @@ const SEARCH: u64 = 5000;
 
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Of agents")]
+#[command(next_help_heading = "Options for `agents`")]
 pub struct Options {
-    /// Kinds of operations to leave out, with commas between them
+    /// Comma-separated kinds of operations to omit
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_enum)]
     omit: Vec<Kind>,
-    /// Run only the operations with these numbers, as a failure prints them
+    /// Run only the operations with these numbers, as printed in a failure report
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
-    /// Plant one known fault after the other, and fail unless the random worlds find each
+    /// Plant each known bug in turn, and fail unless the random worlds find it
     #[arg(long)]
     planted: bool,
-    /// Instead of random worlds, run a rolling deployment in a cluster of so many agents
+    /// Instead of random worlds, run a rolling deployment in a cluster of this size
     #[arg(long, value_name = "AGENTS")]
     rollout: Option<usize>,
-    /// Number of web servers among the agents of that deployment
+    /// Number of web servers in the rolling deployment
     #[arg(long, value_name = "N", default_value_t = 100)]
     servers: usize,
 }
@@ -153,7 +153,7 @@ impl Tally {
             expected.filter(|name| needs_coverage && !self.coverage.contains_key(name)).collect();
         say::line(format_args!("{} worlds, {} inputs", count(self.worlds), count(self.inputs)));
         if !gaps.is_empty() {
-            say::line(format_args!("never came up: {}", gaps.join(", ")));
+            say::line(format_args!("not covered: {}", gaps.join(", ")));
         }
         match self.failures {
             0 => say::line("every rule held"),

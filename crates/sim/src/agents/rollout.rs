@@ -54,11 +54,11 @@ pub(super) fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) ->
     converge(world)?;
     let succeeded = world.env.coverage.get("exec succeeded").copied().unwrap_or(0);
     if succeeded != servers as u64 {
-        return Err(format!("the deployment has succeeded on {succeeded} of {servers} servers"));
+        return Err(format!("the deployment succeeded on only {succeeded} of {servers} servers"));
     }
     Ok(format!(
         "{} agents formed a cluster in {}. {servers} servers were deployed in {took:.1?} ({} inputs). \
-         Each balancer always had at least {fewest} of them, and none that was down.",
+         Every load balancer always listed at least {fewest} of them, and never one that was down.",
         count(plan.roles.len() as u64),
         time(formed),
         count(world.inputs - inputs),
@@ -83,9 +83,11 @@ fn look(world: &SiteWorld<'_>) -> Result<usize, String> {
     let mut down =
         world.hosts.iter().filter(|host| host.down_since(Scope::Service(Service::Web), world.now).is_some());
     match down.find(|host| loaded().any(|servers| servers.contains(&name(host.id)))) {
-        Some(host) => {
-            Err(format!("at {}, a balancer has {}, whose service is down", time(world.now), name(host.id)))
-        }
+        Some(host) => Err(format!(
+            "at {}, a load balancer lists {}, whose service is down",
+            time(world.now),
+            name(host.id)
+        )),
         None => Ok(loaded().map(std::collections::BTreeSet::len).min().unwrap_or(0)),
     }
 }

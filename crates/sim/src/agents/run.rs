@@ -130,7 +130,7 @@ impl Run<'_> {
         let state = self.world.env.truth.last_state().filter(|state| *state != State::Confirmed);
         self.conclude(
             Rule::DrainSucceeds,
-            state.map(|state| format!("without any fault, a drain ends as {state:?}")),
+            state.map(|state| format!("a drain ended as {state:?} although no fault was injected")),
         )
     }
 

@@ -44,7 +44,7 @@ impl Checker for Accuracy {
                     && [*host, target].iter().all(|host| self.keys.of(*host).1 + probe <= now)
                     && scene.understand_each_other(*host, target) =>
             {
-                Err(format!("{host:?} probed {node} in vain"))
+                Err(format!("{host:?} got no ack from {node}"))
             }
             _ => Ok(()),
         }
@@ -58,7 +58,7 @@ impl Checker for Accuracy {
         self.judged += 1;
         match target(scene, about) {
             Some(target) if scene.is_settled(target) && scene.understand_each_other(*of, target) => {
-                Err(format!("{of:?} thinks that {about} is dead"))
+                Err(format!("{of:?} considers {about} dead"))
             }
             _ => Ok(()),
         }

@@ -46,16 +46,16 @@ impl Agreement {
             self.judged += 1;
             let seen = members.get(name);
             if seen.is_none_or(|seen| seen != own) {
-                return Err(format!("{viewer:?} sees {seen:?}, and {name} is {own:?}"));
+                return Err(format!("{viewer:?} sees {seen:?}, but {name} is {own:?}"));
             }
             let (seen, own) = (scene.opinion(viewer, name), scene.opinion(*host, name));
             if seen != own {
-                return Err(format!("{viewer:?} thinks {seen:?} of {name}, and itself {own:?}"));
+                return Err(format!("{viewer:?} has {seen:?} for {name}, whose own state is {own:?}"));
             }
         }
         let is_here = |member: &&Member| matches!(member.status, Status::Alive | Status::Leaving);
         let ghost = members.values().filter(is_here).find(|member| !running.contains_key(&member.name));
-        ghost.map_or(Ok(()), |ghost| Err(format!("{viewer:?} sees {ghost:?}, which does not run")))
+        ghost.map_or(Ok(()), |ghost| Err(format!("{viewer:?} sees {ghost:?}, which is not running")))
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
         assert_eq!(trial.conclude(&mut rule), Ok(()));
         trial.world.act(Deed::Kill(trial.hosts[2]));
         trial.pass(Duration::ZERO);
-        assert!(trial.conclude(&mut rule).unwrap_err().contains("does not run"));
+        assert!(trial.conclude(&mut rule).unwrap_err().contains("is not running"));
         assert!(rule.judged() > 12);
     }
 }

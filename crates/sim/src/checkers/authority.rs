@@ -24,10 +24,10 @@ impl Checker for Authority {
         self.judged += 1;
         match self.highest.get(*about) {
             Some(highest) if after.incarnation <= *highest => Ok(()),
-            Some(highest) => {
-                Err(format!("{of:?} thinks {after:?} of {about}, whose own was {highest} at most"))
-            }
-            None => Err(format!("{of:?} thinks {after:?} of {about}, and there never was such a node")),
+            Some(highest) => Err(format!(
+                "{of:?} has {after:?} for {about}, whose own incarnation never exceeded {highest}"
+            )),
+            None => Err(format!("{of:?} has {after:?} for {about}, which never existed")),
         }
     }
 }

@@ -37,7 +37,7 @@ impl Clocks {
         let now = [stats.member_time, stats.event_time, stats.query_time];
         self.judged += 1;
         if now.iter().zip(&*before).any(|(now, before)| now < before) {
-            return Err(format!("those of {host:?} showed {before:?}, and now {now:?}"));
+            return Err(format!("the clocks of {host:?} went from {before:?} to {now:?}"));
         }
         *before = now;
         Ok(())

@@ -62,7 +62,7 @@ impl Completeness {
             if 2 * believers > running || (is_last && believers > 0) {
                 let since = now.since(ended.at);
                 return Err(format!(
-                    "{believers} of {running} nodes think that {} lives, {since:?} after its end",
+                    "{believers} of {running} nodes still consider {} alive, {since:?} after it stopped",
                     ended.name
                 ));
             }

@@ -18,7 +18,7 @@ impl Checker for Coordinates {
         let Some(own) = node.coordinate(scene.world.host(*host).name()) else { return Ok(()) };
         self.look(own)?;
         if node.stats().coordinate_resets > 0 {
-            return Err(format!("that of {host:?} had to begin anew"));
+            return Err(format!("the coordinate of {host:?} had to be reset"));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ impl Checker for Incarnations {
         }
         self.judged += 1;
         if after.incarnation < before.incarnation {
-            return Err(format!("{of:?} thought {before:?} of {about}, and now {after:?}"));
+            return Err(format!("{of:?} had {before:?} for {about}, and now has {after:?}"));
         }
         Ok(())
     }

@@ -59,7 +59,9 @@ impl Keys {
         for other in scene.running().filter(|other| *other != host && scene.is_settled(*other)) {
             let Some(theirs) = scene.world.node(other).and_then(|node| node.keyring()) else { continue };
             if can_talk(&before.keys, theirs) && !can_talk(keys, theirs) {
-                return Err(format!("{host:?} has changed its keys, and lost {other:?}"));
+                return Err(format!(
+                    "{host:?} changed its keys and can no longer communicate with {other:?}"
+                ));
             }
         }
         Ok(())

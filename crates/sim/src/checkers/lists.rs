@@ -66,7 +66,7 @@ impl Checker for Lists {
                 });
                 return odd.map_or(Ok(()), |odd| {
                     let known = list.get(&odd.name);
-                    Err(format!("{host:?} tells {} of {odd:?}, and told {known:?} before", kind.name()))
+                    Err(format!("{host:?} reports {} for {odd:?}, after reporting {known:?}", kind.name()))
                 });
             }
             _ => {}
@@ -85,7 +85,7 @@ impl Checker for Lists {
                 list.filter_map(|(name, place)| Some((name.clone(), place.clone()?))).collect();
             self.judged += 1;
             if list != here {
-                return Err(format!("{host:?} has told {list:?}, and {here:?} are here"));
+                return Err(format!("{host:?} has reported {list:?}, but its members are {here:?}"));
             }
         }
         Ok(())

@@ -22,7 +22,7 @@ impl Checker for Names {
             self.judged += 1;
             let left: Vec<&HostId> = hosts.iter().filter(runs).collect();
             if left.len() > 1 && left.iter().all(is_voting) {
-                return Err(format!("{left:?} are all called {name}"));
+                return Err(format!("{left:?} are all named {name}"));
             }
         }
         Ok(())

@@ -65,7 +65,7 @@ impl Checker for Patience {
         let now = scene.world.now();
         if now < *until {
             let early = until.since(now);
-            return Err(format!("{:?} calls {} failed, {early:?} too early", change.of, change.about));
+            return Err(format!("{:?} marked {} as failed {early:?} too early", change.of, change.about));
         }
         Ok(())
     }

@@ -61,14 +61,14 @@ impl Checker for Queries {
             Sight::Action(_, Action::Event(Event::QueryResponse { key, from, payload, .. })) => {
                 self.judged += 1;
                 if payload.as_deref() != Some(from.as_bytes()) {
-                    return Err(format!("{key:?}: the answer of {from} is not what it said"));
+                    return Err(format!("{key:?}: the response from {from} differs from what it sent"));
                 }
                 return self.hear(*key, from, 1);
             }
             Sight::Action(_, Action::Event(Event::QueryDone { key })) => {
                 let query = self.asked.get_mut(key).ok_or_else(|| unknown(*key))?;
                 if std::mem::replace(&mut query.is_over, true) {
-                    return Err(format!("{key:?} ends again"));
+                    return Err(format!("{key:?} finished twice"));
                 }
             }
             _ => {}
@@ -82,33 +82,33 @@ impl Queries {
     fn give(&mut self, scene: &Scene<'_>, host: HostId, key: QueryKey) -> Verdict {
         let query = self.asked.get_mut(&key).ok_or_else(|| unknown(key))?;
         if !self.given.of(host).insert(key) {
-            return Err(format!("{key:?} is given to {host:?} again"));
+            return Err(format!("{key:?} was delivered to {host:?} twice"));
         }
         query.reached.insert(scene.world.host(host).name().clone());
         if is_meant(scene, host, &query.params) {
             return Ok(());
         }
-        Err(format!("{key:?} is not meant for {host:?}: {:?}", query.params))
+        Err(format!("{key:?} does not target {host:?}: {:?}", query.params))
     }
 
     /// Checks an ack or an answer that the asking node delivers.
     fn hear(&mut self, key: QueryKey, from: &Text, what: usize) -> Verdict {
         let query = self.asked.get_mut(&key).ok_or_else(|| unknown(key))?;
         if query.is_over {
-            return Err(format!("{from} is heard after the end of {key:?}"));
+            return Err(format!("a reply from {from} was delivered after {key:?} finished"));
         }
         if !query.reached.contains(from) {
-            return Err(format!("{from} responds to {key:?}, which it was not given"));
+            return Err(format!("{from} responded to {key:?}, which it never received"));
         }
         if !query.heard[what].insert(from.clone()) {
-            return Err(format!("{from} responds to {key:?} again"));
+            return Err(format!("{from} responded to {key:?} twice"));
         }
         Ok(())
     }
 }
 
 fn unknown(key: QueryKey) -> String {
-    format!("nobody has asked {key:?}")
+    format!("no node sent {key:?}")
 }
 
 fn is_meant(scene: &Scene<'_>, host: HostId, params: &QueryParams) -> bool {

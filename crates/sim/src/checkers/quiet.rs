@@ -84,7 +84,7 @@ impl Checker for Quiet {
         self.at(now);
         let last = self.last;
         if last.packets > packets || last.inputs > inputs {
-            return Err(format!("{last:?}, but {packets} packets and {inputs} inputs would do"));
+            return Err(format!("{last:?}, but {packets} packets and {inputs} inputs should be enough"));
         }
         // Connections to a host without power stay open until their timeout. And if no process runs, `connected` is out
         // of date.
@@ -92,7 +92,7 @@ impl Checker for Quiet {
         let is_deserted = scene.running().next().is_none();
         let (open, is_long) = (scene.world.connections(), |since| now.since(since) > WINDOW);
         if open > 0 && self.connected.is_some_and(is_long) && !is_dark && !is_deserted {
-            return Err(format!("{open} connections stay open"));
+            return Err(format!("{open} connections are still open"));
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ impl Refutation {
         if own > accused {
             return Ok(());
         }
-        Err(format!("{name} was accused at {accused} and has incarnation {own}"))
+        Err(format!("{name} was suspected at incarnation {accused} and now has {own}"))
     }
 
     /// Highest incarnation at which the present datagram says that its receiver is suspect or dead.

@@ -44,7 +44,7 @@ impl Checker for Replay {
         };
         self.judged += 1;
         if is_old {
-            return Err(format!("{host:?} delivers {event:?}, which it had before its start"));
+            return Err(format!("{host:?} delivers {event:?}, which it received before it restarted"));
         }
         Ok(())
     }

@@ -39,7 +39,9 @@ impl Checker for Resurrection {
         let Some(highest) = highest.filter(|_| scene.past.only(about).is_some()) else { return Ok(()) };
         self.judged += 1;
         if after.incarnation <= highest {
-            return Err(format!("{of:?} held {about} for gone at {highest}, and now thinks {after:?}"));
+            return Err(format!(
+                "{of:?} considered {about} gone at incarnation {highest}, and now has {after:?}"
+            ));
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ impl Checker for Selfhood {
         match after.map(|after| after.state) {
             Some(State::Alive) => Ok(()),
             Some(State::Left) if *self.may_leave.of(*of) => Ok(()),
-            _ => Err(format!("{about} thinks {after:?} of itself")),
+            _ => Err(format!("{about} has {after:?} for itself")),
         }
     }
 }

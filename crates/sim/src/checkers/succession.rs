@@ -27,7 +27,7 @@ impl Checker for Succession {
         if is_legal {
             Ok(())
         } else {
-            Err(format!("{of:?} thought {before:?} of {about}, and now {after:?}"))
+            Err(format!("{of:?} had {before:?} for {about}, and now has {after:?}"))
         }
     }
 }

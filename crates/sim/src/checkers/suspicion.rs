@@ -128,7 +128,7 @@ impl Suspicions {
         let Some(config) = scene.past.config(host) else { return Ok(()) };
         self.judged += 1;
         let Some(suspicion) = self.watchers.of(host).suspects.get(node) else {
-            return Err(format!("{host:?} gives up {node}, which it did not suspect"));
+            return Err(format!("{host:?} marked {node} as failed without suspecting it"));
         };
         let profile = &config.profile;
         let mut least = least_suspicion(profile, suspicion.nodes.0);
@@ -149,7 +149,8 @@ impl Suspicions {
         let is_proven = confirmations as usize >= quorum && is_tested && !profile.failure_after.is_zero();
         if lasted < least && !(config.native && is_proven) {
             return Err(format!(
-                "{host:?} gives up {node} after {lasted:?} and {confirmations} confirmations, before {least:?}"
+                "{host:?} marked {node} as failed after {lasted:?} and {confirmations} confirmations; the \
+                 minimum is {least:?}"
             ));
         }
         Ok(())
@@ -171,7 +172,9 @@ impl Suspicions {
                 + suspicion.pause
                 + config.profile.probe_interval;
             if lasted > most {
-                return Err(format!("{host:?} still suspects {name} after {lasted:?}, more than {most:?}"));
+                return Err(format!(
+                    "{host:?} still suspects {name} after {lasted:?}; the maximum is {most:?}"
+                ));
             }
         }
         Ok(())

@@ -76,7 +76,7 @@ impl Checker for Transitions {
                     && matches!(note, Note::MemberForcedLeft { .. })
                     && self.away.of(*host).remove(name);
                 if !from.contains(&stage) && !is_overdue && !was_overdue {
-                    return Err(format!("{host:?} says '{note}' of one that was {stage:?}"));
+                    return Err(format!("{host:?} reports '{note}' for a member that was {stage:?}"));
                 }
             }
             _ => {}

@@ -41,7 +41,7 @@ impl World {
     /// Ends a guard. Its work runs on, and the agent starts the next one.
     pub(super) fn end_guard(&mut self, host: usize) -> Verdict {
         let Some(guard) = self.hosts[host].guard.take() else { return Ok(()) };
-        self.say(|| format!("the guard of host{host} is gone"));
+        self.say(|| format!("the guard on host{host} is gone"));
         self.hosts[host].site.needs_voters = true;
         self.agenda.plan(self.now + self.rng.duration_below(self.time / 10), Happening::StartGuard(host));
         match guard.want {
@@ -146,7 +146,7 @@ impl World {
     }
 
     fn perform(&mut self, host: usize, action: Action) -> Verdict {
-        self.say(|| format!("the guard of host{host}: {action:?}"));
+        self.say(|| format!("the guard on host{host}: {action:?}"));
         match action {
             Action::Clear if self.mistake == Some(Mistake::LeaveRest) => {
                 self.tell_guard(host, Input::Cleared(false));

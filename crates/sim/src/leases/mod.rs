@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 /// Purpose, in one line.
-pub const ABOUT: &str = "many small worlds in which hosts want leases; nobody holds what another one holds";
+pub const ABOUT: &str = "check that leases stay exclusive in many small clusters with injected faults";
 
 /// Number of worlds from which on a campaign fails if a fault or a rule never came up.
 const WHOLE: u64 = 200;
@@ -79,7 +79,7 @@ fn summary(tally: &Tally) -> String {
         failures => format!("{failures} worlds broke a rule"),
     };
     format!(
-        "worlds in which a fault struck:\n{}times that a rule was applied:\n{}{} worlds, {} of virtual time, {} inputs\n{verdict}",
+        "worlds per injected fault:\n{}checks per rule:\n{}{} worlds, {} of virtual time, {} inputs\n{verdict}",
         faults.collect::<String>(),
         rules.collect::<String>(),
         count(tally.worlds),

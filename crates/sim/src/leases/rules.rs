@@ -73,11 +73,13 @@ impl Judge {
         lease.claims.retain(|claim| claim.until > now);
         let holders = lease.claims.clone();
         self.judge("no more holders than allowed", holders.len() <= at_most as usize, || {
-            format!("at most {at_most} may hold '{name}', which {holders:?} do")
+            format!("'{name}' allows at most {at_most} holders, but is held by {holders:?}")
         })?;
         self.judge("a lease that has ended is not extended", !ended, || format!("{host} extends {number}"))?;
         if is_new && !is_number_lost {
-            self.judge("numbers grow", is_number_new, || format!("{number} of '{name}' comes after {last}"))?;
+            self.judge("numbers grow", is_number_new, || {
+                format!("fencing token {number} of '{name}' was issued after {last}")
+            })?;
         }
         if let Some(given_back) = given_back {
             let taken = now.since(given_back);
@@ -94,18 +96,20 @@ impl Judge {
                 1;
         }
         self.judge("never two at work", others.iter().all(|(_, is_excused)| *is_excused), || {
-            format!("host{host} begins beside {others:?}")
+            format!("host{host} starts the job while {others:?} still run it")
         })
     }
 
     /// The world ends with this number of hosts at work. `may_move` says whether more than restarts has happened.
     pub(super) fn end_work(&mut self, working: usize, may_move: bool) -> Verdict {
-        self.judge("one host is at work after the trouble", working == 1, || format!("{working} are"))?;
+        self.judge("one host is at work after the trouble", working == 1, || {
+            format!("{working} hosts run the job")
+        })?;
         let begun = self.begun;
         if may_move {
             return Ok(());
         }
-        self.judge("restarts move nothing", begun == 1, || format!("the work began {begun} times"))
+        self.judge("restarts move nothing", begun == 1, || format!("the job started {begun} times"))
     }
 
     /// A host stops what it does under a lease, and has stopped at this time.
@@ -132,10 +136,12 @@ impl Judge {
     pub(super) fn recovered(&mut self, now: Instant, name: &Text) -> Verdict {
         let holders = self.holders(now, name);
         self.judge("somebody holds each lease soon after the trouble", !holders.is_empty(), || {
-            format!("nobody holds '{name}'")
+            format!("no host holds '{name}'")
         })?;
         let is_pending = self.leases.get(name).is_some_and(|lease| lease.given_back.is_some());
-        self.judge("a lease that is given back is taken", !is_pending, || format!("nobody takes '{name}'"))
+        self.judge("a lease that is given back is taken", !is_pending, || {
+            format!("no host acquires '{name}'")
+        })
     }
 
     /// Judges the number of packets that came to and from a voter in this time, in which `held` places were held and
@@ -143,7 +149,7 @@ impl Judge {
     pub(super) fn idle(&mut self, packets: u64, time: Duration, held: usize, waiting: usize) -> Verdict {
         let most = (2.0 * held as f64 + 0.5 * waiting as f64) * time.as_secs_f64() + 4.0;
         self.judge("an idle lease costs a voter two packets a second", packets as f64 <= most, || {
-            format!("{packets} packets in {time:?} for {held} leases, and {waiting} wants that wait")
+            format!("{packets} packets in {time:?} for {held} leases and {waiting} waiting requests")
         })
     }
 }
@@ -188,7 +194,7 @@ mod tests {
         assert!(slow.is_err_and(|what| what.starts_with("a hand-over")));
         assert_eq!(judge.recovered(at(9), &vip), Ok(()));
         judge.hand_over(at(9), &vip);
-        assert!(judge.recovered(at(9), &vip).is_err_and(|what| what.contains("nobody takes")));
+        assert!(judge.recovered(at(9), &vip).is_err_and(|what| what.contains("no host acquires")));
 
         assert_eq!((judge.begin_work(0, &[(1, true)]), judge.end_work(1, false)), (Ok(()), Ok(())));
         assert!(judge.begin_work(1, &[(0, false)]).is_err());

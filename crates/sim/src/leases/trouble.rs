@@ -110,7 +110,7 @@ impl World {
 
     /// Gives a host another list, and restarts its agent.
     pub(super) fn configure(&mut self, host: usize, list: usize) -> Verdict {
-        self.say(|| format!("host{host} gets list {list}"));
+        self.say(|| format!("host{host} gets voter list {list}"));
         let has_agent = self.hosts[host].leases.is_some();
         if has_agent {
             self.leave(host)?;
@@ -183,7 +183,7 @@ impl World {
 
     /// Ends an agent. The guard of the duty lives on; other clients stop their work within a second, and in time.
     pub(super) fn kill(&mut self, host: usize, has_power: bool, loses_disk: bool) {
-        self.say(|| format!("host{host} ends"));
+        self.say(|| format!("host{host} stops"));
         let now = self.now;
         if loses_disk {
             (self.hosts[host].bound, self.hosts[host].has_time) = (0, false);

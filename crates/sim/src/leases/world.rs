@@ -307,7 +307,7 @@ impl World {
                 self.give_back(host, id)
             }
             Happening::Ended { host, receipt } => {
-                self.say(|| format!("host{host} tells that {} has ended", receipt.number));
+                self.say(|| format!("host{host} reports that {} has ended", receipt.number));
                 self.give(host, Input::Ended(receipt))
             }
             Happening::Kill { host, has_power, loses_disk } => {
@@ -316,12 +316,12 @@ impl World {
             }
             Happening::Start(host) => self.start(host),
             Happening::Pause(host) => {
-                self.say(|| format!("host{host} stands still"));
+                self.say(|| format!("host{host} is paused"));
                 self.hosts[host].is_paused = true;
                 Ok(())
             }
             Happening::Resume(host) => {
-                self.say(|| format!("host{host} goes on"));
+                self.say(|| format!("host{host} resumes"));
                 self.thaw(host);
                 std::mem::take(&mut self.hosts[host].held).into_iter().try_for_each(|held| self.happen(held))
             }
@@ -359,7 +359,7 @@ impl World {
     fn give_back(&mut self, host: usize, id: WantId) -> Verdict {
         let Some(work) = self.hosts[host].works.remove(&id) else { return Ok(()) };
         if let Some(receipt) = &work.receipt {
-            self.say(|| format!("host{host} gives back {}", receipt.number));
+            self.say(|| format!("host{host} releases {}", receipt.number));
             self.judge.stop(self.now, host, &receipt.name, receipt.number);
         }
         let (life, at) = (self.hosts[host].life, self.now + self.rng.duration_below(self.time));

@@ -10,25 +10,25 @@ use villein_core::time::Duration;
 
 /// A cluster, as its operator describes it.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Your cluster, for `settings`")]
+#[command(next_help_heading = "Cluster options for `settings`")]
 pub struct ClusterArguments {
-    /// How many nodes it has
+    /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub nodes: usize,
-    /// How many of them speak Serf's dialect, in percent
+    /// Percentage of nodes that use Serf's dialect
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
     pub serf: f64,
-    /// Packets that are lost, in percent
+    /// Packet loss in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
     pub loss: f64,
-    /// Milliseconds that a packet takes from node to node
+    /// One-way latency between nodes in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 0.2)]
     pub latency: f64,
-    /// The timing, as agents take it (`-profile`): lan, wan or local
+    /// Timing profile, as in the agent's `-profile`: lan, wan or local
     #[arg(long, value_name = "NAME", default_value = "lan")]
     pub profile: String,
-    /// One setting of the timing, as in `failure_after=5s`, which agents take too, or for study `gossip_interval=100ms`; can
-    /// be repeated
+    /// Override a timing setting, such as `failure_after=5s` (agents accept it too) or `gossip_interval=100ms`
+    /// (experiments only); can be repeated
     #[arg(long, value_name = "SETTING=VALUE")]
     pub set: Vec<String>,
 }
@@ -49,7 +49,7 @@ impl ClusterArguments {
     /// The timing that the arguments describe; `Err` says what is wrong with the description.
     pub fn profile(&self) -> Result<Profile, String> {
         let mut profile = Profile::named(&self.profile)
-            .ok_or_else(|| format!("--profile {}: there are lan, wan and local", self.profile))?;
+            .ok_or_else(|| format!("--profile {}: expected lan, wan or local", self.profile))?;
         self.set.iter().try_for_each(|change| set(&mut profile, change))?;
         within("nodes", &self.nodes, &NODES)?;
         within("serf", &self.serf, &PERCENT)?;
@@ -65,7 +65,7 @@ fn within<T: Display + PartialOrd>(flag: &str, value: &T, range: &RangeInclusive
     if range.contains(value) {
         Ok(())
     } else {
-        Err(format!("--{flag} {value}: it must be {least} to {most}"))
+        Err(format!("--{flag} {value}: expected a value from {least} to {most}"))
     }
 }
 
@@ -82,7 +82,7 @@ impl FromStr for Span {
             number.and_then(|number| number.parse::<f64>().ok()).filter(|value| (0.0..1e6).contains(value));
         value
             .map(|value| Span(Duration::from_secs_f64(value * unit)))
-            .ok_or_else(|| "a time such as 500ms or 2s".to_owned())
+            .ok_or_else(|| "a duration such as 500ms or 2s".to_owned())
     }
 }
 
@@ -98,11 +98,12 @@ fn set(profile: &mut Profile, change: &str) -> Result<(), String> {
         Ok(())
     }
     let Some((name, value)) = change.split_once('=') else {
-        return Err(format!("--set {change}: it must be SETTING=VALUE"));
+        return Err(format!("--set {change}: expected SETTING=VALUE"));
     };
-    let time = |place: &mut Duration| put(place, value, "a time such as 500ms or 2s", |span: Span| span.0);
-    let number = |place: &mut u32| put(place, value, "a whole number", |number: u32| number);
-    let size = |place: &mut usize| put(place, value, "a whole number", |number: usize| number);
+    let time =
+        |place: &mut Duration| put(place, value, "a duration such as 500ms or 2s", |span: Span| span.0);
+    let number = |place: &mut u32| put(place, value, "a non-negative integer", |number: u32| number);
+    let size = |place: &mut usize| put(place, value, "a non-negative integer", |number: usize| number);
     match name {
         "tcp_timeout" => time(&mut profile.tcp_timeout),
         "indirect_checks" => size(&mut profile.indirect_checks),
@@ -119,9 +120,10 @@ fn set(profile: &mut Profile, change: &str) -> Result<(), String> {
         "gossip_to_the_dead_time" => time(&mut profile.gossip_to_the_dead_time),
         _ => {
             return Err(format!(
-                "--set {change}: there is no setting '{name}'. There are tcp_timeout, indirect_checks, retransmit_mult, failure_after, \
-                 suspicion_mult, suspicion_max_timeout_mult, push_pull_interval, probe_timeout, probe_interval, awareness_max_multiplier, gossip_nodes, \
-                 gossip_interval and gossip_to_the_dead_time"
+                "--set {change}: unknown setting '{name}'. The settings are tcp_timeout, indirect_checks, \
+                 retransmit_mult, failure_after, suspicion_mult, suspicion_max_timeout_mult, \
+                 push_pull_interval, probe_timeout, probe_interval, awareness_max_multiplier, \
+                 gossip_nodes, gossip_interval and gossip_to_the_dead_time"
             ));
         }
     }
@@ -133,11 +135,11 @@ fn set(profile: &mut Profile, change: &str) -> Result<(), String> {
 fn check(profile: &Profile) -> Result<(), String> {
     let Profile { probe_interval, push_pull_interval, .. } = *profile;
     if probe_interval < LEAST_PROBE_INTERVAL {
-        return Err(format!("probe_interval must be {LEAST_PROBE_INTERVAL:?} or more"));
+        return Err(format!("probe_interval must be at least {LEAST_PROBE_INTERVAL:?}"));
     }
     if push_pull_interval < LEAST_PUSH_PULL_INTERVAL && !push_pull_interval.is_zero() {
         let least = LEAST_PUSH_PULL_INTERVAL;
-        return Err(format!("push_pull_interval must be {least:?} or more, or 0s for no full exchanges"));
+        return Err(format!("push_pull_interval must be at least {least:?}, or 0s to disable push/pull"));
     }
     Ok(())
 }
@@ -167,11 +169,11 @@ mod tests {
         assert_eq!((profile.suspicion_mult, profile.gossip_interval), (6, Duration::from_millis(100)));
         assert_eq!(profile.probe_interval, Duration::from_secs(2));
         for (change, remedy) in [
-            ("x=1", "There are tcp_timeout"),
+            ("x=1", "The settings are tcp_timeout"),
             ("suspicion_mult", "SETTING=VALUE"),
             ("probe_interval=3", "500ms"),
-            ("probe_interval=0s", "probe_interval must be 10ms or more"),
-            ("push_pull_interval=1ms", "0s for no full exchanges"),
+            ("probe_interval=0s", "probe_interval must be at least 10ms"),
+            ("push_pull_interval=1ms", "0s to disable push/pull"),
         ] {
             let error = set(&mut profile.clone(), change).unwrap_err();
             assert!(error.contains(change) && error.contains(remedy), "{error}");

@@ -37,33 +37,37 @@ pub(super) fn run(request: &Request) -> Report {
     };
     let (beliefs, retries, agrees) = join_at_once(&request.seed, nodes);
     let taken = beliefs.counts.last().map_or(f64::NAN, |(after, _)| *after);
-    let mut report = Report::new("bootstrap", "How long does it take when everybody joins one seed at once?");
+    let mut report = Report::new(
+        "bootstrap",
+        "How long does a cluster take to converge when all nodes join one seed at once?",
+    );
     report.text(format!(
-        "{} processes start within {} and join the first of them; whose join fails tries again after {}. Every second each is asked how many \
-         members it counts.",
+        "{} processes start within {} and join the first one; a failed join is retried after {}. Each \
+         node's member count is sampled every second.",
         count(nodes as u64),
         seconds(STARTS.as_secs_f64()),
         seconds(RETRY.as_secs_f64()),
     ));
-    report.claim(agrees && taken < 95.0, format!("Everybody counts everybody after {}", seconds(taken)));
+    report.claim(agrees && taken < 95.0, format!("All nodes see all members after {}", seconds(taken)));
     report.table(
-        Table::new("From nothing to a cluster", ["what", "Villein", "memberlist, in the Rapid paper"])
+        Table::new("Cluster bootstrap", ["metric", "Villein", "memberlist, in the Rapid paper"])
             .row(["nodes".to_owned(), count(nodes as u64), count(2000)])
-            .row(["until everybody counts everybody".to_owned(), seconds(taken), seconds(95.0)])
+            .row(["time to convergence".to_owned(), seconds(taken), seconds(95.0)])
             .row([
-                "different counts on the way".to_owned(),
+                "distinct member counts observed".to_owned(),
                 count(beliefs.distinct.len() as u64),
                 count(1858),
             ])
-            .row(["joins that had to be tried again".to_owned(), count(retries as u64), "–".to_owned()]),
+            .row(["join retries".to_owned(), count(retries as u64), "–".to_owned()]),
     );
     report.plot(
-        Plot::new("Members that nodes count: least, median, most", "seconds", "members")
+        Plot::new("Member count per node: minimum, median, maximum", "seconds", "members")
             .band("Villein", beliefs.counts),
     );
     report.note(
-        "The paper measured real processes, some twenty of them on each machine. In the simulator work takes no time, so what is compared is the protocol: \
-         how long its news takes, not how fast it is computed.",
+        "The paper measured real processes, about twenty per machine. Computation takes no time in the \
+         simulator, so this compares the protocol's propagation time, not the speed of the \
+         implementation.",
     );
     report
 }

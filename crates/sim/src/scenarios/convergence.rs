@@ -78,15 +78,15 @@ pub(super) fn run(request: &Request) -> Report {
     }
     let (ordinary, all): (Vec<Measured>, Vec<Measured>) =
         all.into_iter().partition(|measured| measured.is_ordinary);
-    let mut report = Report::new("convergence", "How fast does an event reach everybody?");
+    let mut report = Report::new("convergence", "How fast does an event reach all nodes?");
     report.text(format!(
-        "Clusters with the defaults for local networks; {EVENTS} events each, fired at random nodes one after the other. Shown is the median \
-         of the events."
+        "Clusters use the LAN defaults. Each gets {EVENTS} events, sent one at a time from random nodes. \
+         The figures are medians over the events."
     ));
     report.claim(
         all.iter()
             .all(|measured| measured.after(ALL) <= formula_time(measured.nodes as f64, measured.loss, ALL)),
-        "99.99 % of all nodes have an event no later than Serf's formula says, with losses and without",
+        "An event reaches 99.99 % of nodes no later than Serf's formula predicts, with and without packet loss",
     );
     let missed = |all: &[Measured]| all.iter().map(Measured::missed).sum::<f64>() / all.len() as f64;
     let (ours, theirs) = (missed(&all), missed(&ordinary));
@@ -95,19 +95,20 @@ pub(super) fn run(request: &Request) -> Report {
     report.claim(
         ours <= theirs + CHANCE && all.iter().zip(&ordinary).all(is_no_later),
         format!(
-            "what is passed on at once reaches as many nodes as what waits for ticks ({} and {} are missed), and none later",
+            "Immediate forwarding reaches as many nodes as gossip on ticks ({} and {} missed), and is never slower",
             percent(ours),
             percent(theirs)
         ),
     );
-    report.table(table("Until nodes have an event", &all));
+    report.table(table("Event propagation time", &all));
     report.table(table(
-        "The same, where nodes wait for the next tick of gossip, as agents of Serf do",
+        "Event propagation time when nodes wait for the next gossip tick, as Serf agents do",
         &ordinary,
     ));
     let without = all.iter().filter(|measured| measured.loss == 0.0);
-    report
-        .plot(plot("without losses", without, |measured| format!("{} nodes", count(measured.nodes as u64))));
+    report.plot(plot("without packet loss", without, |measured| {
+        format!("{} nodes", count(measured.nodes as u64))
+    }));
     let largest = sizes.iter().copied().filter(|nodes| *nodes <= LARGE).max().unwrap_or_default();
     let with = all.iter().filter(|measured| measured.nodes == largest);
     let title = format!("in a cluster of {}", count(largest as u64));
@@ -119,27 +120,29 @@ pub(super) fn run(request: &Request) -> Report {
 /// Explains why our figures differ from the formula's.
 fn explain(report: &mut Report) {
     report.note(
-        "The formula is that of Serf's published convergence simulator. It counts rounds of gossip, one every 200 ms. Nodes of Villein pass \
-         news on as soon as they hear it, so that it takes them a few ways over the network and no round; the second table shows them as they wait \
-         for rounds.",
+        "The formula comes from Serf's published convergence simulator and counts gossip rounds, one \
+         every 200 ms. Villein forwards a new message immediately, so propagation takes a few network hops \
+         instead of rounds. The second table shows nodes that wait for rounds.",
     );
     report.note(
-        "In these rounds they are still faster than the formula, which draws whom to tell anew in each round and counts half of all contacts as \
-         wasted. Villein deals its peers from a shuffled deck, so that fewer contacts are wasted.",
+        "Even in rounds, nodes beat the formula, which picks peers at random in each round and assumes \
+         that half of all contacts are redundant. Villein takes its peers from a shuffled list, which \
+         wastes fewer contacts.",
     );
     report.note(
-        "Where half of all packets are lost, the last of hundreds may have an event later than the formula says: a node tells each news only so \
-         often, and the formula tells it for ever. Who missed it asks for it when a probe shows that others know more, or in the next full \
-         exchange.",
+        "At 50 % packet loss, the last of several hundred nodes may receive an event later than the \
+         formula predicts: a node retransmits a message a limited number of times, while the formula \
+         assumes no limit. A node that missed an event requests it when a probe shows that it is behind, \
+         or gets it in the next push/pull.",
     );
 }
 
 fn table(title: &str, all: &[Measured]) -> Table {
     let head = [
         "nodes",
-        "packets lost",
-        "half of them",
-        "99.99 % of them",
+        "packet loss",
+        "50 % of nodes",
+        "99.99 % of nodes",
         "Serf's formula",
         "ours / formula",
         "missed by gossip",
@@ -165,7 +168,7 @@ fn plot<'a>(
     all: impl Iterator<Item = &'a Measured>,
     name: impl Fn(&Measured) -> String,
 ) -> Plot {
-    let plot = Plot::new(&format!("Share of nodes that have an event, {title}"), "seconds", "share");
+    let plot = Plot::new(&format!("Share of nodes that have received an event, {title}"), "seconds", "share");
     all.fold(plot, |plot, measured| {
         let times = (0..=100).map(|step| f64::from(step) * 0.05);
         let published = times.clone().map(|time| (time, formula(measured.nodes as f64, measured.loss, time)));

@@ -67,14 +67,24 @@ pub(super) fn run(request: &Request) -> Report {
         Size::Usual => 4,
         Size::Full => 24,
     };
-    let mut report = Report::new("coordinates", "How well do network coordinates estimate round trips?");
+    let mut report =
+        Report::new("coordinates", "How accurately do network coordinates estimate round-trip times?");
     report.text(format!(
-        "Five worlds with known distances, judged after {JUDGED} probes of each node as in the reference's tests, and again after {hours} h. An estimate is \
-         compared with the true round trip for each pair of nodes."
+        "Five topologies with known distances are evaluated after {JUDGED} probes per node, as in the \
+         reference's tests, and again after {hours} h. For each pair of nodes, the estimate is compared \
+         with the true round-trip time."
     ));
     let mut table = Table::new(
         "Relative error of the estimates",
-        ["world", "average", "allowed there", "largest", "allowed there", "average later", "largest later"],
+        [
+            "world",
+            "average",
+            "reference limit",
+            "largest",
+            "reference limit",
+            "average later",
+            "largest later",
+        ],
     );
     let mut plot = Plot::new("Average relative error over time", "minutes", "relative error").log_x().log_y();
     let mut holds = true;
@@ -89,11 +99,13 @@ pub(super) fn run(request: &Request) -> Report {
     report.table(table);
     report.plot(plot);
     report.note(
-        "The reference's tests feed its algorithm with exact round trips; here the probes of a running cluster do it, one a second.",
+        "The reference's tests feed the algorithm exact round-trip times. Here the samples come from the \
+         probes of a running cluster, one per second.",
     );
     report.note(
-        "In the random world no two distances have to do with each other, so that no coordinates can fit, and there the estimates grow worse \
-         again with time. That is the algorithm's own: fed directly, it does the same.",
+        "In the random topology the distances are unrelated, so no coordinates can fit them and the \
+         estimates get worse again over time. This is a property of the algorithm: it behaves the same \
+         when fed directly.",
     );
     report
 }

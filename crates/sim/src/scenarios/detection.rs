@@ -84,36 +84,36 @@ pub(super) fn run(request: &Request) -> Report {
         Size::Full => (&[10, 30, 100, 300, 1000, 3000], 100),
     };
     let all: Vec<Measured> = sizes.iter().map(|nodes| measure(request, *nodes, crashes)).collect();
-    let mut report = Report::new("detection", "How soon is a crash noticed, and what does watching cost?");
+    let mut report = Report::new("detection", "How fast is a crash detected, and what does probing cost?");
     report.text(format!(
-        "In clusters with the defaults for local networks (a probe each second), {crashes} processes are killed one after the other, and \
-         {crashes} hosts lose their power. Shown is when the last member says that they failed. One period is the time between two probes of \
-         a node."
+        "In clusters with the LAN defaults (one probe per second), {crashes} processes are killed one at \
+         a time, and {crashes} hosts lose power. The figures show when the last member reports the \
+         failure. A period is the interval between two probes by one node."
     ));
     report.claim(
         all.iter().all(|measured| (1.7..2.3).contains(&measured.packets)),
-        "Watching costs about two packets per node and period, however many nodes there are",
+        "Probing costs about two packets per node per period, at any cluster size",
     );
     report.claim(
         all.iter().all(|measured| measured.suspected < PUBLISHED + 1.0),
-        "A probe fails within one period more than SWIM's formula says, however many nodes there are",
+        "The first probe fails at most one period later than SWIM's formula predicts, at any cluster size",
     );
     report.claim(
         all.iter().all(|measured| measured.killed.late < 2.5 && measured.silent.late < 4.0),
-        "19 of 20 killed processes are known everywhere within 2.5 s, and 19 of 20 silent hosts within 4 s",
+        "All members detect 19 of 20 killed processes within 2.5 s, and 19 of 20 unreachable hosts within 4 s",
     );
     let head = [
         "nodes",
-        "first probe of a silent host fails (mean)",
+        "first failed probe of an unreachable host (mean)",
         "SWIM",
         "killed (median)",
         "19 of 20",
-        "silent (median)",
+        "unreachable (median)",
         "19 of 20",
-        "packets per node and period",
+        "packets per node per period",
         "SWIM",
     ];
-    report.table(all.iter().fold(Table::new("From a crash to its news", head), |table, measured| {
+    report.table(all.iter().fold(Table::new("Failure detection time", head), |table, measured| {
         table.row([
             count(measured.nodes as u64),
             format!("{} periods", number(measured.suspected)),
@@ -130,21 +130,19 @@ pub(super) fn run(request: &Request) -> Report {
         all.iter().map(move |measured| (measured.nodes as f64, value(measured)))
     };
     report.plot(
-        Plot::new("From a crash to its news", "nodes", "periods")
-            .line("the first probe fails (mean)", points(|measured| measured.suspected))
+        Plot::new("Failure detection time", "nodes", "periods")
+            .line("first failed probe (mean)", points(|measured| measured.suspected))
             .reference("SWIM's formula", points(|_| PUBLISHED))
-            .line("all say that a host is silent (median)", points(|measured| measured.silent.median))
-            .line("all say that a process was killed (median)", points(|measured| measured.killed.median))
+            .line("unreachable host, last report (median)", points(|measured| measured.silent.median))
+            .line("killed process, last report (median)", points(|measured| measured.killed.median))
             .log_x(),
     );
     report.note(
-        "SWIM counts whole periods in which any member pings the one that crashed, e/(e−1) in the mean. Villein's probe waits to the \
-         end of its period, for relays and TCP, before it is said to have failed; its members probe in turns (round robin), which bounds the \
-         longest time too.",
+        "SWIM counts whole periods until some member pings the crashed node, e/(e−1) on average. A \
+         Villein probe fails only at the end of its period, after waiting for indirect and TCP pings. \
+         Members probe in round-robin order, which also bounds the worst case.",
     );
-    report.note(
-        "Between the first failed probe and the news lies the suspicion, in which the accused may speak up.",
-    );
+    report.note("A suspicion period follows the first failed probe, during which the suspect can refute.");
     report
 }
 

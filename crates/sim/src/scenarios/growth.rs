@@ -51,18 +51,18 @@ pub(super) fn run(request: &Request) -> Report {
         Size::Full => &[10, 100, 1000, 10_000],
     };
     let costs: Vec<_> = sizes.iter().map(|nodes| measure(request, *nodes)).collect();
-    let mut report = Report::new("growth", "What does a change cost each member, as clusters grow?");
+    let mut report = Report::new("growth", "What does a change cost each member as the cluster grows?");
     report.text(format!(
-        "Medians of {CHANGES} changes, with the headers of datagrams. A large event has {LARGE} bytes. A power of 0 is no growth, and 1 is \
-         growth with the number of members."
+        "Medians of {CHANGES} changes, including datagram headers. A large event has {LARGE} bytes. A \
+         power of 0 means constant cost, and 1 means linear growth with the number of members."
     ));
     report.claim(
         costs[1..].iter().all(|[_, event, _, join, _]| join.packets < ONE_WAVE * event.packets),
-        "the news of a member takes about the packets of an event",
+        "A join takes about as many packets as an event",
     );
     report.claim(
         costs.iter().all(|[_, small, large, ..]| large.bytes - small.bytes < 2.2 * LARGE as f64),
-        "the payload of a large event comes to each member twice",
+        "Each member receives the payload of a large event twice",
     );
     let mut table = |title: &str, figure: fn(&Cost) -> f64, show: fn(f64) -> String| {
         let head = sizes.iter().map(|nodes| count(*nodes as u64));
@@ -79,8 +79,8 @@ pub(super) fn run(request: &Request) -> Report {
         }
         report.table(table);
     };
-    table("Packets for each member", |cost| cost.packets, number);
-    table("Bytes for each member", |cost| cost.bytes, number);
-    table("Until the last member knows", |cost| cost.time, seconds);
+    table("Packets per member", |cost| cost.packets, number);
+    table("Bytes per member", |cost| cost.bytes, number);
+    table("Time to reach the last member", |cost| cost.time, seconds);
     report
 }

@@ -86,13 +86,13 @@ const UNKNOWN: (f64, f64) = (f64::NAN, f64::NAN);
 
 const ROWS: [Row; 8] = [
     row("SWIM", [false, false, false, false], 5, (339_002.0, 1326.0)),
-    row("with local health of probes", [true, false, false, false], 5, UNKNOWN),
-    row("with local health of suspicions", [false, true, false, false], 5, UNKNOWN),
+    row("with local health aware probes", [true, false, false, false], 5, UNKNOWN),
+    row("with local health aware suspicion", [false, true, false, false], 5, UNKNOWN),
     row("with buddy system", [false, false, true, false], 5, UNKNOWN),
     row("with all three", [true, true, true, false], 5, (5193.0, 25.0)),
     row("with all three, α = 4 (Serf)", [true, true, true, false], 4, UNKNOWN),
     row("with all three, α = 2", [true, true, true, false], 2, UNKNOWN),
-    row("with all three, α = 4, and tests of suspects (Villein)", [true, true, true, true], 4, UNKNOWN),
+    row("with all three, α = 4, and probing of suspects (Villein)", [true, true, true, true], 4, UNKNOWN),
 ];
 
 pub(super) fn run(request: &Request) -> Report {
@@ -117,55 +117,59 @@ pub(super) fn run(request: &Request) -> Report {
         },
     };
     let outcomes = ROWS.map(|row| measure(request, &plan, profile(row.extensions, row.alpha)));
-    let mut report = Report::new("lifeguard", "How often do slow members make healthy ones look dead?");
+    let mut report = Report::new("lifeguard", "How often do slow members cause false positives?");
     report.text(format!(
-        "A cluster of {}, and for each row runs of {} s in which some members (up to {}) are slow again and again: what they send and \
-         receive waits, while their timers go on. Counted is how often a member that was never slow was called failed.",
+        "A cluster of {}. Each row covers runs of {} s in which some members (up to {}) are repeatedly \
+         slow: their packets are delayed in both directions while their timers keep running. A false \
+         positive is a member that was never slow being marked as failed.",
         plan.nodes,
         RUN.as_secs(),
         plan.slow.iter().max().expect("there are runs"),
     ));
     report.claim(
         outcomes[4].false_positives * 10 < outcomes[0].false_positives,
-        "All extensions together take away more than nine of ten false alarms",
+        "Together, the extensions eliminate more than 90 % of false positives",
     );
     report.claim(
         outcomes[7].false_positives <= outcomes[5].false_positives,
-        "Tests of suspects find failures sooner, and cause no further false alarms",
+        "Probing suspects detects failures sooner and adds no false positives",
     );
     report.table(table(&outcomes));
     report.plot(
-        Bars::new("Healthy members called failed", "times", ROWS.map(|row| row.name))
-            .series("by anybody", outcomes.iter().map(|outcome| outcome.false_positives as f64))
+        Bars::new("Healthy members marked as failed", "times", ROWS.map(|row| row.name))
+            .series("by any member", outcomes.iter().map(|outcome| outcome.false_positives as f64))
             .reference("in the paper", ROWS.map(|row| row.paper.0))
             .series("by healthy members", outcomes.iter().map(|outcome| outcome.at_healthy as f64))
             .reference("in the paper", ROWS.map(|row| row.paper.1))
             .log(),
     );
     report.note(
-        "The paper adds up many more runs than these, so its shares can be compared with ours, and its numbers cannot.",
+        "The paper sums many more runs, so its percentages are comparable with ours, but its absolute \
+         numbers are not.",
     );
     report.note(
-        "The paper reports 110.6 % of SWIM's messages and 98.0 % of its bytes with all extensions; here they save much more. Members that doubt \
-         themselves probe less often, so fewer probes fail, and there is less news of suspects to pass on. That saves most where members are \
-         slow for long, as they are here, and nothing where they are slow for a second or two, as in many runs of the paper. Its SWIM also has no \
-         nacks, the answers of relays that reach nobody; here they are sent in all rows.",
+        "With all extensions, the paper reports 110.6 % of SWIM's messages and 98.0 % of its bytes; the \
+         savings here are much larger. Members with poor local health probe less often, so fewer probes \
+         fail and there are fewer suspicions to gossip. This saves most when members are slow for long \
+         periods, as here, and nothing when they are slow for a second or two, as in many of the paper's \
+         runs. The paper's SWIM also has no nacks (replies to an indirect ping that got no ack); here all \
+         rows send them.",
     );
     report.note(
-        "A process that is suspended altogether, timers and all, judges nobody for what it slept through; that is a protection of \
-         Villein's own, and not what is measured here.",
+        "When a whole process is suspended, including its timers, that time does not count towards \
+         failure detection. This safeguard is specific to Villein and is not measured here.",
     );
     report
 }
 
 fn table(outcomes: &[Outcome]) -> Table {
     let head = [
-        "extensions of SWIM",
-        "by anybody",
-        "of SWIM's",
+        "SWIM extensions",
+        "by any member",
+        "relative to SWIM",
         "in the paper",
         "by healthy members",
-        "of SWIM's",
+        "relative to SWIM",
         "in the paper",
         "packets",
         "bytes",
@@ -175,7 +179,7 @@ fn table(outcomes: &[Outcome]) -> Table {
     };
     let (swim, paper) = (&outcomes[0], ROWS[0].paper);
     ROWS.iter().zip(outcomes).fold(
-        Table::new("Healthy members called failed", head),
+        Table::new("Healthy members marked as failed", head),
         |table, (row, outcome)| {
             table.row([
                 row.name.to_owned(),

@@ -19,8 +19,10 @@ const PHASE: Duration = Duration::from_secs(20);
 
 /// Ten of a thousand members receive nothing for 20 s, then everything for 20 s, and so on.
 pub(super) fn flipflop(request: &Request) -> Report {
-    let mut report =
-        Report::new("flipflop", "What do all believe while some members are deaf half of the time?");
+    let mut report = Report::new(
+        "flipflop",
+        "How stable is membership while some members receive nothing half of the time?",
+    );
     let deaf = Loss { incoming: Chance::of(1.0), ..Loss::default() };
     let phases = |begin: Instant| {
         let mut phases = Vec::new();
@@ -31,14 +33,19 @@ pub(super) fn flipflop(request: &Request) -> Report {
         }
         phases
     };
-    observe(request, &mut report, "hear nothing for 20 s, then everything for 20 s, and so on", phases);
+    observe(
+        request,
+        &mut report,
+        "alternate between receiving nothing for 20 s and everything for 20 s",
+        phases,
+    );
     report
 }
 
 /// Ten of a thousand members lose 80 % of what they send and receive.
 pub(super) fn loss(request: &Request) -> Report {
     let mut report =
-        Report::new("loss80", "What do all believe while some members lose 80 % of their packets?");
+        Report::new("loss80", "How stable is membership while some members lose 80 % of their packets?");
     let loss = Loss { incoming: Chance::of(0.8), outgoing: Chance::of(0.8) };
     observe(request, &mut report, "lose 80 % of what they send and receive", |begin| {
         vec![(begin, loss, begin + TROUBLE)]
@@ -72,7 +79,8 @@ fn observe(
         beliefs.watch((stage, &mut cluster.world), &cluster.hosts, (Some(nodes), AFTERWARDS), &mut ());
     let recovered = cluster.world.now().since(begin + BEGIN + TROUBLE).as_secs_f64();
     report.text(format!(
-        "{} nodes; {} of them {what}, from second {} to {}. Shown is how many members the {} healthy nodes count.",
+        "{} nodes; {} of them {what}, from second {} to {}. The figures show the member counts of the {} \
+         healthy nodes.",
         count(nodes as u64),
         ill.len(),
         BEGIN.as_secs(),
@@ -82,24 +90,25 @@ fn observe(
     let lowest = beliefs.counts.iter().map(|(_, [low, ..])| *low).fold(f64::INFINITY, f64::min);
     report.claim(
         agrees,
-        format!("Everybody counts everybody again {} s after the end of the trouble", number(recovered)),
+        format!("All nodes see all members again {} s after the fault ends", number(recovered)),
     );
     report.table(
-        Table::new("Members that healthy nodes count", ["when", "members"])
+        Table::new("Member count on healthy nodes", ["when", "members"])
             .row(["before".to_owned(), count(nodes as u64)])
-            .row(["at least, in trouble".to_owned(), number(lowest)])
+            .row(["minimum during the fault".to_owned(), number(lowest)])
             .row([
-                "healthy ones that are missing then".to_owned(),
+                "healthy members missing at that point".to_owned(),
                 number((well.len() as f64 - lowest).max(0.0)),
             ])
-            .row(["different counts, in trouble".to_owned(), count(in_trouble as u64)]),
+            .row(["distinct counts during the fault".to_owned(), count(in_trouble as u64)]),
     );
     report.plot(
-        Plot::new("Members that nodes count: least, median, most", "seconds", "members")
+        Plot::new("Member count per node: minimum, median, maximum", "seconds", "members")
             .band("Villein", beliefs.counts),
     );
     report.note(
-        "In the paper memberlist wavers for as long as the trouble lasts: members that are ill are removed, refute, and return. Villein speaks the \
-         same protocol and does the same. A stable removal, as Rapid's, needs agreement, which gossip does not have.",
+        "In the paper, memberlist flaps for as long as the fault lasts: faulty members are removed, \
+         refute, and return. Villein uses the same protocol and behaves the same way. Stable removal, as \
+         in Rapid, requires consensus, which gossip does not provide.",
     );
 }

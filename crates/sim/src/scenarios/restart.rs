@@ -96,30 +96,33 @@ pub(super) fn run(request: &Request) -> Report {
     let agrees = beliefs.watch(("returning", &mut cluster.world), &cluster.hosts, limit, &mut alarms);
     let taken = cluster.world.now().since(begin).as_secs_f64();
     let longest = Bounds::of(&cluster.world).agreement().as_secs_f64();
-    let mut report =
-        Report::new("mass-restart", "How long does it take when nearly everybody restarts at once?");
+    let mut report = Report::new(
+        "mass-restart",
+        "How long does a cluster take to converge when nearly all nodes restart at once?",
+    );
     report.text(format!(
-        "Of {} nodes {} are killed. They come back when those that stayed hold {} of them dead: each with incarnation 1, while their deaths are \
-         remembered at higher ones. Whoever comes back joins one that stayed.",
+        "Of {} nodes, {} are killed. They restart once the survivors have marked {} of them as dead. Each \
+         restarts with incarnation 1, while its failure is recorded at a higher one, and joins a \
+         survivor.",
         count(nodes as u64),
         count(others.len() as u64),
         percent(HELD_DEAD),
     ));
-    report.claim(agrees && taken < longest, format!("Everybody counts everybody after {}", seconds(taken)));
+    report.claim(agrees && taken < longest, format!("All nodes see all members after {}", seconds(taken)));
     report.claim(
         memory.outdated * 2 > others.len(),
-        "All who stayed remember the deaths of most others at higher incarnations",
+        "Every survivor has most other nodes recorded as dead at a higher incarnation",
     );
     report.table(
-        Table::new("A mass restart", ["what", "how much"])
-            .row(["gone for".to_owned(), seconds(absence.as_secs_f64())])
-            .row(["held dead by each that stayed, at least".to_owned(), count(memory.failed as u64)])
-            .row(["of them at a higher incarnation, at least".to_owned(), count(memory.outdated as u64)])
-            .row(["until everybody counts everybody".to_owned(), seconds(taken)])
-            .row(["members called failed on the way back, by anybody".to_owned(), count(alarms.0)]),
+        Table::new("A mass restart", ["metric", "value"])
+            .row(["downtime".to_owned(), seconds(absence.as_secs_f64())])
+            .row(["marked as dead by each survivor, minimum".to_owned(), count(memory.failed as u64)])
+            .row(["of those, at a higher incarnation, minimum".to_owned(), count(memory.outdated as u64)])
+            .row(["time to convergence".to_owned(), seconds(taken)])
+            .row(["members marked as failed by any node during recovery".to_owned(), count(alarms.0)]),
     );
     report.plot(
-        Plot::new("Members that nodes count: least, median, most", "seconds", "members")
+        Plot::new("Member count per node: minimum, median, maximum", "seconds", "members")
             .band("Villein", beliefs.counts),
     );
     report

@@ -52,27 +52,27 @@ pub(super) fn run(request: &Request) -> Report {
     let nodes = if request.size == Size::Quick { 60 } else { 1000 };
     let [service, tag, alone] =
         [Case::Service, Case::Tag, Case::TagAlone].map(|case| measure(request, nodes, case));
-    let mut report = Report::new("services", "What does the change of a service cost?");
+    let mut report = Report::new("services", "What does a service change cost?");
     report.text(format!(
-        "{} nodes; the median of {CHANGES} changes, with the headers of packets.",
+        "{} nodes; median of {CHANGES} changes, including packet headers.",
         count(nodes as u64)
     ));
     report.claim(
         service[0] <= 2.0 * tag[0],
-        "a service that falls ill costs at most twice the bytes of a changed tag",
+        "A service that becomes unhealthy costs at most twice the bytes of a tag change",
     );
-    report.claim(service[1] <= CHANCE * tag[1], "all know it as soon");
-    let mut table = Table::new("One change", ["", "bytes for each node", "until all know"]);
+    report.claim(service[1] <= CHANCE * tag[1], "A service change propagates as fast as a tag change");
+    let mut table = Table::new("One change", ["", "bytes per node", "time to reach all nodes"]);
     for (name, [bytes, time]) in [
         ("one of five services", service),
-        ("a tag of ten letters", tag),
-        ("the same tag where no host has services", alone),
+        ("a ten-character tag", tag),
+        ("the same tag in a cluster without services", alone),
     ] {
         table = table.row([name.to_owned(), number(bytes), seconds(time)]);
     }
     report.table(table);
     report.note(format!(
-        "Every change repeats all tags of its host, so five services make each one {} times as large.",
+        "Every change carries all of the host's tags, so five services make it {} times as large.",
         number(service[0] / alone[0])
     ));
     report

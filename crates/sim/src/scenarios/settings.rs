@@ -102,27 +102,29 @@ pub(super) fn run(request: &Request) -> Report {
             .filter(|(_, other)| *other != profile)
             .map(|(name, other)| (name, measure(request, &plan, other)))
             .collect();
-    let mut report = Report::new("settings", "How would this cluster do?");
+    let mut report = Report::new("settings", "How would this cluster perform?");
     report.text(describe(arguments));
     report.table(table(&yours, &others, &plan));
     report.note(format!(
-        "With each timing {} events are fired, nothing happens for {}, and {} processes are killed one after the other, as many \
-         hosts lose their power, and as many processes are frozen for each of these times. A member that is wrongly called failed counts \
-         once, by however many, until all hold it for alive again.",
+        "For each timing profile, {} events are sent and the cluster idles for {}. Then {} processes are \
+         killed one at a time, as many hosts lose power, and as many processes are frozen for each \
+         duration in the table. A member wrongly marked as failed counts once, however many nodes report \
+         it, until all see it as alive again.",
         count(plan.events as u64),
         seconds(plan.quiet.as_secs_f64()),
         count(plan.crashes as u64),
     ));
     report.note(
-        "An agent can be given one of the three timings (`-profile`), the silence that is forgiven (`-failure-after`) and Serf's dialect \
-         (`-dialect=serf`). What else `--set` changes is for study, and for those who build upon `crates/core`.",
+        "An agent accepts one of the three timing profiles (`-profile`), the time before an unreachable \
+         member is marked as failed (`-failure-after`) and Serf's dialect (`-dialect=serf`). The other \
+         `--set` settings are for experiments and for programs built on `crates/core`.",
     );
     report
 }
 
 fn describe(arguments: &ClusterArguments) -> String {
     format!(
-        "{} nodes, {} of them in Serf's dialect, {} between any two, {} of all packets lost; timing of `{}`{}{}.",
+        "{} nodes, {} of them using Serf's dialect, {} latency between nodes, {} packet loss; profile `{}`{}{}.",
         count(arguments.nodes as u64),
         percent(arguments.serf / 100.0),
         seconds(arguments.latency / 1e3),
@@ -134,32 +136,32 @@ fn describe(arguments: &ClusterArguments) -> String {
 }
 
 fn table(yours: &Figures, others: &[(&str, Figures)], plan: &Plan) -> Table {
-    let names = others.iter().map(|(name, _)| format!("as it is: {name}"));
-    let head: Vec<String> = ["what", "yours"].into_iter().map(str::to_owned).chain(names).collect();
-    let mut table = Table::new("What to expect", head);
+    let names = others.iter().map(|(name, _)| format!("default {name}"));
+    let head: Vec<String> = ["metric", "your settings"].into_iter().map(str::to_owned).chain(names).collect();
+    let mut table = Table::new("Expected behaviour", head);
     let mut row = |name: &str, value: &dyn Fn(&Figures) -> String| {
         let values = std::iter::once(yours).chain(others.iter().map(|(_, figures)| figures)).map(value);
         table = table.clone().row(std::iter::once(name.to_owned()).chain(values));
     };
     let unless_never =
         |after: f64, never: &str| if after.is_infinite() { never.to_owned() } else { seconds(after) };
-    let by_all = |after| unless_never(after, "not everywhere");
-    row("an event is everywhere, in the median after", &|figures| by_all(figures.event.0));
-    row("an event is everywhere, at the latest after", &|figures| by_all(figures.event.1));
-    row("nodes that gossip did not reach", &|figures| percent(figures.missed));
-    row("a killed process is told by the first after", &|figures| unless_never(figures.crash.0, "by nobody"));
-    row("a killed process is told by the last after", &|figures| by_all(figures.crash.1));
-    row("a silent host is told by the first after", &|figures| unless_never(figures.silence.0, "by nobody"));
-    row("a silent host is told by the last after", &|figures| by_all(figures.silence.1));
+    let by_all = |after| unless_never(after, "not on all nodes");
+    row("event reaches all nodes, median", &|figures| by_all(figures.event.0));
+    row("event reaches all nodes, maximum", &|figures| by_all(figures.event.1));
+    row("nodes missed by gossip", &|figures| percent(figures.missed));
+    row("killed process, first report", &|figures| unless_never(figures.crash.0, "never reported"));
+    row("killed process, last report", &|figures| by_all(figures.crash.1));
+    row("unreachable host, first report", &|figures| unless_never(figures.silence.0, "never reported"));
+    row("unreachable host, last report", &|figures| by_all(figures.silence.1));
     for (place, length) in FREEZES.iter().enumerate() {
-        row(&format!("called failed, of those frozen for {length} s"), &|figures| {
+        row(&format!("marked as failed when frozen for {length} s"), &|figures| {
             percent(figures.frozen[place])
         });
     }
     let quiet = seconds(plan.quiet.as_secs_f64());
-    row(&format!("members wrongly called failed, in {quiet}"), &|figures| count(figures.false_alarms));
-    row("packets of an idle node, in a second", &|figures| number(figures.packets));
-    row("bytes of an idle node, in a second", &|figures| number(figures.bytes));
+    row(&format!("false positives in {quiet}"), &|figures| count(figures.false_alarms));
+    row("packets per second, idle node", &|figures| number(figures.packets));
+    row("bytes per second, idle node", &|figures| number(figures.bytes));
     table
 }
 

@@ -24,19 +24,18 @@ pub(super) fn run(request: &Request) -> Report {
         Size::Usual => (40, Duration::from_hours(2)),
         Size::Full => (100, Duration::from_hours(24)),
     };
-    let lengths = [("shorter than members are remembered", memory / 2), ("longer", memory + memory / 4)];
-    let mut report = Report::new("split", "Do two halves find together that have forgotten each other?");
+    let lengths = [("shorter than the reap timeout", memory / 2), ("longer", memory + memory / 4)];
+    let mut report = Report::new("split", "Does a partition heal after both sides have reaped each other?");
     report.text(format!(
-        "The network between the halves of {nodes} nodes is down; failed members are remembered for {}. An agent looks after the addresses that it \
-         joined once (every 5 to 10 minutes); Serf's agent does not.",
+        "A cluster of {nodes} nodes is partitioned into halves; failed members are reaped after {}. A \
+         Villein agent rechecks its join addresses every 5 to 10 minutes; a Serf agent does not.",
         seconds(memory.as_secs_f64())
     ));
     let mut table = Table::new(
-        "Until everybody counts everybody again",
-        ["the split is", "with seeds (Villein)", "without (Serf)"],
+        "Time until all nodes see all members again",
+        ["partition length", "with seeds (Villein)", "without (Serf)"],
     );
-    let mut plot =
-        Plot::new("Members that nodes count after the network is back (median)", "seconds", "members");
+    let mut plot = Plot::new("Member count after the network recovers (median)", "seconds", "members");
     let mut heals = true;
     for (name, length) in lengths {
         let mut row = vec![format!("{name} ({})", seconds(length.as_secs_f64()))];
@@ -52,11 +51,13 @@ pub(super) fn run(request: &Request) -> Report {
         }
         table = table.row(row);
     }
-    report.claim(heals, "With seeds the halves find together, however long they were apart");
+    report.claim(heals, "With seeds, the partition heals however long it lasted");
     report.table(table);
     report.plot(plot);
-    report
-        .note(format!("Waited for at most {} after the network was back.", count(PATIENCE.as_secs()) + " s"));
+    report.note(format!(
+        "Each run waited at most {} after the network recovered.",
+        count(PATIENCE.as_secs()) + " s"
+    ));
     report
 }
 

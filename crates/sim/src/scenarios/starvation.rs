@@ -20,7 +20,7 @@ pub(super) fn run(request: &Request) -> Report {
         Size::Full => (500, 2000),
     };
     let mut cluster = Cluster::settled(&request.seed, nodes, |_| {});
-    let calm = fire(&mut cluster, "calm");
+    let calm = fire(&mut cluster, "idle");
     let late: Vec<HostId> =
         (0..newcomers).map(|number| cluster.world.add_host(0, &format!("late{number}"), |_| {})).collect();
     let mut rng = request.seed.rng("newcomers");
@@ -35,20 +35,21 @@ pub(super) fn run(request: &Request) -> Report {
     let middle = |events: &[Vec<f64>], share| {
         median(&events.iter().map(|event| quantile(event, share)).collect::<Vec<f64>>())
     };
-    let mut report = Report::new("starvation", "Do events get through while hundreds join?");
+    let mut report = Report::new("starvation", "Are events delivered while hundreds of nodes join?");
     report.text(format!(
-        "In a cluster of {nodes} an event is fired each second, {EVENTS} times; then {} others join within two seconds, and again an event is fired each \
-         second. Shown is when the first {nodes} have it.",
+        "In a cluster of {nodes}, one event is sent per second, {EVENTS} times. Then {} more nodes join \
+         within two seconds, and again one event is sent per second. The figures show when the original \
+         {nodes} nodes receive it.",
         count(newcomers as u64)
     ));
     let (before, during) = (middle(&calm, 1.0), middle(&storm, 1.0));
     report.claim(
         during < 10.0 * before,
-        format!("In a storm of joins an event takes {} times as long", number(during / before)),
+        format!("During a join storm an event takes {} times as long", number(during / before)),
     );
     report.table(
-        Table::new("Until members have an event, in the median", ["when", "half of them", "all of them"])
-            .row(["calm".to_owned(), seconds(middle(&calm, 0.5)), seconds(before)])
+        Table::new("Median event propagation time", ["when", "50 % of members", "all members"])
+            .row(["idle".to_owned(), seconds(middle(&calm, 0.5)), seconds(before)])
             .row(["while others join".to_owned(), seconds(middle(&storm, 0.5)), seconds(during)]),
     );
     let course = |events: &[Vec<f64>]| {
@@ -59,12 +60,19 @@ pub(super) fn run(request: &Request) -> Report {
             .collect::<Vec<(f64, f64)>>()
     };
     report.plot(
-        Plot::new("Until all of the first members have an event", "seconds since the first event", "seconds")
-            .line("calm", course(&calm))
-            .line("while others join", course(&storm))
-            .log_y(),
+        Plot::new(
+            "Time for an event to reach all original members",
+            "seconds since the first event",
+            "seconds",
+        )
+        .line("idle", course(&calm))
+        .line("while others join", course(&storm))
+        .log_y(),
     );
-    report.note("News of members go first into each packet, as the reference has it; events fill what is left, and ride with probes and their answers too.");
+    report.note(
+        "Membership updates go into each packet first, as in the reference. Events fill the remaining \
+         space, and are also piggybacked on probes and acks.",
+    );
     report
 }
 

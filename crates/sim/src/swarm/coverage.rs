@@ -115,7 +115,7 @@ impl Coverage {
             self.rules.iter().filter(|(_, count)| **count == 0).map(|(rule, _)| format!("rule '{rule}'"));
         // Connections are short, so the fault may be planned and still miss them all.
         let is_missed = self.strikes.reset == 0 && !without.contains(&Fault::Reset);
-        let resets = is_missed.then(|| "connections that break in the middle".to_owned());
+        let resets = is_missed.then(|| "connection resets".to_owned());
         faults.chain(notes).chain(rules).chain(resets).collect()
     }
 
@@ -127,10 +127,10 @@ impl Coverage {
         let Strikes { lost, duplicated, reordered, corrupted, too_long, cut, clogged, reset } = self.strikes;
         let beyond: usize = BEYOND.iter().map(|(_, names)| names.len()).sum();
         format!(
-            "rules, and how often they were applied:\n{rules}faults, and in how many worlds:\n{faults}packets: {lost} lost, \
-             {duplicated} doubled, {reordered} late, {corrupted} damaged, {too_long} too long, {cut} cut off, {clogged} held\n\
-             connections: {reset} broken in the middle\n\
-             notes: {} of {} kinds were said; {beyond} need not be\n",
+            "checks per rule:\n{rules}worlds per injected fault:\n{faults}packets: {lost} lost, \
+             {duplicated} duplicated, {reordered} reordered, {corrupted} corrupted, {too_long} too long, \
+             {cut} blocked, {clogged} delayed\nconnections: {reset} reset\nnotes: {} of {} kinds were \
+             seen; {beyond} are not expected\n",
             self.notes.len(),
             Note::NAMES.len(),
         )

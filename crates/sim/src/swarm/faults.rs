@@ -23,40 +23,40 @@ pub enum Fault {
     Loss,
     /// Packets arrive twice
     Duplication,
-    /// Packets overtake each other
+    /// Packets are reordered
     Reordering,
-    /// Bits flip; only where there are keys, since nothing else notices
+    /// Bits flip; only with encryption, since nothing else detects it
     Corruption,
     /// Long datagrams are lost
     Mtu,
-    /// Streams arrive in odd pieces
+    /// Streams arrive in irregular chunks
     Choppy,
     /// Some hosts lose much of what they send and receive
     Lossy,
-    /// One host is not heard by another, which it hears
+    /// The link between two hosts fails in one direction
     Cut,
-    /// The network falls apart
+    /// The network is partitioned
     #[value(name = "partition", alias = "part")]
     Part,
-    /// Packets wait and come all at once
+    /// Packets are held and then arrive in a burst
     Clog,
-    /// Hosts are slow to send and to receive, but their timers go on
+    /// Hosts are slow to send and to receive, but their timers keep running
     Stall,
-    /// A firewall lets no datagrams through
+    /// A firewall blocks UDP
     BlockUdp,
-    /// A firewall lets no connections through
+    /// A firewall blocks TCP
     BlockTcp,
-    /// Connections break in the middle
+    /// Connections are reset mid-stream
     Reset,
     /// Processes are killed, and started again
     Kill,
-    /// Hosts lose their power, and disks what was not synced
+    /// Hosts lose power, and with it unsynced writes
     Unplug,
     /// Disks are lost with the process
     LoseDisk,
     /// Disks are full
     FullDisk,
-    /// Processes are suspended, shortly or for long
+    /// Processes are suspended, briefly or for a long time
     Pause,
     /// Clocks run too fast or too slow
     Drift,
@@ -64,11 +64,11 @@ pub enum Fault {
     Clash,
     /// Hosts leave the cluster, and come back
     Leave,
-    /// Operators replace keys, and some nodes miss it; only where there are keys
+    /// Operators rotate keys, and some nodes miss it; only with encryption
     Rekey,
-    /// Processes are restarted, and say so
+    /// Processes announce a restart
     Restart,
-    /// Hosts are rebooted, and say so; some take longer than they may
+    /// Hosts announce a reboot; some exceed the time allowed
     Reboot,
 }
 

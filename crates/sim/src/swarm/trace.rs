@@ -16,7 +16,7 @@ impl Watcher for Trace {
         match sight {
             Sight::Deed(deed) => say::line(format_args!("{at:9.3} ---- {deed:?}")),
             Sight::Started(host) => say::line(format_args!("{at:9.3} {} started", name(*host))),
-            Sight::Ended(host) => say::line(format_args!("{at:9.3} {} ended", name(*host))),
+            Sight::Ended(host) => say::line(format_args!("{at:9.3} {} stopped", name(*host))),
             Sight::Action(host, Action::Note(note)) if note.level() > Level::Trace => {
                 say::line(format_args!("{at:9.3} {} {:?}: {note}", name(*host), note.level()));
             }

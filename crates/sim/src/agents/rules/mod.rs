@@ -97,7 +97,7 @@ pub(super) struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} broken at {}: {}", self.rule, time(self.at), self.what)
+        write!(f, "{:?} violated at {}: {}", self.rule, time(self.at), self.what)
     }
 }
 
@@ -123,7 +123,7 @@ impl Judge {
         if let Some((host, status)) = world.env.crashes.first() {
             return Err((
                 Rule::KeepsRunning,
-                format!("the agent of {} has exited with {status}", name(*host)),
+                format!("the agent on {} exited with status {status}", name(*host)),
             ));
         }
         let overdue = std::mem::take(&mut self.overdue);
@@ -149,9 +149,7 @@ impl Judge {
     fn singletons(&mut self, world: &SiteWorld<'_>) -> Verdict {
         let truth = &world.env.truth;
         if let Some(spare) = truth.spare_hosts.iter().min() {
-            self.require(Rule::KeepHolds, *spare >= 0, || {
-                format!("exec has taken {} hosts too many", -spare)
-            })?;
+            self.require(Rule::KeepHolds, *spare >= 0, || format!("exec ran on {} hosts too many", -spare))?;
         }
         if truth.events.have_run() {
             self.require(Rule::NoEventTwice, truth.events.surplus.is_empty(), || {
@@ -195,7 +193,7 @@ impl Judge {
                     self.overdue.insert(key, since);
                     self.require(Rule::BalancersFollow, now <= since + FOLLOW, || {
                         format!(
-                            "{service:?} of {} is out since {}, and {} has it",
+                            "{service:?} on {} has been out of service since {}, but {} still lists it",
                             name(host),
                             time(since),
                             name(balancer.id)
@@ -224,7 +222,7 @@ impl Judge {
             let has_it =
                 loaded.iter().any(|(service, hosts)| scope.covers(*service) && hosts.contains(&name(host)));
             self.require(Rule::DrainedGetsNoTraffic, !has_it, || {
-                format!("{scope:?} of {} is drained, and {} has {loaded:?}", name(host), name(*balancer))
+                format!("{scope:?} of {} is drained, but {} lists {loaded:?}", name(host), name(*balancer))
             })?;
         }
         Ok(())
@@ -271,7 +269,7 @@ impl Judge {
         self.require(Rule::UnhealthyIsOut, now <= limit + SLACK, || {
             let (down_since, in_since) = (time(down_since), time(in_since));
             format!(
-                "{scope:?} of {} is down since {down_since}, and in service since {in_since}",
+                "{scope:?} of {} has been down since {down_since}, but in service since {in_since}",
                 name(host.id)
             )
         })
@@ -284,7 +282,12 @@ impl Judge {
         {
             let limit = child.since.max(host.run.frozen_until) + CHECK_TIMEOUTS[1] + SLACK;
             self.require(Rule::TimeoutsHold, now <= limit, || {
-                format!("a child of {} ({:?}) runs since {}", name(host.id), child.job, time(child.since))
+                format!(
+                    "a child process on {} ({:?}) has been running since {}",
+                    name(host.id),
+                    child.job,
+                    time(child.since)
+                )
             })?;
         }
         Ok(())

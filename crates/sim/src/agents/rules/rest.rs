@@ -49,7 +49,7 @@ fn member_list(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
         let seen = seen.map(|member| (member.status, member.tags));
         let wanted = (!other.is_retired).then(|| (Status::Alive, tags_of(other)));
         (seen != wanted)
-            .then(|| format!("{} sees {} as {seen:?}, and not as {wanted:?}", name(host.id), name(other.id)))
+            .then(|| format!("{} sees {} as {seen:?}, expected {wanted:?}", name(host.id), name(other.id)))
     })
 }
 
@@ -57,7 +57,7 @@ fn balancer(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
     host.loaded.iter().filter(|_| host.role.is_balancer).find_map(|(service, loaded)| {
         let wanted: BTreeSet<String> = serving(world, *service).map(|host| name(host.id)).collect();
         let is_wrong = *loaded != wanted && wanted.len() >= world.env.plan.at_least;
-        is_wrong.then(|| format!("{} has {loaded:?} for {service:?}, and not {wanted:?}", name(host.id)))
+        is_wrong.then(|| format!("{} lists {loaded:?} for {service:?}, expected {wanted:?}", name(host.id)))
     })
 }
 
@@ -74,7 +74,7 @@ pub(in crate::agents) fn streams(world: &SiteWorld<'_>) -> Option<String> {
         let wanted = Folded::of(&host.agent);
         let lists = [("handlers", &host.handled), ("/v1/events", &host.watcher.folded)];
         let (who, folded) = lists.into_iter().find(|(_, folded)| !folded.matches(&wanted))?;
-        Some(format!("{who} of {} add up to {folded:?}, and not to {wanted:?}", name(host.id)))
+        Some(format!("{who} on {} reported {folded:?} in total, expected {wanted:?}", name(host.id)))
     })
 }
 
@@ -94,7 +94,7 @@ pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
         let wanted: BTreeSet<IpAddr> = serving(world, service).map(|host| host.addr.ip()).collect();
         let found = world.look_up(host, service);
         (found != wanted)
-            .then(|| format!("DNS of {} has {found:?} for {service:?}, and not {wanted:?}", name(host)))
+            .then(|| format!("DNS on {} returns {found:?} for {service:?}, expected {wanted:?}", name(host)))
     })
 }
 
@@ -105,7 +105,7 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
     let drained: BTreeSet<String> = present(world).filter(has_drain).map(|host| name(host.id)).collect();
     present(world).find_map(|host| {
         let Some(status) = &host.status else {
-            return Some(format!("status of {} has no answer", name(host.id)));
+            return Some(format!("status on {} did not respond", name(host.id)));
         };
         let is_failed = |other: &&SiteHost| {
             host.agent
@@ -129,7 +129,7 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
             ((status.alive as usize, said_failed, &said_drained), (present(world).count(), failed, &drained));
         (said != wanted).then(|| {
             format!(
-                "status of {} has {said:?} as alive, failed and drained, and not {wanted:?}",
+                "status on {} reports {said:?} as alive, failed and drained, expected {wanted:?}",
                 name(host.id)
             )
         })
@@ -151,8 +151,9 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
             status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
         let said: BTreeSet<String> = critical.map(|fault| fault.subject.to_string()).collect();
         let is_wrong = said != wanted || !wanted.is_empty() && status.verdict == "well";
-        is_wrong
-            .then(|| format!("status of {} has {said:?} as unavailable, and not {wanted:?}", name(host.id)))
+        is_wrong.then(|| {
+            format!("status on {} reports {said:?} as unavailable, expected {wanted:?}", name(host.id))
+        })
     })
 }
 
@@ -167,6 +168,6 @@ pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
 pub(in crate::agents) fn false_problem(world: &SiteWorld<'_>) -> Option<String> {
     present(world).find_map(|host| {
         let status = host.status.as_ref().filter(|status| status.verdict != "well")?;
-        Some(format!("status of {} says: {} {:?}", name(host.id), status.headline, status.faults))
+        Some(format!("status on {} reports: {} {:?}", name(host.id), status.headline, status.faults))
     })
 }

@@ -164,7 +164,7 @@ impl SiteWorld<'_> {
                 if !(self.has(Fault::EarlyConfirmation) && self.now > FIRST_STEP) =>
             {
                 self.hosts[id.index()].load();
-                self.trace(id, format_args!("the balancer has loaded {:?}", self.hosts[id.index()].loaded));
+                self.trace(id, format_args!("the load balancer loaded {:?}", self.hosts[id.index()].loaded));
                 false
             }
             job => job == Job::Reload { fails: true },

@@ -72,7 +72,7 @@ impl Events {
             () if sent.is_refused => Some("although it was refused"),
             () if !is_excused && sent.runs.iter().any(|(earlier, _)| *earlier == host) => Some("again"),
             () if self.born.get(&host).is_some_and(|born| born.since(sent.at) > GOSSIP) => {
-                Some("which is newer")
+                Some("which started after it was sent")
             }
             () => None,
         };
