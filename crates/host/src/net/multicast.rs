@@ -164,7 +164,7 @@ fn open_at(port: u16, interface: Option<&Interface>, families: &[Family]) -> Res
             }
             Err(why) if is_absent(&why) => {}
             Err(why) => {
-                opened.troubles.push(format!("discovery over {name} is unavailable: {}", os_words(&why)))
+                opened.troubles.push(format!("discovery over {name} is unavailable: {}", os_words(&why)));
             }
         }
     }
