@@ -13,7 +13,7 @@ use villein_agent::io::{ConfigFile, Input, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
-/// Checks that each mistake in a configuration file is reported with a valid line number, and that an agent runs with
+/// Checks that each error in a configuration file is reported with a valid line number, and that an agent runs with
 /// the valid part.
 pub fn config(bytes: &[u8]) {
     let lines = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).count();
@@ -37,11 +37,12 @@ pub fn config(bytes: &[u8]) {
     }
     check_value(&String::from_utf8_lossy(bytes));
     check_encodings(bytes);
+    check_comments(bytes);
     check_kept(bytes, check);
     check_agent(bytes, &merged);
 }
 
-/// Gives the text to the judge of each kind of value. No remedy is the text itself, and quoting makes it one word.
+/// Runs the lint for each kind of value on the text. No remedy is the text itself, and quoting makes it one word.
 fn check_value(text: &str) {
     for meant in [lint::expression::meant(text), lint::address::meant(text, lint::address::Purpose::Http)] {
         assert_ne!(meant.as_deref(), Some(text));
@@ -73,6 +74,22 @@ fn check_encodings(bytes: &[u8]) {
     }
 }
 
+/// Checks that any text can be a comment, and that comments and a trailing comma change no setting and no line number.
+fn check_comments(bytes: &[u8]) {
+    // A zero byte could turn the file into UTF-16.
+    let text = String::from_utf8_lossy(bytes).replace('\0', "");
+    let (line, block) = (text.replace(['\r', '\n'], " "), text.replace("*/", "* /"));
+    let breaks = block.replace(|character| !matches!(character, '\r' | '\n'), " ");
+    let commented = format!("#{line}\n{{/*{block} */\"start_join\": [\"a\", //{line}\n],}} #{line}");
+    let plain = decode(format!("\n{{{breaks} \"start_join\": [\"a\"]}}").as_bytes());
+    assert!(plain.is_ok());
+    assert_eq!(decode(commented.as_bytes()), plain);
+    if let Ok(decoded) = decode(text.as_bytes()) {
+        let with_footer = decode(format!("{text}\n//{line}").as_bytes());
+        assert_eq!(with_footer.map(|decoded| decoded.file), Ok(decoded.file));
+    }
+}
+
 /// Checks that keys from a key file stay the same when they are written and read again.
 fn check_kept(bytes: &[u8], check: impl Fn(&Problem)) {
     match kept_keys(bytes) {
@@ -97,7 +114,7 @@ fn check_agent(bytes: &[u8], file: &File) {
     agent.files = vec![ConfigFile { path: "f".to_owned(), bytes: bytes.to_vec() }];
     agent.give(Input::Signal(Signal::Hangup));
     agent.pass(Duration::from_secs(1));
-    assert_eq!(agent.exit, None, "an agent bears any file");
+    assert_eq!(agent.exit, None, "no file makes a reload exit");
 }
 
 /// Checks that a parsed handler can be written as text again and still means the same.

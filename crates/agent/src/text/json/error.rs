@@ -1,9 +1,9 @@
 //! Errors about invalid JSON: Serf's message, and a remedy.
 //!
 //! Scripts match Serf's message, so it must stay the same. The remedy is for the person who wrote the file by hand, and
-//! takes the text around the error into account. Invariant: no remedy repeats a text of the file, because that may be a
-//! secret.
+//! takes the text around the error into account. Invariant: no remedy quotes the file, which may hold secrets.
 
+use super::Syntax;
 use std::fmt;
 use villein_core::character;
 use villein_core::gotext::quote;
@@ -32,7 +32,7 @@ pub(crate) struct Fault {
     pub(crate) remedy: String,
 }
 
-/// Mistake that the reader found.
+/// Syntax error that the reader found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Why {
     /// There is nothing but white space.
@@ -43,6 +43,8 @@ pub(super) enum Why {
     Unexpected(Expected),
     /// The number is too large.
     Number(String),
+    /// A `/*` has no end.
+    Comment,
     Depth,
 }
 
@@ -68,7 +70,12 @@ pub(super) enum Expected {
 /// Position at which the reader stopped.
 pub(super) struct Place<'a> {
     pub(super) bytes: &'a [u8],
+    pub(super) syntax: Syntax,
     pub(super) at: usize,
+    /// Position of the first token.
+    pub(super) start: usize,
+    /// Whether a comma is the last token before this position.
+    pub(super) is_after_comma: bool,
     /// The innermost open list or map: its opening bracket, and the line of that.
     pub(super) open: Option<(u8, usize)>,
     /// Position at which the last text begins.
@@ -84,6 +91,7 @@ impl Fault {
             Why::Number(text) => {
                 format!("json: cannot unmarshal number {text} into Go value of type float64")
             }
+            Why::Comment => "unterminated comment".to_owned(),
             Why::Depth => "exceeded max depth".to_owned(),
         };
         let remedy = match why {
@@ -91,7 +99,8 @@ impl Fault {
             Why::Cut(expected) => place.what_is_missing(*expected),
             Why::Unexpected(expected) => place.remedy(*expected),
             Why::Number(_) => "write a smaller number".to_owned(),
-            Why::Depth => "write fewer brackets inside of each other".to_owned(),
+            Why::Comment => format!("close the /* at line {line}, column {} with */", place.column()),
+            Why::Depth => "reduce the nesting of arrays and objects".to_owned(),
         };
         Fault { line, reason, remedy }
     }
@@ -131,9 +140,10 @@ impl Place<'_> {
         }
     }
 
-    /// Last byte before this position that is not white space.
-    fn before(&self) -> Option<u8> {
-        self.bytes[..self.at].trim_ascii_end().last().copied()
+    /// Column of this position in characters, from 1.
+    fn column(&self) -> usize {
+        let line = self.bytes[..self.at].rsplit(|byte| matches!(byte, b'\r' | b'\n')).next();
+        String::from_utf8_lossy(line.unwrap_or_default()).chars().count() + 1
     }
 
     /// Whether the byte just before this position is of a certain kind, as in `5s`.
@@ -144,11 +154,11 @@ impl Place<'_> {
     fn what_is_missing(&self, expected: Expected) -> String {
         match (expected, self.open) {
             (Expected::Text | Expected::Escape | Expected::Hex, _) => {
-                self.other_quote().unwrap_or_else(|| "close the last text with \"".to_owned())
+                self.other_quote().unwrap_or_else(|| "close the last string with \"".to_owned())
             }
-            (_, Some((b'{', line))) => format!("close the {{ of line {line} with }}"),
-            (_, Some((_, line))) => format!("close the [ of line {line} with ]"),
-            (_, None) => "the file ends inside of a word or number".to_owned(),
+            (_, Some((b'{', line))) => format!("close the {{ on line {line} with }}"),
+            (_, Some((_, line))) => format!("close the [ on line {line} with ]"),
+            (_, None) => "the file is truncated in the middle of a value".to_owned(),
         }
     }
 
@@ -165,27 +175,33 @@ impl Place<'_> {
         }
         let rest = &self.bytes[self.at..];
         let is_between = !matches!(expected, Expected::Text | Expected::Escape | Expected::Hex);
-        if is_between && (rest.starts_with(b"//") || rest.starts_with(b"/*") || character == '#') {
-            return "JSON has no comments: delete it".to_owned();
+        let is_strict = self.syntax == Syntax::Strict;
+        if is_strict && is_between && matches!(rest, [b'#', ..] | [b'/', b'/' | b'*', ..]) {
+            return "delete the comment: the agent rewrites this file, so it must be plain JSON".to_owned();
         }
         match expected {
             Expected::Value | Expected::Key if character == '\'' => "write \" instead of '".to_owned(),
-            Expected::Value | Expected::Key if matches!(character, '}' | ']' | ',') => match self.before() {
-                Some(b',') => format!("delete the comma before {character}"),
-                _ => format!("write a value before {character}"),
+            Expected::Value | Expected::Key if matches!(character, '}' | ']' | ',') => match character {
+                _ if !self.is_after_comma => format!("write a value before {character}"),
+                // A trailing comma is allowed, so the bracket is of the wrong kind.
+                '}' if !is_strict => self.separator(character, Expected::NextElement),
+                ']' if !is_strict => self.separator(character, Expected::NextPair),
+                _ => format!("delete the comma before {character}"),
             },
             Expected::Key => "put the key in double quotes".to_owned(),
             Expected::Value | Expected::Word(..) | Expected::Digit(_) => self.word(),
             Expected::Colon if character == '=' => "write : instead of =".to_owned(),
-            Expected::Colon => "write : behind the key".to_owned(),
+            Expected::Colon => "write : after the key".to_owned(),
             Expected::NextPair | Expected::NextElement => self.separator(character, expected),
             Expected::Text => match character {
-                '\n' | '\r' => "close the text with \" on its line, or write \\n for a line break".to_owned(),
+                '\n' | '\r' => {
+                    "close the string with \" on the same line, or write \\n for a line break".to_owned()
+                }
                 '\t' => "write \\t for a tab".to_owned(),
-                other => format!("write \\u{:04x} for it", u32::from(other)),
+                other => format!("write \\u{:04x} for this control character", u32::from(other)),
             },
             Expected::Escape => "write \\\\ for a backslash".to_owned(),
-            Expected::Hex => "write four hexadecimal digits behind \\u, or \\\\ for a backslash".to_owned(),
+            Expected::Hex => "write four hexadecimal digits after \\u, or \\\\ for a backslash".to_owned(),
             Expected::End => "delete what follows the value".to_owned(),
         }
     }
@@ -199,7 +215,7 @@ impl Place<'_> {
         let meant = WORDS.iter().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(word));
         match meant {
             Some((_, meant)) => format!("write {meant}"),
-            None => "put the text in double quotes".to_owned(),
+            None => "put the value in double quotes".to_owned(),
         }
     }
 
@@ -209,16 +225,16 @@ impl Place<'_> {
         match character {
             ';' => "write , instead of ;".to_owned(),
             '}' | ']' => format!("write {end} instead of {character}, or before it"),
-            ':' | '=' => "pairs stand between { and }".to_owned(),
+            ':' | '=' => "put key-value pairs between { and }".to_owned(),
             // As in 5s and 127.0.0.1.
             _ if self.touches(|byte| byte.is_ascii_alphanumeric() || *byte == b'.') => {
-                "put the text in double quotes".to_owned()
+                "put the value in double quotes".to_owned()
             }
             // As in "say "hello"".
             _ if character != '"' && self.touches(|byte| *byte == b'"') => {
-                "write \\\" for a quote inside of a text".to_owned()
+                "write \\\" for a quote inside a string".to_owned()
             }
-            _ => "write a comma before it".to_owned(),
+            _ => "add the missing comma".to_owned(),
         }
     }
 
@@ -234,7 +250,7 @@ impl Place<'_> {
         if !is_value || self.open.is_some_and(|(bracket, _)| bracket == b'{') {
             return None;
         }
-        let text = String::from_utf8_lossy(self.bytes);
+        let text = String::from_utf8_lossy(&self.bytes[self.start..]);
         let is_comment = |line: &&str| line.is_empty() || line.starts_with('#') || line.starts_with("//");
         let line = text.lines().map(str::trim).find(|line| !is_comment(line))?;
         if line.starts_with("```") {
@@ -273,54 +289,54 @@ mod tests {
         let like = "write JSON, like {\"NAME\": \"VALUE\"}";
         let cases = [
             ("", "the file is empty"),
-            ("{\n\"a\": [", "close the [ of line 2 with ]"),
-            ("{\n\"a\": [],", "close the { of line 1 with }"),
-            ("{\"a", "close the last text with \""),
+            ("{\n\"a\": [", "close the [ on line 2 with ]"),
+            ("{\n\"a\": [],", "close the { on line 1 with }"),
+            ("{\"a", "close the last string with \""),
             ("{\"a”", "write \" instead of ” (U+201D)"),
-            ("tru", "the file ends inside of a word or number"),
+            ("tru", "the file is truncated in the middle of a value"),
             ("{“a”: 1}", "write \" instead of “ (U+201C)"),
             ("{\"a”: \"b\"}", "write \" instead of ” (U+201D)"),
             ("{\"a\": \"b”,\n\"c\": 1}", "write \" instead of ” (U+201D)"),
-            ("{\"a\": \"“b”\" \"c\": 1}", "write a comma before it"),
+            ("{\"a\": \"“b”\" \"c\": 1}", "add the missing comma"),
             ("{\"a\"：1}", "write : instead of ： (U+FF1A)"),
             ("{\"a\":1，\"b\": 2}", "write , instead of ， (U+FF0C)"),
             ("{\u{a0}\"a\":1}", "write a plain space instead of the no-break space (U+00A0)"),
             ("{\u{200b}\"a\":1}", "delete the zero-width space (U+200B)"),
-            ("{\"a\": \u{e9}}", "put the text in double quotes"),
-            ("{\n// x\n}", "JSON has no comments: delete it"),
-            ("{\"a\": 1 # x\n}", "JSON has no comments: delete it"),
-            ("{\"a\": /* x */ 1}", "JSON has no comments: delete it"),
-            ("# x\n{}", "JSON has no comments: delete it"),
-            ("{\"a\": 1,\n}", "delete the comma before }"),
-            ("{\"a\": [1,]}", "delete the comma before ]"),
+            ("{\"a\": \u{e9}}", "put the value in double quotes"),
+            ("{\"a\": 1,]", "write } instead of ], or before it"),
+            ("{\"a\": [1,}", "write ] instead of }, or before it"),
+            ("[1, /* x */ ,]", "delete the comma before ,"),
+            ("[1, [ // x,\n,]]", "write a value before ,"),
+            ("{\"a\": /bin/x}", "put the value in double quotes"),
+            ("/* x\n */\na: b", &format!("this looks like YAML; {like}")),
             ("{\"a\": 1,, \"b\": 2}", "delete the comma before ,"),
             ("{\"a\": }", "write a value before }"),
             ("{'a': 1}", "write \" instead of '"),
             ("{a: 1}", "put the key in double quotes"),
             ("{\"a\" = 1}", "write : instead of ="),
-            ("{\"a\" 1}", "write : behind the key"),
+            ("{\"a\" 1}", "write : after the key"),
             ("{\"a\": True}", "write true"),
             ("{\"a\": no}", "write false"),
-            ("{\"a\": nothing}", "put the text in double quotes"),
-            ("{\"a\": 5s}", "put the text in double quotes"),
-            ("{\"a\": 127.0.0.1}", "put the text in double quotes"),
-            ("{\"a\": 1 \"b\": 2}", "write a comma before it"),
+            ("{\"a\": nothing}", "put the value in double quotes"),
+            ("{\"a\": 5s}", "put the value in double quotes"),
+            ("{\"a\": 127.0.0.1}", "put the value in double quotes"),
+            ("{\"a\": 1 \"b\": 2}", "add the missing comma"),
             ("{\"a\": 1; \"b\": 2}", "write , instead of ;"),
             ("{\"a\": [1}", "write ] instead of }, or before it"),
-            ("[\"a\": 1]", "pairs stand between { and }"),
-            ("{\"a\": \"say \"hi\"\"}", "write \\\" for a quote inside of a text"),
-            ("{\"a\": \"b\n\"}", "close the text with \" on its line, or write \\n for a line break"),
+            ("[\"a\": 1]", "put key-value pairs between { and }"),
+            ("{\"a\": \"say \"hi\"\"}", "write \\\" for a quote inside a string"),
+            ("{\"a\": \"b\n\"}", "close the string with \" on the same line, or write \\n for a line break"),
             ("{\"a\": \"b\tc\"}", "write \\t for a tab"),
-            ("{\"a\": \"b\x1bc\"}", "write \\u001b for it"),
+            ("{\"a\": \"b\x1bc\"}", "write \\u001b for this control character"),
             ("{\"a\": \"C:\\dir\"}", "write \\\\ for a backslash"),
-            ("{\"a\": \"C:\\users\"}", "write four hexadecimal digits behind \\u, or \\\\ for a backslash"),
+            ("{\"a\": \"C:\\users\"}", "write four hexadecimal digits after \\u, or \\\\ for a backslash"),
             ("{\"a\": 1e999}", "write a smaller number"),
             ("node_name: a\ntags:\n  role: web\n", &format!("this looks like YAML; {like}")),
             ("---\n# x\na: b", &format!("this looks like YAML; {like}")),
             ("- a\n- b", &format!("this looks like YAML; {like}")),
             ("tags = { role = \"web\" }", &format!("this looks like HCL, TOML or INI; {like}")),
             ("[agent]\nbind = 1", &format!("this looks like HCL, TOML or INI; {like}")),
-            ("hello", "put the text in double quotes"),
+            ("hello", "put the value in double quotes"),
             ("```json\n{}\n```", "delete the lines with ```"),
         ];
         for (text, remedy) in cases {
@@ -328,5 +344,15 @@ mod tests {
         }
         assert_eq!(first(b"{\x93\x94").expect_err("it is no JSON").remedy, "save the file as UTF-8");
         assert_eq!(only(b"{} x").expect_err("it is no JSON").remedy, "delete what follows the value");
+    }
+
+    #[test]
+    fn strict_files_get_a_hint_about_comments_and_trailing_commas() {
+        let remedy = |text: &str| only(text.as_bytes()).expect_err(text).remedy;
+        for text in ["{\n// x\n}", "{\"a\": 1 # x\n}", "{\"a\": /* x */ 1}", "# x\n{}"] {
+            assert!(remedy(text).starts_with("delete the comment: "), "{text}");
+        }
+        assert_eq!(remedy("{\"a\": 1,\n}"), "delete the comma before }");
+        assert_eq!(remedy("{\"a\": [1,]}"), "delete the comma before ]");
     }
 }

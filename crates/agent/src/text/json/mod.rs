@@ -1,9 +1,8 @@
-//! Reads JSON as Serf does. This is a separate reader because users depend on what Serf accepts and on its error
-//! messages (agent.md 4.2).
+//! Parses JSON as Serf does (agent.md 4.2), and allows comments and trailing commas in configuration files.
 //!
-//! Files that Serf accepts may contain bytes that are not UTF-8, halves of surrogate pairs, and anything after the
-//! first value. For files that it refuses, scripts search its messages. So `serde_json` cannot be used here. The reader
-//! keeps line numbers for messages. Invariant: whatever the bytes are, reading ends with a value or one [`Fault`].
+//! Serf accepts invalid UTF-8, unpaired surrogates and anything after the first value, and scripts match its error
+//! messages, so `serde_json` cannot be used here. Comments are skipped in place, which keeps line numbers right.
+//! Invariant: any input yields a value or one [`Fault`], and comments change the value of no text that Serf accepts.
 
 mod error;
 
@@ -21,7 +20,7 @@ pub(crate) enum Json {
     /// Bytes that need not be UTF-8: see [`readable`].
     Text(Vec<u8>),
     List(Vec<Item>),
-    /// Entries in the order of the text; the last of equal keys counts.
+    /// Entries in the order of the text; the last duplicate key wins.
     Map(Vec<Entry>),
 }
 
@@ -43,20 +42,38 @@ pub(crate) struct Entry {
     pub(crate) value: Json,
 }
 
-/// Reads the first value. If anything but white space follows it, its line is returned too.
+/// What is allowed between tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Syntax {
+    /// White space only.
+    Strict,
+    /// Also `//`, `#` and `/* */` comments, and one comma after the last element of a list or map.
+    Relaxed,
+}
+
+/// Parses the first value of a configuration file, which may have comments and trailing commas. A file with nothing but
+/// comments is `null`. If other text follows the value, its line is returned too.
+///
+/// An unclosed `/*` after the value counts as such text and is not an error, because Serf accepts that file.
 pub(crate) fn first(bytes: &[u8]) -> Result<(Json, Option<usize>), Fault> {
     let bytes = encoding::utf8(bytes);
-    let mut reader = Reader::new(&bytes);
-    let value = reader.value().map_err(|why| reader.fault(&why))?;
+    let mut reader = Reader::new(&bytes, Syntax::Relaxed);
+    let value = match reader.value() {
+        Ok(value) => value,
+        // A blank file stays an error, as in Serf: it is usually the result of a failed write.
+        Err(Why::Empty) if !bytes.trim_ascii().is_empty() => Json::Null,
+        Err(why) => return Err(reader.fault(&why)),
+    };
     reader.skip_space();
     Ok((value, reader.peek().map(|_| reader.line())))
 }
 
-/// Reads a text that must contain a single value. A text that ends too early gets the message that Serf has for files
-/// that are read as a whole.
+/// Parses a single value in strict JSON, with Serf's messages for the tags file and the keyring file.
+///
+/// These files take no comments: the agent rewrites them and would drop the comments, and Serf must be able to read them.
 pub(crate) fn only(bytes: &[u8]) -> Result<Json, Fault> {
     let bytes = encoding::utf8(bytes);
-    let mut reader = Reader::new(&bytes);
+    let mut reader = Reader::new(&bytes, Syntax::Strict);
     let read = reader.value().and_then(|value| {
         reader.skip_space();
         match reader.peek() {
@@ -87,7 +104,14 @@ pub(crate) fn readable(bytes: Vec<u8>) -> Result<String, String> {
 
 struct Reader<'a> {
     bytes: &'a [u8],
+    syntax: Syntax,
     at: usize,
+    /// Position of the first token.
+    start: usize,
+    /// The last byte that [`takes`](Reader::takes) has skipped.
+    taken: Option<u8>,
+    /// Whether the reader has stopped at a `/*` without an end.
+    is_at_unclosed_comment: bool,
     /// Lists and maps that are still open: the opening bracket, and its line.
     open: Vec<(u8, usize)>,
     /// Position at which the last text begins.
@@ -98,8 +122,22 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn new(bytes: &[u8]) -> Reader<'_> {
-        Reader { bytes, at: 0, open: Vec::new(), text_at: 0, line: 1, counted: 0 }
+    fn new(bytes: &[u8], syntax: Syntax) -> Reader<'_> {
+        let mut reader = Reader {
+            bytes,
+            syntax,
+            at: 0,
+            start: 0,
+            taken: None,
+            is_at_unclosed_comment: false,
+            open: Vec::new(),
+            text_at: 0,
+            line: 1,
+            counted: 0,
+        };
+        reader.skip_space();
+        reader.start = reader.at;
+        reader
     }
 
     fn peek(&self) -> Option<u8> {
@@ -109,14 +147,39 @@ impl Reader<'_> {
     /// Skips the next byte if it is `byte`, and returns whether it was.
     fn takes(&mut self, byte: u8) -> bool {
         let there = self.peek() == Some(byte);
-        self.at += usize::from(there);
+        if there {
+            self.at += 1;
+            self.taken = Some(byte);
+        }
         there
     }
 
+    /// Skips white space, and comments if the syntax allows them.
     fn skip_space(&mut self) {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
+        loop {
+            let rest = &self.bytes[self.at..];
+            self.at += match rest {
+                [b' ' | b'\t' | b'\r' | b'\n', ..] => 1,
+                _ if self.syntax == Syntax::Strict => return,
+                [b'#', ..] | [b'/', b'/', ..] => {
+                    rest.iter().take_while(|byte| !matches!(byte, b'\r' | b'\n')).count()
+                }
+                [b'/', b'*', body @ ..] => {
+                    let Some(length) = body.windows(2).position(|pair| pair == b"*/") else {
+                        self.is_at_unclosed_comment = true;
+                        return;
+                    };
+                    length + "/**/".len()
+                }
+                _ => return,
+            };
         }
+    }
+
+    /// After a comma, skips the closing bracket if a trailing comma is allowed. Returns whether it was there.
+    fn closes_after_comma(&mut self, bracket: u8) -> bool {
+        self.skip_space();
+        self.syntax == Syntax::Relaxed && self.takes(bracket)
     }
 
     /// Line of the next byte. Each byte is counted only once.
@@ -133,14 +196,25 @@ impl Reader<'_> {
 
     fn fault(&mut self, why: &Why) -> Fault {
         let line = self.line();
-        let place =
-            Place { bytes: self.bytes, at: self.at, open: self.open.last().copied(), text_at: self.text_at };
+        let place = Place {
+            bytes: self.bytes,
+            syntax: self.syntax,
+            at: self.at,
+            start: self.start,
+            is_after_comma: self.taken == Some(b','),
+            open: self.open.last().copied(),
+            text_at: self.text_at,
+        };
         Fault::new(line, why, &place)
     }
 
     /// Error for a next byte that is not allowed here.
     fn unexpected(&self, expected: Expected) -> Why {
-        if self.peek().is_none() { Why::Cut(expected) } else { Why::Unexpected(expected) }
+        match self.peek() {
+            None => Why::Cut(expected),
+            Some(_) if self.is_at_unclosed_comment => Why::Comment,
+            Some(_) => Why::Unexpected(expected),
+        }
     }
 
     fn value(&mut self) -> Result<Json, Why> {
@@ -163,7 +237,7 @@ impl Reader<'_> {
     fn nested(&mut self, bracket: u8, read: fn(&mut Self) -> Result<Json, Why>) -> Result<Json, Why> {
         let line = self.line();
         self.open.push((bracket, line));
-        self.at += 1;
+        self.takes(bracket);
         let value = read(self)?;
         self.open.pop();
         Ok(value)
@@ -176,7 +250,6 @@ impl Reader<'_> {
             return Ok(Json::Map(entries));
         }
         loop {
-            self.skip_space();
             if self.peek() != Some(b'"') {
                 return Err(self.unexpected(Expected::Key));
             }
@@ -195,6 +268,9 @@ impl Reader<'_> {
             if !self.takes(b',') {
                 return Err(self.unexpected(Expected::NextPair));
             }
+            if self.closes_after_comma(b'}') {
+                return Ok(Json::Map(entries));
+            }
         }
     }
 
@@ -205,7 +281,6 @@ impl Reader<'_> {
             return Ok(Json::List(items));
         }
         loop {
-            self.skip_space();
             let line = self.line();
             items.push(Item { line, value: self.value()? });
             self.skip_space();
@@ -214,6 +289,9 @@ impl Reader<'_> {
             }
             if !self.takes(b',') {
                 return Err(self.unexpected(Expected::NextElement));
+            }
+            if self.closes_after_comma(b']') {
+                return Ok(Json::List(items));
             }
         }
     }
@@ -332,6 +410,7 @@ impl Reader<'_> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     fn why(bytes: &[u8]) -> String {
         first(bytes).expect_err("it is no JSON").reason
@@ -346,12 +425,12 @@ mod tests {
             (b"{\"a\"", "unexpected EOF"),
             (b"{\"a\":", "unexpected EOF"),
             (b"{\"a\":1,", "unexpected EOF"),
-            (b"{\"a\":1,}", "invalid character '}' looking for beginning of object key string"),
+            (b"{\"a\":1,,}", "invalid character ',' looking for beginning of object key string"),
             (b"{bad", "invalid character 'b' looking for beginning of object key string"),
             (b"{'a':1}", "invalid character '\\'' looking for beginning of object key string"),
             (b"{\"a\" 1}", "invalid character '1' after object key"),
             (b"{\"a\":1 \"b\":2}", "invalid character '\"' after object key:value pair"),
-            (b"[1,]", "invalid character ']' looking for beginning of value"),
+            (b"[1,,]", "invalid character ',' looking for beginning of value"),
             (b"[1", "unexpected EOF"),
             (b"[1 2]", "invalid character '2' after array element"),
             (b"tru", "unexpected EOF"),
@@ -373,7 +452,7 @@ mod tests {
             (b"\x00", "invalid character '\\x00' looking for beginning of value"),
             (b"\\", "invalid character '\\\\' looking for beginning of value"),
             ("“".as_bytes(), "invalid character '“' looking for beginning of value"),
-            (b"// x\n{}", "invalid character '/' looking for beginning of value"),
+            (b"/ x\n{}", "invalid character '/' looking for beginning of value"),
             (b"[[[[", "unexpected EOF"),
             (b"[,", "invalid character ',' looking for beginning of value"),
             (b"1e400", "json: cannot unmarshal number 1e400 into Go value of type float64"),
@@ -386,6 +465,63 @@ mod tests {
         assert_eq!(only(b"{\"a\""), "unexpected end of JSON input");
         assert_eq!(only(b"{} x"), "invalid character 'x' after top-level value");
         assert_eq!(only(b"x"), "invalid character 'x' looking for beginning of value");
+        assert_eq!(only(b"{\"a\":1,}"), "invalid character '}' looking for beginning of object key string");
+        assert_eq!(only(b"[1,]"), "invalid character ']' looking for beginning of value");
+        assert_eq!(only(b"// x\n{}"), "invalid character '/' looking for beginning of value");
+    }
+
+    #[test]
+    fn comments_and_trailing_commas_are_skipped() {
+        for (relaxed, strict) in [
+            (&b"# Ansible managed\n{\"a\": 1}"[..], "\n{\"a\": 1}"),
+            (b"\xef\xbb\xbf// x\r\n{\r\n\"a\": 1, # y\r\n}\r\n", "\n{\n\"a\": 1}"),
+            (b"# x\r[1]", "\n[1]"),
+            (b"[1] // no newline", "[1]"),
+            (b"[1]#", "[1]"),
+            (b"/*/ \" \n // **/[1/**/,/* /* */\n2,/**/]", "\n[1,\n2]"),
+            (b"[// /* \xff\n1]", "[\n1]"),
+            (b"[[[],],{\"a\":{},},]", "[[[]],{\"a\":{}}]"),
+            (br##"["#", "http://x/*", "\"//*/",]"##, r##"["#", "http://x/*", "\"//*/"]"##),
+            (b"# only", "null"),
+            (b"\n// {\"a\": 1}\n/* x */\n", "null"),
+        ] {
+            let expected = only(strict.as_bytes()).expect("it is JSON");
+            assert_eq!(first(relaxed), Ok((expected, None)), "{}", relaxed.escape_ascii());
+        }
+        for text in [
+            "[,]",
+            "{,}",
+            "[1,,]",
+            "[1,/**/,]",
+            "{\"a\",}",
+            "{\"a\":,}",
+            "[1/**/2]",
+            "[tr/**/ue]",
+            "[1 */]",
+            ",",
+        ] {
+            assert!(first(text.as_bytes()).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_unclosed_comment_is_reported_where_it_starts() {
+        for (text, line, column) in
+            [("/*", 1, 1), ("/*/", 1, 1), ("# x\r\n{\"é\": 1, /* y\n}", 2, 10), ("\u{feff}[1 /* *", 1, 4)]
+        {
+            let remedy = format!("close the /* at line {line}, column {column} with */");
+            assert_eq!(
+                first(text.as_bytes()),
+                Err(Fault { line, reason: "unterminated comment".to_owned(), remedy })
+            );
+        }
+    }
+
+    #[test]
+    fn text_after_the_value_is_still_tolerated() {
+        for text in ["{}\n/* x", "{} // x\n{}", "{} /*\n*/ ,"] {
+            assert_eq!(first(text.as_bytes()), Ok((Json::Map(Vec::new()), Some(2))), "{text}");
+        }
     }
 
     #[test]
@@ -480,6 +616,68 @@ mod tests {
             if let Err(fault) = first(&bytes) {
                 prop_assert!(!fault.reason.is_empty() && !fault.remedy.is_empty() && fault.line >= 1);
             }
+        }
+    }
+
+    /// Splits a value into tokens. An empty token marks a place for a trailing comma.
+    fn tokens(value: &serde_json::Value) -> Vec<String> {
+        let (open, elements, close): (_, Vec<Vec<String>>, _) = match value {
+            serde_json::Value::Array(items) => ("[", items.iter().map(tokens).collect(), "]"),
+            serde_json::Value::Object(map) => {
+                let pair = |(key, value): (&String, _)| {
+                    [vec![serde_json::json!(key).to_string(), ":".to_owned()], tokens(value)].concat()
+                };
+                ("{", map.iter().map(pair).collect(), "}")
+            }
+            scalar => return vec![scalar.to_string()],
+        };
+        let mut all = vec![open.to_owned()];
+        all.extend(elements.join(&",".to_owned()));
+        all.extend((!elements.is_empty()).then(String::new));
+        all.push(close.to_owned());
+        all
+    }
+
+    /// White space and comments, full of the characters that mean something elsewhere.
+    const GAP: &str = r##"([ \t\n]|\r\n|(//|#)[a"\\/*#,\]}é ]{0,5}(\n|\r\n|\r)|/\*([a"\\/#,\]}é\r\n]|\*+a){0,5}\*+/){0,3}"##;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
+
+        /// The strict twin has a space for each byte of a comment, except for line ends.
+        #[test]
+        fn comments_and_trailing_commas_change_no_value_and_no_line(
+            value in values(),
+            gaps in prop::collection::vec((GAP, any::<bool>()), 1..12),
+            end in "((//|#)[a*/]{0,3})?",
+            broken in any::<prop::sample::Index>(),
+        ) {
+            let tokens = tokens(&value);
+            let (mut relaxed, mut strict, mut starts) = (String::new(), String::new(), Vec::new());
+            for (token, (gap, has_comma)) in tokens.iter().zip(gaps.iter().cycle()) {
+                relaxed.push_str(gap);
+                strict.extend(gap.bytes().map(|byte| if b"\r\n".contains(&byte) { char::from(byte) } else { ' ' }));
+                starts.push(relaxed.len());
+                let is_comma = token.is_empty() && *has_comma;
+                relaxed.push_str(if is_comma { "," } else { token });
+                strict.push_str(if is_comma { " " } else { token });
+            }
+            let expected = only(strict.as_bytes()).expect("it is JSON");
+            prop_assert!(same(&expected, &value));
+            let whole = format!("{relaxed}{}{end}", gaps[0].0);
+            prop_assert_eq!(first(whole.as_bytes()), Ok((expected, None)), "{}", whole);
+
+            let at = *broken.get(&starts);
+            let relaxed = first(format!("{}?", &relaxed[..at]).as_bytes()).expect_err("? is no token");
+            let strict = only(format!("{}?", &strict[..at]).as_bytes()).expect_err("? is no token");
+            prop_assert_eq!(relaxed.line, strict.line);
+        }
+
+        #[test]
+        fn comment_markers_in_strings_are_text(text in "(//|#|/\\*|\\*/|,\\]|\"|\\\\|\n|a){0,8}") {
+            let value = serde_json::json!({ &text: [&text] });
+            let (ours, rest) = first(value.to_string().as_bytes()).expect("it is JSON");
+            prop_assert!(same(&ours, &value) && rest.is_none(), "{value}");
         }
     }
 
