@@ -9,7 +9,7 @@ pub const LOG_LINES: usize = 512;
 /// and for the console until it opens. This is several times the log of joining a cluster of ten thousand nodes.
 pub const LOG_BACKLOG: usize = 4 << 20;
 
-/// Bytes of one log line; the rest is cut off. This is more than the escaped output of a handler.
+/// Bytes of one log line; the rest is truncated. This is more than the escaped output of a handler.
 pub const LOG_LINE_BYTES: usize = 16 << 10;
 
 /// Events that wait for one handler by default. At one event per second this is a quarter of an hour. The oldest are
@@ -185,7 +185,7 @@ pub const JOIN_LOOKUPS: usize = 8;
 /// Time that a leave after a signal may take in the profiles `lan` and `local` (agent.md 7).
 pub const LEAVE_ALLOWANCE: Duration = Duration::from_secs(3);
 
-/// Time in which systemd tells what it is about to do with the agent. It answers within some milliseconds, but an
+/// Timeout for systemd to report what it is about to do with the agent. It answers within some milliseconds, but an
 /// overloaded host takes seconds to start `systemctl`, and without the answer a restart would move all duties.
 pub const ENDING_QUESTION: Duration = Duration::from_secs(5);
 
@@ -200,7 +200,7 @@ pub const KEPT_CHANGES: usize = 512;
 /// a cluster falls apart they change faster than people can read.
 pub const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shortest time between two signs of life for a watchdog, whatever interval it asks for. Shorter ones would keep the
+/// Shortest time between two watchdog keepalives, whatever interval it asks for. Shorter ones would keep the
 /// agent busy with reporting that it works.
 pub const WATCHDOG_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
@@ -223,11 +223,11 @@ pub const TEMPLATE_TRIALS: (usize, usize) = (64, 100_000);
 /// Lines that are shown of a program that refuses a file, and characters of each.
 pub const REFUSAL_LINES: (usize, usize) = (3, 400);
 
-/// Probe intervals without a packet from anybody after which an agent with several live others is cut off. With two
+/// Probe intervals without a packet from anybody after which an agent with several live peers is partitioned. With two
 /// others, one that is heard of less often than this has lost ten packets in a row.
 pub const SILENT_PROBES: u32 = 3;
 
-/// Time for which an agent that was cut off waits until its view is complete again. The members that it took for failed
+/// Time for which an agent that was partitioned waits until its view is complete again. The members that it took for failed
 /// refute that within two seconds in a large cluster.
 pub const REUNION: Duration = Duration::from_secs(5);
 
@@ -254,10 +254,10 @@ pub const DRAIN_LAG: Duration = Duration::from_secs(1);
 /// Pause before a member is called again that did not answer.
 pub const DRAIN_RETRY: Duration = Duration::from_millis(500);
 
-/// Hindrances that a client is told.
+/// Reasons for a pending drain that are reported to a client.
 pub const DRAIN_NAMED: usize = 20;
 
-/// Time between two looks at a member table that changes. Each one passes over all members.
+/// Interval between scans of a changing member table. Each one passes over all members.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 
 /// Time for which a member stays in a hosts file after a leave that may be a restart. It covers a restart or an upgrade of
@@ -267,7 +267,7 @@ pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(60);
 /// Groups of files that are written at the same time. Each has one operation waiting at the host, which refuses too many.
 pub const FILE_ROUNDS: usize = 64;
 
-/// Time between two looks for files that are gone. Whoever has deleted one by mistake notices within a minute.
+/// Interval between checks for deleted files. Whoever has deleted one by mistake notices within a minute.
 pub const FILE_LOOK: Duration = Duration::from_secs(45);
 
 /// Times that a file is made anew because somebody else has changed it while it was written.
@@ -318,7 +318,7 @@ pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 /// addresses, as many services with names of ordinary length fit into the longest answer.
 pub const DNS_RECORDS: usize = 512;
 
-/// Shortest time between two looks at changed members for DNS. A look at thousands takes some milliseconds, and when a
+/// Shortest time between two rebuilds of the DNS index. Indexing thousands of members takes some milliseconds, and when a
 /// cluster falls apart they change all the time. Resolvers keep an answer for longer than this.
 pub const DNS_INDEX_PAUSE: Duration = Duration::from_millis(100);
 
@@ -335,7 +335,7 @@ pub const HTTP_HEADERS: usize = 64;
 /// Bytes of the body of an HTTP request: the longest event.
 pub const HTTP_BODY: usize = 64 << 10;
 
-/// HTTP connections at once. A browser opens up to six, and each open page keeps one. A new connection is never
+/// HTTP connections at once. A browser opens up to six, and each open web UI keeps one. A new connection is never
 /// refused: it replaces the one that was silent for the longest time.
 pub const HTTP_CONNECTIONS: usize = 1024;
 
@@ -345,7 +345,7 @@ pub const HTTP_IDLE: Duration = Duration::from_secs(60);
 /// Silence after which a stream gets an empty line, so that its client and the proxies between see that it lives.
 pub const HTTP_SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
-/// Pause between two looks for idle connections and quiet streams, while there are any.
+/// Interval between sweeps for idle connections and quiet streams, while there are any.
 pub const HTTP_SWEEP: Duration = Duration::from_secs(5);
 
 /// Bytes of a stream that wait for a client: the state of some thousand members.
@@ -354,7 +354,7 @@ pub const HTTP_BACKLOG_BYTES: usize = 4 << 20;
 /// Events that are kept for clients that come back: some minutes of a busy cluster.
 pub const HTTP_JOURNAL_RECORDS: usize = 1024;
 
-/// Of these, events that a new client of the stream gets too: what one wants to know who opens the page.
+/// Of these, events that a new client of the stream gets too: the recent activity that the web UI shows.
 pub const HTTP_RECENT_RECORDS: usize = 32;
 
 /// Bytes of these events.
@@ -389,7 +389,7 @@ pub const EXAM_PACE: Duration = Duration::from_millis(20);
 /// Small packets for each large one. Eight large ones do not get lost by chance.
 pub const EXAM_LARGE: u32 = 5;
 
-/// Lost packets that are told. If one packet in a hundred gets lost, which does no harm, so many of a test do so once in a
+/// Fewest lost packets that are reported. If one packet in a hundred gets lost, which does no harm, so many of a test do so once in a
 /// hundred tests.
 pub const EXAM_LOST: u8 = 3;
 
@@ -405,17 +405,17 @@ pub(crate) const SERVICE_MISSED: Duration = Duration::from_mins(10);
 /// Services that are remembered for that time. Peers choose their names.
 pub(crate) const SERVICES_MISSED: usize = 1024;
 
-/// Shortest time between two surveys of all members for `status`, however many look.
+/// Shortest time between two fan-outs to all members for `status`, however many clients ask.
 pub const STATUS_PAUSE: Duration = Duration::from_secs(5);
 
-/// Findings of one host that others get, the worst first.
+/// Problems that one host reports to others, the most severe first.
 pub const REPORT_PROBLEMS: usize = 64;
 
-/// Bytes of the evidence in a finding: a line or two of a command's output.
+/// Bytes of the evidence for a problem: a line or two of a command's output.
 pub const PROBLEM_TEXT: usize = 400;
 
-/// Time for which something that has happened counts as a fault: a write has failed, the host has stood still. An alarm
-/// has fired by then, and what goes on happens again.
+/// How long a past incident, such as a failed write or a stall, is reported as a problem. An alert has fired by then,
+/// and a lasting cause triggers it again.
 pub const FAULT_MEMORY: Duration = Duration::from_mins(10);
 
 /// The same for the snapshot. A failed write is repeated every 30 s, so two intervals without an error mean success.
@@ -424,7 +424,7 @@ pub(crate) const SNAPSHOT_FAULT_MEMORY: Duration = Duration::from_secs(75);
 /// The same for a handler that has failed and has not run since.
 pub const HANDLER_FAULT_MEMORY: Duration = Duration::from_hours(1);
 
-/// Shortest standstill of a host that is a fault. Others call it failed well before.
+/// Shortest stall of a host that is reported as a problem. Its peers mark it as failed well before.
 pub const STANDSTILL: Duration = Duration::from_secs(5);
 
 /// A member flaps if it has failed so often within this time.
@@ -442,19 +442,19 @@ pub const HISTORY: usize = 4096;
 /// Lines of them that a status has.
 pub const HISTORY_SHOWN: usize = 100;
 
-/// Time within which equal changes of several members are told as one.
+/// Time within which equal changes of several members are reported as one.
 pub const HISTORY_TOGETHER: Duration = Duration::from_secs(5);
 
 /// Shortest time between two writes of the history file. A crash loses that much; a flapping check cannot wear out a disk.
 pub(crate) const HISTORY_WRITE_PAUSE: Duration = Duration::from_mins(1);
 
-/// Hosts that a finding names; further ones are only counted.
+/// Hosts that a problem names; further ones are only counted.
 pub const PROBLEM_NAMES: usize = 5;
 
 /// Names that a remedy writes out for a range such as `web[1-9]`. More would not fit on a screen.
 pub const PROPOSED_NAMES: usize = 32;
 
-/// Remarks about the settings that the log and `doctor` show; `validate` shows all.
+/// Configuration warnings that the log and `doctor` show; `validate` shows all.
 pub const REMARKS: usize = 50;
 
 /// Time after the start from which a voter should be a known member, and the pause between two log lines about one
@@ -472,7 +472,7 @@ pub const WATCH_PAUSE: Duration = Duration::from_mins(5);
 /// Members that are tested in this time.
 pub const WATCH_TESTS: usize = 16;
 
-/// Time after which a fault that is still there is logged again.
+/// Time after which a persisting problem is logged again.
 pub const WATCH_REMINDER: Duration = Duration::from_secs(24 * 3600);
 
 /// Time after which the agent that was asked says what has arrived.
@@ -487,25 +487,25 @@ pub const EXAM_TIME: Duration = Duration::from_secs(5);
 /// Time for which packets of a test are remembered whose question has not come.
 pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
-/// Time after which a survey ends with what is known, though not all agents have answered. A call to a host that is gone
+/// Time after which a fan-out returns partial results. A call to a host that is gone
 /// would take longer.
 pub const FAN_OUT_TIME: Duration = Duration::from_secs(2);
 #[doc(hidden)] // Their names in release 0.2.0.
 pub use self::{FAN_OUT_TIME as LISTING, FAN_OUT_TIME as WHY_TIME, FAN_OUTS as LISTINGS};
 
-/// Calls of one survey that are open at once: half of those that a node may have.
+/// Calls of one fan-out that are open at once: half of those that a node may have.
 pub const FAN_OUT_CALLS: usize = villein_core::limits::CALLS / 2;
 
-/// Members that a voter tells its list at once. Ten thousand hear it within 5 s.
+/// Members to which a voter sends its list at once. Ten thousand receive it within 5 s.
 pub const SPREAD_AT_ONCE: usize = 100;
 
-/// Pause before it tells the next ones.
+/// Pause before the next batch.
 pub const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
-/// Surveys that are under way at once. The oldest ends early.
+/// Concurrent fan-outs. The oldest ends early.
 pub const FAN_OUTS: usize = 64;
 
-/// Leases that a voter tells for a list: more than anybody reads.
+/// Leases that a voter lists: more than anybody reads.
 pub const LEASES_LISTED: usize = 1000;
 
 /// Offers of duties that a voter keeps: sixteen for each of a thousand hosts. Further ones are not listed.
@@ -527,7 +527,7 @@ pub const VOTER_MISSING: (Duration, Duration) = (Duration::from_mins(1), Duratio
 /// the one before; after a run that was longer than the second, the first one counts again.
 pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
-/// Pause between two looks whether the guard of an earlier agent still lives. It connects to the next agent within a tenth
+/// Interval between checks that the guard of an earlier agent is still running. It connects to the next agent within a tenth
 /// of a second.
 pub const GUARD_LOOK: Duration = Duration::from_millis(250);
 
@@ -535,17 +535,17 @@ pub const GUARD_LOOK: Duration = Duration::from_millis(250);
 /// hears from as many before it has joined its cluster.
 pub const LEASE_WAYS: usize = 4096;
 
-/// Longest time for which an agent that ends waits for the work under its leases. Large databases need minutes to end; a
+/// Longest time that a stopping agent waits for the jobs under its leases. Large databases need minutes to stop; a
 /// shutdown of the host must not hang for ever.
 pub const CLEARING: Duration = Duration::from_mins(10);
 
-/// Time for which an agent that ends waits for work that cannot be ended. Most reasons are over by then, or stay.
+/// Time for which a stopping agent waits for jobs that cannot be stopped. Most reasons are over by then, or stay.
 pub const CLEARING_STUCK: Duration = Duration::from_mins(1);
 
 /// Time that a service manager is asked for at once while the work ends. It is asked again long before that is over.
 pub const CLEARING_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Difference of two clocks, in seconds, that is told.
+/// Smallest clock skew that is reported, in seconds.
 pub const CLOCK_DIFFERENCE: u64 = 3;
 
 /// Members of which the journal of failures keeps traces: all of a cluster that falls apart, unless it is very large. With
@@ -570,7 +570,7 @@ pub const WHY_DAY: Duration = Duration::from_secs(24 * 3600);
 /// Time between the failure of a member and its return in which no agent is restarted, so that it was there all the time.
 pub const WHY_RESTART: Duration = Duration::from_millis(500);
 
-/// Other agents that `why` asks. Those that accused the member are among them, because a suspicion has few accusers.
+/// Other agents that `why` asks. They include those that suspected the member, which are few.
 pub const WHY_ASKED: usize = 8;
 
 /// Time within which agents hear of one and the same thing.

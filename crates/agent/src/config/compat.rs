@@ -56,12 +56,12 @@ impl Test {
             }
         };
         if url.host.is_empty() {
-            return Err("names no host and port".to_owned());
+            return Err("has no valid host and port".to_owned());
         }
         Ok(Test::Connect { host: url.host, port: url.port, request })
     }
 
-    /// Judges what a probe has found. `Err` is one line.
+    /// Evaluates the result of a probe. `Err` is one line.
     pub fn judge_finding(&self, found: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
             Test::Connect { request, .. } if !request.is_empty() => HttpCheck::default().judge(found),

@@ -1,4 +1,4 @@
-//! Decodes a configuration file (agent.md 4.2).
+//! Decodes a configuration file (agent.md 4.2): JSON with optional comments and trailing commas.
 //!
 //! This checks keys and types; [`settings`](super::settings) checks values. Keys are case-insensitive, the last duplicate
 //! wins, and `null` means unset. Values are never coerced, except that fractions are truncated. Decoding continues after an
@@ -31,19 +31,19 @@ const HANDLER_OPTIONS: [&str; 6] = ["filter", "command", "timeout", "queue", "co
 /// Remedies for values of the wrong type, where [`type_hints`] has no better one.
 const TEXT: &str = "put it in double quotes";
 const TEXTS: &str = "write [\"ONE\", \"OTHER\"]";
-const LIST: &str = "write [ before it and ] behind it";
+const LIST: &str = "put it in a list, between [ and ]";
 const NUMBER: &str = "write a number without quotes";
 const MAP: &str = "write {\"NAME\": \"VALUE\"}";
 const DURATION: &str = "write it with its unit and in double quotes, like \"5s\"";
 
-/// Settings of a file, with remarks about its text.
+/// Settings of a file, with warnings about its text.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decoded {
     /// The settings.
     pub file: File,
-    /// Mistakes that `validate` refuses: repeated keys, text that is not UTF-8. The agent starts and logs a warning.
+    /// Errors that fail `validate`: repeated keys, text that is not UTF-8. The agent starts and logs a warning.
     pub mistakes: Vec<Problem>,
-    /// Oddities that may be intended: the agent and `validate` only warn about them.
+    /// Suspicious values that may be intended: the agent and `validate` only warn about them.
     pub warnings: Vec<Problem>,
     /// Line of the text that follows the JSON value. From release 0.1.0; `mistakes` reports it too.
     #[doc(hidden)]
@@ -56,7 +56,7 @@ pub struct Decoded {
     pub(super) extension: Extension,
 }
 
-/// One mistake or oddity in a file.
+/// One error or warning about a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problem {
     /// Line number, from 1, if it is known.
@@ -224,7 +224,7 @@ impl Decoder {
             });
             let name = named(&key);
             if let Some((earlier, _)) = last.insert(key, (line, value)) {
-                let reason = format!("stands again on line {line}, where it counts");
+                let reason = format!("is overridden by a duplicate on line {line}: delete one of them");
                 let problem = Problem { line: Some(earlier), key: name, reason, ..Problem::default() };
                 self.decoded.repeated.push(problem.clone());
                 self.decoded.mistakes.push(problem);
@@ -249,7 +249,7 @@ impl Decoder {
             let folded = fold(&key);
             let reason = match names.iter().find(|name| name.eq_ignore_ascii_case(&folded)) {
                 Some(name) if known.contains_key(name) => {
-                    format!("is '{name}' in another spelling, which is there too")
+                    format!("duplicates '{name}' (keys are case-insensitive): delete one of them")
                 }
                 Some(name) => {
                     known.insert(name, value);
@@ -390,7 +390,9 @@ impl Decoder {
                 return self.problems.push(Problem { line: Some(line), key, reason, remedy });
             }
             // A value that was meant as a key or a token is not shown.
-            Slot::Secret(_) => (expected("string", value, "hidden"), "write one text in double quotes"),
+            Slot::Secret(_) => {
+                (expected("string", value, "hidden"), "write a single string in double quotes")
+            }
             Slot::Duration(_) => (typed("string"), DURATION),
             Slot::Text(_) if matches!(value, Json::Map(_)) && lint::general(name) == "services.check" => {
                 ("is an object, as in Consul, but must be a string".to_owned(), TEXT)
@@ -738,7 +740,7 @@ mod tests {
     fn of_two_spellings_the_exact_one_is_meant() {
         assert_eq!(
             advice(r#"{"NODE_NAME":5,"node_name":"b"}"#),
-            ["f:1: 'NODE_NAME': is 'node_name' in another spelling, which is there too"]
+            ["f:1: 'NODE_NAME': duplicates 'node_name' (keys are case-insensitive): delete one of them"]
         );
         let error = decode(br#"{"NODE_NAME":"a","Node_Name":"b"}"#).expect_err("one is too many");
         assert_eq!(error.understood.file.node_name, Some(Text::from("a")));
@@ -780,6 +782,17 @@ mod tests {
     }
 
     #[test]
+    fn comments_keep_the_lines_of_keys_and_errors() {
+        let text = "# Ansible managed\n{ /* a\nb */ \"bind\": \"x\", // c\n\"start_join\": [ # d\n\"a\",\n],\n} // e";
+        let decoded = decode(text.as_bytes()).expect("comments are allowed");
+        assert_eq!(decoded.file, file(r#"{"bind": "x", "start_join": ["a"]}"#));
+        assert_eq!(["bind", "start_join[0]"].map(|key| decoded.line(key)), [Some(3), Some(5)]);
+        assert_eq!(decoded.mistakes, []);
+        assert_eq!(advice(&text.replace("bind", "bnd")), ["f:3: 'bnd': is unknown; did you mean 'bind'?"]);
+        assert_eq!(decode(b"// {\"bind\": \"x\"}\n"), Ok(Decoded::default()));
+    }
+
+    #[test]
     fn a_problem_is_one_line() {
         let problems = decode(b"{\"a\\u001b[1m\\n\": 1}").expect_err("it is wrong").problems;
         assert_eq!(problems[0].in_file("x\ny"), "x\\ny:1: 'a\\x1b[1m\\n': is unknown");
@@ -809,7 +822,7 @@ mod tests {
         let problem = |line, key: &str, again| Problem {
             line: Some(line),
             key: key.to_owned(),
-            reason: format!("stands again on line {again}, where it counts"),
+            reason: format!("is overridden by a duplicate on line {again}: delete one of them"),
             remedy: String::new(),
         };
         let expected = [

@@ -257,7 +257,10 @@ pub(crate) mod tests {
         let (extended, released) = (plan(Some(SourcesExtension::default())), plan(None));
         assert_eq!(extended.dynamic.duties[0], released.dynamic.duties[0]);
         assert_ne!(extended.dynamic.duties[1].fingerprint, released.dynamic.duties[1].fingerprint);
-        assert_eq!(extended.warnings, ["only a restart changes these settings: lease_voters, example.names"]);
+        assert_eq!(
+            extended.warnings,
+            ["restart the agent to apply these settings: lease_voters, example.names"]
+        );
         assert!(
             released.warnings[0].ends_with("ignores them: example_limit, example.names, duties[1].example")
         );

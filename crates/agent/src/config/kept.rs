@@ -11,16 +11,16 @@ use villein_core::member::Tags;
 use villein_core::text::Text;
 
 /// Remedy for an invalid key.
-const KEY: &str = "write a key in base64, as 'keygen' makes it";
+const KEY: &str = "write a base64 key; 'villein keygen' generates one";
 
-/// Contents of a file, with remarks about it.
+/// Contents of a file, with warnings about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept<T> {
     /// The tags or keys.
     pub value: T,
-    /// Mistakes that `validate` refuses. The agent starts and logs a warning.
+    /// Errors that fail `validate`. The agent starts and logs a warning.
     pub mistakes: Vec<Problem>,
-    /// Oddities that may be intended: the agent and `validate` only warn about them.
+    /// Suspicious values that may be intended: the agent and `validate` only warn about them.
     pub warnings: Vec<Problem>,
 }
 
@@ -258,22 +258,22 @@ mod tests {
             (
                 "[\"AAAA\",\"***\"]".to_owned(),
                 "Failed to decode key from keyring: illegal base64 data at input byte 0".to_owned(),
-                "f:1: '[1]': write a key in base64, as 'keygen' makes it",
+                "f:1: '[1]': write a base64 key; 'villein keygen' generates one",
             ),
             (
                 format!("[\"{hex}\"]"),
                 format!("Failed to decode key from keyring: {size}"),
-                "f:1: '[0]': these are hex digits; write the key in base64, as 'openssl rand -base64 32' does",
+                "f:1: '[0]': the key is in hexadecimal; use base64, as printed by 'openssl rand -base64 32'",
             ),
             (
                 "[null]".to_owned(),
                 format!("{restore}: Empty primary key not allowed"),
-                "f:1: '[0]': write a key in base64, as 'keygen' makes it",
+                "f:1: '[0]': write a base64 key; 'villein keygen' generates one",
             ),
             (
                 format!("[\"{FIRST}\",\n\"AAAA\"]"),
                 format!("{restore}: {size}"),
-                "f:2: '[1]': write a key in base64, as 'keygen' makes it",
+                "f:2: '[1]': write a base64 key; 'villein keygen' generates one",
             ),
         ];
         for (bytes, words, advice) in refused {

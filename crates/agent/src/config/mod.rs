@@ -45,7 +45,7 @@ use villein_core::time::Duration;
 /// Default address of the RPC port.
 pub const RPC_ADDR: &str = "127.0.0.1:7373";
 
-/// Default domain below which members have names in DNS.
+/// Default DNS domain of the members.
 pub(crate) const DNS_DOMAIN: &str = "cluster.internal";
 
 /// Default timing profile.
@@ -66,7 +66,7 @@ pub struct Config {
     pub rpc_text: String,
     /// Token that clients must present; empty for none.
     pub rpc_auth: Secret,
-    /// Whose RPC clients may change something.
+    /// Who may make changes over RPC.
     pub rpc_changes: Changes,
     /// Whether this agent has an address for HTTP.
     pub answers_http: bool,
@@ -78,13 +78,13 @@ pub struct Config {
     pub log_level: Level,
     /// Event handlers in the order of the configuration.
     pub handlers: Vec<Handler>,
-    /// Files that follow the cluster.
+    /// Generated files.
     pub files: Vec<FileSpec>,
-    /// Checks of this host.
+    /// Health checks of the whole host.
     pub checks: Vec<CheckSpec>,
     /// Services that this host offers.
     pub services: Vec<ServiceSpec>,
-    /// Commands that this host runs for others.
+    /// Allowlist for remote execution.
     pub exec: Allowed,
     /// Names of the hosts that vote on leases; empty if there are no leases.
     pub lease_voters: Vec<Text>,
@@ -92,9 +92,9 @@ pub struct Config {
     pub lease_time: Duration,
     /// Duties that this host offers.
     pub duties: Vec<DutySpec>,
-    /// Domain below which members have names, if the agent answers DNS.
+    /// DNS domain of the members, if the agent serves DNS.
     pub dns_domain: Option<String>,
-    /// Addresses to join at the start; if that fails, the agent ends.
+    /// Addresses to join at startup; if that fails, the agent exits.
     pub start_join: Vec<String>,
     /// Addresses to join in the background. The agent retries until a join succeeds, and goes on checking them after
     /// that.
@@ -138,9 +138,9 @@ pub struct Config {
     pub machine: Machine,
     /// Service manager that gets the state of the agent, if there is one.
     pub service_manager: Option<ServiceManager>,
-    /// Remarks about these settings for the operator; logged right after the start.
+    /// Warnings about these settings; logged at startup.
     pub start_lines: Vec<(Level, String)>,
-    /// Surroundings of the process. They come as an input, which a recording holds.
+    /// Process environment. It arrives as an input, so that recordings contain it.
     pub surroundings: ProcessEnv,
 }
 
@@ -165,7 +165,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Users whose RPC clients may change something. Those who may use keys always may.
+/// Users who may make changes over RPC. Those who may use keys always may.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Changes {
     /// Everybody who reaches the agent, as with Serf.
@@ -218,7 +218,7 @@ pub struct Discover {
 /// Service manager that wants to know the state of the process that it started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceManager {
-    /// An agent that gives no sign of life for this long is restarted; `None` if there is no watchdog.
+    /// An agent that sends no keepalive for this long is restarted; `None` if there is no watchdog.
     pub watchdog: Option<Duration>,
 }
 
@@ -283,7 +283,7 @@ impl Config {
         }
     }
 
-    /// Gossip address that other nodes are told.
+    /// Advertised gossip address.
     pub fn advertised(&self) -> SocketAddr {
         let ip: IpAddr = self.node.addr.ip();
         SocketAddr::new(ip, self.node.port)

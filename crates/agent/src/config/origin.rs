@@ -17,7 +17,7 @@ pub struct Origins {
 }
 
 impl Origins {
-    /// Takes files, and the flags that come behind them.
+    /// Takes files, and the flags that override them.
     pub fn new(files: Vec<(String, Decoded)>, flags: &File) -> Origins {
         Origins { files, flags: flags.clone() }
     }
@@ -46,7 +46,7 @@ impl Origins {
         problem.in_file(at.map_or("command line", |at| &self.files[at].0))
     }
 
-    /// Entries whose path or name stands in an earlier file too. No agent starts with them.
+    /// Entries whose path or name is also defined in an earlier file. They prevent the start.
     pub fn copies(&self) -> Vec<Problem> {
         let files = self.duplicates(|file| &file.files);
         let (checks, duties) = (self.duplicates(|file| &file.checks), self.duplicates(|file| &file.duties));
@@ -63,24 +63,24 @@ impl Origins {
             let Some(id) = id else { continue };
             let (earlier, index) = *first.entry(id.clone()).or_insert((at, index));
             if earlier != at {
-                let reason = format!("'{id}' stands in {} too", self.shown(earlier, &key(index)));
+                let reason = format!("'{id}' is also defined in {}", self.shown(earlier, &key(index)));
                 let remedy =
-                    "delete one entry, or give a spare copy of a file a name that does not end in .json";
+                    "delete one entry; if one file is a backup, rename it so that it does not end in .json";
                 found.push(Flaw::new(reason, remedy).at(&key(merged)));
             }
         }
         found
     }
 
-    /// Remark about files with different lists of voters, which are put together.
+    /// Warning about files with different lists of voters, which are combined.
     pub fn other_voters(&self) -> Option<Problem> {
         let lists = self.files.iter().map(|(_, decoded)| &decoded.file.lease_voters).enumerate();
         let mut lists = lists.filter(|(_, voters)| !voters.is_empty());
         let (_, last) = lists.next_back()?;
         let (at, _) = lists.find(|(_, voters)| !same_names(voters, last))?;
         let reason =
-            format!("differs from the list in {}, and is added to it", self.shown(at, "lease_voters"));
-        Some(Flaw::new(reason, "name all voters in one file").at("lease_voters"))
+            format!("differs from the list in {}, so the two are combined", self.shown(at, "lease_voters"));
+        Some(Flaw::new(reason, "list all voters in one file").at("lease_voters"))
     }
 
     fn shown(&self, at: usize, key: &str) -> String {

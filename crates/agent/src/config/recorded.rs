@@ -23,7 +23,7 @@ use villein_core::text::{Secret, Text};
 /// [`HostFacts`] is frozen, so this fact is recorded as the last flag. No setting has such a name.
 const MACHINE_ID: &str = "machine ID";
 
-/// Facts that the host found out for an agent.
+/// Facts about the host, collected at startup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HostFacts {
     /// Host name of the machine, which is also the name of a node without one.
@@ -33,9 +33,9 @@ pub struct HostFacts {
     /// Keys from the settings or the keyring file.
     #[serde(serialize_with = "write_keys", deserialize_with = "read_keys")]
     pub keyring: Option<Keyring>,
-    /// Gossip address that other nodes are told.
+    /// Advertised gossip address.
     pub addr: WireAddr,
-    /// Gossip port that other nodes are told.
+    /// Advertised gossip port.
     pub port: u16,
     /// Bind address as the banner shows it. This and all following fields are as in [`Config`].
     pub bind_text: String,
@@ -55,7 +55,7 @@ pub struct HostFacts {
     pub machine: Machine,
     /// Service manager that gets the state of the agent.
     pub service_manager: Option<ServiceManager>,
-    /// Remarks for the operator.
+    /// Warnings for the operator.
     pub start_lines: Vec<(Level, String)>,
 }
 
@@ -142,7 +142,7 @@ pub struct RecordedConfig {
 }
 
 impl RecordedConfig {
-    /// Makes the recipe of the configuration that these parts make.
+    /// Records the parts of a configuration.
     pub fn new(sources: &Sources, found: HostFacts) -> RecordedConfig {
         let paths = sources.paths.iter().map(|path| path.as_os_str().as_encoded_bytes().into());
         let [flags, merged] = [&sources.flags, &sources.merged].map(Value::all_of);
@@ -240,7 +240,9 @@ impl Value {
         for (key, value) in values {
             let slot = record.places().find(|(setting, _)| setting.key == key).map(|(_, slot)| slot);
             if !slot.is_some_and(|slot| value.put(slot)) {
-                return Err(format!("this build does not know the setting '{key}' of the recording"));
+                return Err(format!(
+                    "the recording uses the setting '{key}', which this build does not support"
+                ));
             }
         }
         Ok(record)
@@ -388,6 +390,6 @@ mod tests {
         let mut recipe = RecordedConfig::new(&Sources::default(), found());
         recipe.merged.push(("new_key".to_owned(), Value::Flag(true)));
         let why = recipe.config().expect_err("nobody knows it");
-        assert_eq!(why, "this build does not know the setting 'new_key' of the recording");
+        assert_eq!(why, "the recording uses the setting 'new_key', which this build does not support");
     }
 }

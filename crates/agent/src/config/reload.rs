@@ -74,7 +74,7 @@ impl Reloader {
         let mut waiting = self.sources.merged.keys_for_a_restart(&file);
         waiting.extend(self.extension.iter().flat_map(|start| start.merged.changed_static_keys(&extension)));
         if !waiting.is_empty() {
-            warnings.push(format!("only a restart changes these settings: {}", waiting.join(", ")));
+            warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));
         }
         let notices = settings::notices(&file).into_iter().map(|(_, text)| text);
         Ok(Plan {
@@ -115,5 +115,5 @@ fn restart_errors(file: &File, extension: &Extension) -> impl Iterator<Item = St
         "syslog_facility" => !needs_no_facility,
         key => !find_setting(key).is_some_and(|setting| setting.reload),
     });
-    problems.map(|problem| format!("a restart would be refused: '{}': {}", problem.key, problem.reason))
+    problems.map(|problem| format!("the agent would fail to restart: '{}': {}", problem.key, problem.reason))
 }

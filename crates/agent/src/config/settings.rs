@@ -65,7 +65,7 @@ const FACILITIES: [(&str, u8); 20] = [
 pub struct Merged {
     /// The settings.
     pub file: File,
-    /// Mistakes and oddities that do not prevent the start, each as a line for the log.
+    /// Problems that do not prevent the start, each as a line for the log.
     pub warnings: Vec<String>,
 }
 
@@ -93,12 +93,12 @@ pub fn handlers(file: &File) -> Result<Vec<Handler>, String> {
     file.event_handlers.iter().map(parse).collect()
 }
 
-/// Files that follow the cluster.
+/// Generated files.
 pub fn files(file: &File) -> Result<Vec<FileSpec>, String> {
     entries(&file.files, &Extension::default(), file::parse).strict().map(|_| file.files.clone())
 }
 
-/// Checks of this host.
+/// Health checks of the whole host.
 pub fn checks(file: &File) -> Result<Vec<CheckSpec>, String> {
     entries(&file.checks, &Extension::default(), check::parse).strict().map(|_| file.checks.clone())
 }
@@ -108,10 +108,9 @@ pub fn services(file: &File) -> Result<Vec<ServiceSpec>, String> {
     entries(&file.services, &Extension::default(), service::parse).strict().map(|_| file.services.clone())
 }
 
-/// Commands that this host runs for others.
+/// Allowlist for remote execution.
 pub fn exec(file: &File) -> Result<Allowed, String> {
-    allowed(file)
-        .map_err(|(at, why)| format!("Invalid list of commands for others: 'exec.allow[{at}]' {why}"))
+    allowed(file).map_err(|(at, why)| format!("Invalid exec allowlist: 'exec.allow[{at}]' {why}"))
 }
 
 pub(super) fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
@@ -123,7 +122,7 @@ pub fn duties(file: &File) -> Result<Vec<DutySpec>, String> {
     duty::validate_merged(file, &Extension::default()).map(|()| file.duties.clone())
 }
 
-/// Domain below which members have names, if the agent answers DNS.
+/// DNS domain of the members, if the agent serves DNS.
 pub fn dns_domain(file: &File) -> Result<Option<String>, String> {
     let domain = file.dns_domain.as_ref().map_or_else(|| DNS_DOMAIN.to_owned(), Text::to_string);
     match Domain::parse(&domain) {
@@ -149,7 +148,7 @@ pub fn discovery(file: &File) -> Result<Option<Vec<Family>>, String> {
     Ok(Some(families))
 }
 
-/// Remarks that do not prevent the start, each with its key.
+/// Warnings that do not prevent the start, each with its key.
 pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     let mut notices = Vec::new();
     if file.role.is_some() {
@@ -157,13 +156,17 @@ pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     }
     if file.tags.iter().any(|(name, _)| *name == *UNAVAILABLE_TAG) {
         let text = format!(
-            "Warning: the tag '{UNAVAILABLE_TAG}' has no effect here: 'villein drain' and the checks set it"
+            "Warning: the tag '{UNAVAILABLE_TAG}' is reserved and ignored: 'villein drain' and the health checks set it"
         );
         notices.push(("tags", text));
     }
     if file.tags.iter().any(|(name, _)| *name == *SERVICES) {
-        notices
-            .push(("tags", format!("Warning: the tag '{SERVICES}' has no effect here: 'services' sets it")));
+        notices.push((
+            "tags",
+            format!(
+                "Warning: the tag '{SERVICES}' is reserved and ignored: the agent sets it from 'services'"
+            ),
+        ));
     }
     if file.dns_domain.is_some() && file.dns_addr.is_none() {
         notices.push(("dns_domain", "Warning: 'dns_domain' has no effect without 'dns_addr'".to_owned()));
@@ -174,7 +177,7 @@ pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     if let Some(invalid) = file.http_hosts.iter().map(Text::to_string).find(|host| !is_name(host)) {
         let invalid = escape::line(invalid.as_bytes()).into_owned();
         let text = format!(
-            "Warning: '{invalid}' in 'http_hosts' matches no request: write a name alone, like web1.lan"
+            "Warning: '{invalid}' in 'http_hosts' matches no request: write a bare host name, like web1.lan"
         );
         notices.push(("http_hosts", text));
     }
@@ -223,12 +226,12 @@ pub(super) fn native(file: &File) -> Result<bool, String> {
     one_of(file.dialect.as_ref(), &[("auto", true), ("serf", false)], ("dialect", " dialects"))
 }
 
-/// Users whose RPC clients may change something.
+/// Users who may make changes over RPC.
 pub fn rpc_changes(file: &File) -> Result<Changes, String> {
     one_of(
         file.rpc_changes.as_ref(),
         &[("anybody", Changes::Anybody), ("group", Changes::Group)],
-        ("rpc_changes", ""),
+        ("rpc_changes", " values"),
     )
 }
 
@@ -300,8 +303,8 @@ pub fn ignored_key(given: Option<&Given>, keyring: &Keyring, path: &Path) -> Opt
     let key = given?.as_ref().ok().filter(|key| !keyring.keys().contains(key));
     key.map(|_| {
         format!(
-            "the encryption key of the settings is ignored, because it is not in the keyring file {}, which counts: \
-             leave encrypt_key (-encrypt) out, or add the key with 'keys -install'",
+            "the configured encryption key is ignored, because it is not in the keyring file {}, which takes precedence: \
+             remove encrypt_key (-encrypt), or add the key with 'villein keys -install'",
             path.display()
         )
     })
@@ -445,8 +448,8 @@ fn check_name(file: &File, name: &[u8]) -> Result<(), String> {
     }
     let (name, bound) = (escape::line(name), limits::PLAIN_NAME);
     Err(format!(
-        "the node name '{name}' has other than letters, digits, '-', '_' and '.', or more than {bound} bytes, \
-         and validate_node_names is on"
+        "the node name '{name}' is invalid: it must be at most {bound} bytes of letters, digits, '-', '_' and '.' \
+         when validate_node_names is set"
     ))
 }
 
@@ -465,7 +468,7 @@ pub(super) fn label(file: &File) -> Result<Text, String> {
     let label = file.label.clone().unwrap_or_default();
     let (length, bound) = (label.len(), limits::LABEL);
     if length > bound {
-        return Err(format!("the label has {length} bytes, at most {bound} are possible"));
+        return Err(format!("the label is {length} bytes long, but the limit is {bound}"));
     }
     Ok(label)
 }
@@ -685,7 +688,7 @@ mod tests {
         assert_eq!(of(5, 9217), Err(refused.to_owned()));
         let label = |length| File { label: text(&"x".repeat(length)), ..File::default() };
         assert!(node(&label(255), plain()).is_ok());
-        let refused = "the label has 256 bytes, at most 255 are possible".to_owned();
+        let refused = "the label is 256 bytes long, but the limit is 255".to_owned();
         assert_eq!(node(&label(256), plain()).map(|_| ()), Err(refused));
     }
 
@@ -745,7 +748,7 @@ mod tests {
         assert_eq!(of("a_b-c.d", true), Ok("a_b-c.d".into()));
         assert_eq!(of("a b", false), Ok("a b".into()));
         let refused = of("a\nb", true).expect_err("it has a line break");
-        assert!(refused.starts_with("the node name 'a\\nb' has other than letters"), "{refused}");
+        assert!(refused.starts_with("the node name 'a\\nb' is invalid: it must be at most"), "{refused}");
     }
 
     #[test]
@@ -789,7 +792,10 @@ mod tests {
             assert_eq!(ignored(Some(&Ok(given.clone()))), None);
         }
         let why = ignored(Some(&key(7))).expect("the file does not hold it");
-        assert!(why.contains(" not in the keyring file k.json, which counts: leave encrypt_key "), "{why}");
+        assert!(
+            why.contains(" not in the keyring file k.json, which takes precedence: remove encrypt_key "),
+            "{why}"
+        );
     }
 
     #[test]

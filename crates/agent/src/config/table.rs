@@ -34,29 +34,29 @@ pub struct Setting {
 /// Mutable place of a value, with its type and the rule that merges it.
 #[derive(Debug, PartialEq)]
 pub enum Slot<'a> {
-    /// Text; the last one that is not empty counts.
+    /// Text; the last one that is not empty wins.
     Text(&'a mut Option<Text>),
-    /// Secret text, which is not shown; the last one that is not empty counts.
+    /// Secret text, which is not shown; the last one that is not empty wins.
     Secret(&'a mut Option<Secret>),
-    /// Path; the last one that is not empty counts.
+    /// Path; the last one that is not empty wins.
     Path(&'a mut Option<PathBuf>),
     /// A boolean that is false by default: one true is enough.
     Flag(&'a mut Option<bool>),
-    /// A boolean that is true by default: the last one counts.
+    /// A boolean that is true by default: the last one wins.
     Switch(&'a mut Option<bool>),
-    /// An integer; the last one that is not 0 counts.
+    /// An integer; the last one that is not 0 wins.
     Number(&'a mut Option<i64>),
-    /// An integer; the last one above 0 counts.
+    /// An integer; the last one above 0 wins.
     Positive(&'a mut Option<i64>),
-    /// Nanoseconds, which files and flags give as text; the last one that is not 0 counts.
+    /// Nanoseconds, which files and flags give as text; the last one that is not 0 wins.
     Duration(&'a mut Option<i64>),
-    /// Map of text to text. Later entries are appended; the last one with the same name counts.
+    /// Map of text to text. Later entries are appended; the last one with the same name wins.
     Tags(&'a mut Vec<(Text, Text)>),
     /// List of texts; later ones are appended.
     Texts(&'a mut Vec<Text>),
     /// List of handlers; later ones are appended.
     Handlers(&'a mut Vec<HandlerSpec>),
-    /// List of files that follow the cluster; later ones are appended.
+    /// List of generated files; later ones are appended.
     Files(&'a mut Vec<FileSpec>),
     /// List of checks of this host; later ones are appended.
     Checks(&'a mut Vec<CheckSpec>),
@@ -140,226 +140,226 @@ settings! {
     /// Settings of one source, a file or the command line.
     File:
     "Options": {
-        /// Name of this node; must be unique in the cluster
+        /// Node name; must be unique in the cluster
         node_name: Text { flag: "-node=NAME", default: "host name" },
-        /// Tag of this node; can be given several times
+        /// Tag to set on this node; may be repeated
         tags: Tags { flag: "-tag=KEY=VALUE", reload: true },
-        /// File with the tags of this node; changed tags are kept in it
+        /// File that persists this node's tags; the agent loads it at startup and saves changes to it
         tags_file: Path { flag: "-tags-file=PATH" },
         /// Deprecated: sets the tag "role"
         role: Text { flag: "-role=ROLE", reload: true },
-        /// Script to run on events, all of them or those of a filter; can be given several times
+        /// Script to run for every event, or for those that match a filter; may be repeated
         event_handlers: Handlers { flag: "-event-handler=[FILTER=]SCRIPT", reload: true },
-        /// File that keeps the events which wait for handlers, so that they run after a restart; /dev/null keeps none
-        events_file: Path { flag: "-events-file=PATH", default: "beside that of -snapshot" },
-        /// Event loop of the agent: smol (epoll), glommio (io_uring, or smol where that is denied), or auto, which is smol
+        /// File that persists the handler queue across restarts; /dev/null disables it
+        events_file: Path { flag: "-events-file=PATH", default: "next to the snapshot" },
+        /// Event loop: smol (epoll), glommio (io_uring; falls back to smol if that is unavailable) or auto (selects smol)
         runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by settings::runtime,
-        /// How members are spoken to: auto (shorter and sooner where both sides can), or serf (as agents of Serf do)
+        /// Gossip dialect: auto (Villein's faster, more compact protocol with peers that support it) or serf (Serf's protocol only)
         dialect: Text { flag: "-dialect=NAME", default: "auto" } checked by settings::native,
     }
     "Addresses": {
-        /// Address to listen on for gossip; "private" listens on a private address of this host only
+        /// Address to listen on for gossip; "private" binds only to a private address of this host
         bind: Text { flag: "-bind=HOST[:PORT]", default: "0.0.0.0:7946" },
-        /// Address that other nodes are told
+        /// Address to advertise to other nodes
         advertise: Text { flag: "-advertise=HOST[:PORT]", default: "derived from -bind" },
         /// Network interface to bind to
         interface: Text { flag: "-iface=NAME" },
         /// Address to listen on for RPC, HOST:PORT or unix:PATH
         rpc_addr: Text { flag: "-rpc-addr=ADDRESS", default: "127.0.0.1:7373" },
-        /// Unix socket on which RPC clients are answered as well; its owner and the group villein may use it
+        /// Additional Unix socket for RPC, accessible to its owner and the villein group
         rpc_socket: Path { flag: "-rpc-socket=PATH" },
-        /// Token that RPC clients must present, and HTTP clients too
+        /// Token that RPC and HTTP clients must present
         rpc_auth: Secret {},
-        /// Whose RPC clients may change something and read the log: anybody, or group for root, the group villein and the user of exec. Keys and exec are never for anybody
+        /// Who may make changes and read the log over RPC: anybody, or group (root, the villein group and the exec user). Key management and exec are always restricted
         rpc_changes: Text { default: "anybody", reload: true } checked by settings::rpc_changes,
-        /// Address to listen on for HTTP, HOST:PORT or unix:PATH; can be given several times
+        /// Address to listen on for the HTTP API, web UI and metrics, HOST:PORT or unix:PATH; may be repeated
         http_addr: Texts { flag: "-http-addr=ADDRESS" },
-        /// Token with which HTTP clients may read, and change nothing
+        /// Token that grants read-only HTTP access
         http_read_token: Secret {},
-        /// Names under which browsers may reach this agent, besides those of its host
+        /// Additional host names under which browsers may reach this agent
         http_hosts: Texts {},
     }
-    "Finding others": {
-        /// Node to join at the start, which fails if none can be; host or host:port (default: the port of this agent); can be given several times
+    "Joining": {
+        /// Node to join at startup, HOST or HOST:PORT (the port defaults to this agent's); startup fails if none can be joined; may be repeated
         start_join: Texts { flag: "-join=ADDRESS" },
-        /// Also deliver user events from before the join
+        /// Replay user events that were sent before the join
         replay_on_join: Flag { flag: "-replay", default: "false" },
-        /// Node to join in the background until it works; can be given several times
+        /// Node to join in the background, retrying until it succeeds; may be repeated
         retry_join: Texts { flag: "-retry-join=ADDRESS" },
-        /// Pause between attempts of -retry-join, at least 1s
+        /// Interval between -retry-join attempts, at least 1s
         retry_interval_ns: Duration { key: "retry_interval", flag: "-retry-interval=DURATION", default: "30s" },
-        /// How often a failed -retry-join is tried again before the agent exits; 0 is without limit
+        /// Maximum number of -retry-join retries before the agent exits; 0 means unlimited
         retry_max_attempts: Number { flag: "-retry-max=NUMBER", default: "0" },
-        /// Find nodes of the cluster with this name by multicast DNS
+        /// Discover and join the nodes of the named cluster through multicast DNS (mDNS)
         discover: Text { flag: "-discover=CLUSTER" },
         /// Network interface for -discover
-        mdns_interface: Text { key: "mdns.interface", flag: "-mdns-iface=NAME", default: "that of -iface" },
+        mdns_interface: Text { key: "mdns.interface", flag: "-mdns-iface=NAME", default: "same as -iface" },
         /// Do not use IPv4 for -discover
         mdns_disable_ipv4: Flag { key: "mdns.disable_ipv4", flag: "-mdns-disable-ipv4", default: "false" },
         /// Do not use IPv6 for -discover
         mdns_disable_ipv6: Flag { key: "mdns.disable_ipv6", flag: "-mdns-disable-ipv6", default: "false" },
-        /// File that remembers the cluster, so that a restarted agent joins it again
+        /// File that stores the known members, so that the agent rejoins its cluster after a restart
         snapshot_path: Path { flag: "-snapshot=PATH" },
-        /// Join the cluster of -snapshot again although this node had left it
+        /// Rejoin the cluster in the snapshot even after a graceful leave
         rejoin_after_leave: Flag { flag: "-rejoin", default: "false" },
     }
-    "Encryption and separation": {
-        /// Key for encrypting the gossip, in base64; 'keygen' makes one
+    "Encryption and isolation": {
+        /// Gossip encryption key in base64; generate one with 'villein keygen'
         encrypt_key: Secret { flag: "-encrypt=KEY" } checked by settings::own_keyring,
-        /// File with the keys for encrypting the gossip; changed keys are kept in it. If it is not there yet, it is made with the key of -encrypt
+        /// File that persists the gossip encryption keys, including key changes. If it does not exist, it is created from the -encrypt key
         keyring_file: Path { flag: "-keyring-file=PATH" },
-        /// Accept only encrypted gossip if there is a key
+        /// Reject unencrypted gossip when a key is set
         gossip_verify_incoming: Switch { flag: "-gossip-verify-incoming=BOOL", default: "true" },
-        /// Encrypt all gossip if there is a key
+        /// Encrypt all outgoing gossip when a key is set
         gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" },
-        /// Separates clusters on one network: only nodes with the same label understand each other
+        /// Label that isolates clusters on a shared network; only nodes with the same label communicate
         label: Text { flag: "-label=NAME" } checked by settings::label,
-        /// Accept gossip without the label, and none with it: whoever receives it for this node has checked and removed it
+        /// Accept only unlabelled gossip, for use behind a proxy that checks and strips the label
         skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" },
     }
     "Gossip": {
-        /// Timing: lan, wan, local
+        /// Timing profile: lan, wan or local
         profile: Text { flag: "-profile=NAME", default: "lan" } checked by settings::profile,
-        /// How long a member may be silent until it counts as failed, at least 1s; a shorter freeze is forgiven
+        /// How long a member may be unreachable before it is marked as failed, at least 1s; shorter stalls are tolerated
         failure_after_ns: Duration { key: "failure_after", flag: "-failure-after=DURATION", default: "2.5s; wan 15s, local 2s" },
-        /// How long this host may stay off after a shutdown until it counts as failed; with 0 a shutdown is a leave
+        /// How long this host may stay down after a shutdown or reboot before it is marked as failed; 0 treats a shutdown as a leave
         away_time_ns: Duration { key: "away_time", default: "10m", reload: true },
-        /// Protocol version to speak, 2 to 5
+        /// Serf protocol version, 2 to 5
         protocol: Positive { flag: "-protocol=NUMBER", default: "5" } checked by settings::protocol,
-        /// How long to wait for a message to reach the cluster, at least 1s
+        /// How long to wait for a broadcast to reach the cluster, at least 1s
         broadcast_timeout_ns: Duration { key: "broadcast_timeout", flag: "-broadcast-timeout=DURATION", default: "5s" },
-        /// Send gossip without compression
+        /// Disable gossip compression
         enable_compression: Switch { flag: "-disable-compression", is_opposite: true, default: "true" },
-        /// Do not estimate round trip times
+        /// Disable network coordinates (round-trip time estimates)
         disable_coordinates: Flag { flag: "-disable-coordinates", default: "false" },
-        /// Not needed any more: the name of a failed node may come back with another address at once
+        /// Obsolete: a failed node's name can be reused from another address immediately
         reclaim_time_ns: Duration { key: "reclaim_time", flag: "-reclaim-time=DURATION", default: "0" },
-        /// Pause between attempts to reach failed members
+        /// Interval between attempts to reconnect to failed members
         reconnect_interval_ns: Duration { key: "reconnect_interval", default: "30s" },
-        /// How long members that failed are remembered
+        /// How long failed members stay in the member list
         reconnect_timeout_ns: Duration { key: "reconnect_timeout", default: "24h" },
-        /// How long members that left are remembered
+        /// How long members that left stay in the member list
         tombstone_timeout_ns: Duration { key: "tombstone_timeout", default: "24h" },
-        /// Hold no vote when two nodes have one name
+        /// Disable the vote that resolves node name conflicts
         disable_name_resolution: Flag { default: "false" },
-        /// Let in only names of letters, digits, '-', '_' and '.'
+        /// Accept only node names made of letters, digits, '-', '_' and '.'
         validate_node_names: Flag { default: "false" },
-        /// Longest user event in bytes, at most 9216
+        /// Maximum size of a user event in bytes, up to 9216
         user_event_size_limit: Number { default: "512" } checked by settings::event_limit,
-        /// Longest user event in bytes where all members run Villein
+        /// Maximum size of a user event in bytes when all members run Villein
         long_event_size_limit: Number { default: "65536" } checked by settings::long_event_limit,
-        /// Longest query in bytes
+        /// Maximum size of a query in bytes
         query_size_limit: Number { default: "1024" },
-        /// Longest answer to a query in bytes
+        /// Maximum size of a query response in bytes
         query_response_size_limit: Number { default: "1024" },
     }
-    "What follows the cluster": {
-        /// Files that the agent writes from the members of the cluster
+    "Service discovery": {
+        /// Files to generate from the member list and keep up to date
         files: Files { reload: true },
-        /// Commands that say whether this host can do its work; while one fails, templates and names leave the host out
+        /// Health checks for the whole host; while one fails, the host is removed from templates and DNS
         checks: Checks { reload: true },
-        /// Services that run on this host, each with its port and its own check
+        /// Services on this host, each with a port and a health check
         services: Services { reload: true },
-        /// Address to answer DNS on, HOST:PORT
+        /// Address to listen on for DNS queries, HOST:PORT
         dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
-        /// Domain below which members have names in DNS
+        /// DNS domain for member and service names
         dns_domain: Text { default: "cluster.internal" } checked by settings::dns_domain,
     }
-    "One host at a time": {
-        /// Names of 1, 3, 5 or 7 hosts that vote on who holds a duty or a lock; the same on all hosts
+    "Failover": {
+        /// Names of the 1, 3, 5 or 7 voters that form the quorum for duties and locks; must be the same on all hosts
         lease_voters: Texts {},
-        /// Longest time for which a duty stands still after its host is gone; the same on all hosts
+        /// Lease duration, which bounds the failover time after a host is lost; must be the same on all hosts
         lease_time_ns: Duration { key: "lease_time", default: "5s" },
-        /// Duties that this host offers; one host at a time has each
+        /// Duties this host can run; a duty is a singleton that fails over between hosts
         duties: Duties { reload: true },
-        /// Folder for files that last until the next boot; with them a restart of the agent moves no duty
+        /// Directory for runtime state that lasts until reboot; it lets the agent restart without a failover
         run_dir: Path { default: "$RUNTIME_DIRECTORY, or /run/villein" },
     }
-    "Commands for others": {
-        /// Commands that this host runs for 'villein exec' on other hosts, word by word; a * at the end stands for any further words
+    "Remote execution": {
+        /// Allowlist of commands that 'villein exec' may run on this host, matched argument by argument; a final * matches any further arguments
         exec_allow: Texts { key: "exec.allow", reload: true },
-        /// User who runs them
-        exec_user: Text { key: "exec.user", default: "that of the agent", reload: true },
-        /// Run them even if the request came without encryption
+        /// User to run remote commands as
+        exec_user: Text { key: "exec.user", default: "the agent's user", reload: true },
+        /// Also accept unencrypted exec requests
         exec_plain: Flag { key: "exec.plain", default: "false", reload: true },
     }
-    "Ends": {
+    "Shutdown": {
         /// Leave the cluster on SIGTERM
         leave_on_terminate: Flag { default: "false", reload: true },
         /// Do not leave the cluster on SIGINT
         skip_leave_on_interrupt: Flag { default: "false", reload: true },
     }
-    "Log and metrics": {
-        /// Lowest level of log lines to print: trace, debug, info, warn, err
+    "Logging and metrics": {
+        /// Log level: trace, debug, info, warn or err
         log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true } checked by settings::log_level,
-        /// How log lines are printed: text, or json on standard output and all else on standard error
+        /// Log format: text or json; with json, only log lines go to standard output and everything else goes to standard error
         log_format: Text { flag: "-log-format=FORMAT", default: "text" } checked by settings::log_format,
         /// Also send the log to syslog
         enable_syslog: Flag { flag: "-syslog", default: "false" },
-        /// Facility of the lines in syslog
+        /// Syslog facility
         syslog_facility: Text { default: "LOCAL0" } checked by settings::facility,
-        /// Address that gets metrics in the format of statsd, HOST:PORT
+        /// Address of a statsd server to send metrics to, HOST:PORT
         statsd_addr: Text {},
-        /// Address that gets metrics in the format of statsite, HOST:PORT
+        /// Address of a statsite server to send metrics to, HOST:PORT
         statsite_addr: Text {},
     }
     "Recording": {
-        /// Record all that reaches the agent into this file, for 'replay'; it will hold keys, tokens and payloads. The file of the life before is kept as PATH.1
+        /// Record all of the agent's inputs to this file for 'villein replay'; it will contain keys, tokens and payloads. The previous run's recording is kept as PATH.1
         record: Path { flag: "-record=PATH" },
-        /// Where the recording ends, in MiB; the agent goes on
+        /// Maximum size of the recording in MiB; at the limit, recording stops and the agent keeps running
         record_limit: Positive { flag: "-record-limit=NUMBER", default: "256" },
     }
 }
 
 settings! {
-    /// File that follows the cluster, as it is written in the configuration.
+    /// Generated file, as it is written in the configuration.
     FileSpec:
     "Files": {
-        /// File to write
+        /// File to generate
         path: Path {},
-        /// Format of the file: hosts, prometheus, ansible or json; a template needs none
+        /// Built-in format: hosts, prometheus, ansible or json; omit it when using a template
         format: Text {},
-        /// Jinja2 template that makes the file
+        /// Path of a Jinja2 template to render
         template: Path {},
-        /// Only hosts with this service, each with the port and the tags of the service
+        /// Include only instances of this service, with the service's port and tags
         service: Text {},
-        /// Only members whose tags match these expressions
+        /// Include only members whose tags match these regular expressions
         tags: Tags {},
-        /// Only members whose whole name matches this expression
+        /// Include only members whose whole name matches this regular expression
         name: Text {},
-        /// Only members whose status matches this expression; any for all of them. The format hosts also keeps members
-        /// that have failed or reboot, unless this is set
+        /// Include only members whose status matches this regular expression; "any" includes all. If this is not set,
+        /// the hosts format also keeps failed and rebooting members
         status: Text { default: "alive" },
-        /// Port of the targets for prometheus
+        /// Port of the scrape targets, for the prometheus format
         port: Positive {},
-        /// Domain that hosts adds to the names
+        /// Domain to append to names, for the hosts format
         domain: Text {},
-        /// Mode of a new file, in octal digits
+        /// Permissions of a newly created file, in octal
         mode: Text { default: "0644" },
-        /// Command that must accept the new file first; {} stands for its path
+        /// Command that validates the new file before it is installed; {} is replaced by its path
         check: Text {},
-        /// Command that makes a service read the new file
+        /// Command that reloads the service after the file has changed
         reload: Text {},
-        /// Fewest members to write; with fewer the file stays
+        /// Minimum number of members; with fewer, the file is left unchanged
         at_least: Number { default: "1" },
-        /// How long to wait for further changes
+        /// How long to wait for further changes before writing
         settle_ns: Duration { key: "settle", default: "1s" },
     }
 }
 
 settings! {
-    /// Check of this host, as it is written in the configuration.
+    /// Health check of the whole host, as it is written in the configuration.
     CheckSpec:
     "Checks": {
-        /// Name of the check, for people
+        /// Name of the check, shown in status output and logs
         name: Text {},
-        /// Command that ends with status 0 while all is well
+        /// Command that exits with status 0 while the host is healthy
         command: Text {},
-        /// Pause between two runs
+        /// Interval between checks
         every_ns: Duration { key: "every", default: "10s" },
-        /// Longest time that a run may take
+        /// Timeout for each check
         timeout_ns: Duration { key: "timeout", default: "10s" },
-        /// Failures in a row after which the host is left out
+        /// Consecutive failures before the host is taken out of service
         failures: Positive { default: "3" },
     }
 }
@@ -368,19 +368,19 @@ settings! {
     /// Service that this host offers, as it is written in the configuration.
     ServiceSpec:
     "Services": {
-        /// Name of the service: letters, digits and '-'
+        /// Service name: letters, digits and '-'
         name: Text {},
-        /// Port at which others reach it
+        /// Port that clients connect to
         port: Positive {},
-        /// Tags of the service, which count more than those of the host
+        /// Tags of the service; they override the host's tags
         tags: Tags {},
-        /// Command, http://HOST:PORT/PATH or tcp://HOST:PORT that succeeds while the service is healthy; an empty HOST is this host. Without a check, something must listen on the port
+        /// Health check: a command, http://HOST:PORT/PATH or tcp://HOST:PORT; an empty HOST means this host. By default the service is healthy while something listens on its port
         check: Text {},
-        /// Pause between two checks
+        /// Interval between checks
         every_ns: Duration { key: "every", default: "10s" },
-        /// Longest time that a check may take
+        /// Timeout for each check
         timeout_ns: Duration { key: "timeout", default: "10s" },
-        /// Failures in a row after which the service is left out
+        /// Consecutive failures before the instance is marked unhealthy
         failures: Positive { default: "3" },
     }
 }
@@ -389,27 +389,27 @@ settings! {
     /// Duty that this host offers, as it is written in the configuration.
     DutySpec:
     "Duties": {
-        /// Name of the duty, the same on all hosts that offer it
+        /// Name of the duty; must be the same on all hosts that can run it
         name: Text {},
-        /// Command that runs for as long as this host has the duty
+        /// Command that keeps running while this host holds the duty
         run: Text {},
-        /// Instead of that, a command that begins the duty and ends
+        /// Command that starts the duty and exits; an alternative to run
         start: Text {},
-        /// Command that ends the duty; it is tried until it succeeds
+        /// Command that stops the duty; it is retried until it succeeds
         stop: Text {},
-        /// Of the hosts that wait, the one with the highest priority comes first
+        /// Election priority; the standby with the highest value takes over first
         priority: Number { default: "0" },
-        /// Take the duty back from a host with a lower priority
+        /// Preempt a holder that has a lower priority (failback)
         take_back: Flag { default: "false" },
-        /// Number of hosts that may have the duty together, at most 64
+        /// Maximum number of hosts that hold the duty at once, up to 64
         at_most: Positive { default: "1" },
-        /// Command that must succeed for this host to get and keep the duty
+        /// Command that must succeed for this host to acquire and keep the duty (health check)
         check: Text {},
-        /// Command that must succeed before this host begins: it shuts out a host that had the duty and may be frozen
+        /// Command that fences the previous holder, which may be frozen; it must succeed before this host starts the duty
         fence: Text {},
-        /// How long the command of run may take to end before it is killed
+        /// How long the run command may take to stop before it is killed
         grace_ns: Duration { key: "grace", default: "10s" },
-        /// Time that everything of the duty needs to end; when this host is cut off, the next one begins so much later
+        /// Time the duty needs to stop completely; if this host is partitioned, failover is delayed by this much
         ends_in_ns: Duration { key: "ends_in", default: "0s" },
     }
 }
@@ -440,21 +440,21 @@ pub(super) mod added {
         /// parser checks it.
         NewEntryKeys:
         "Files": {
-            /// When the checks of all instances of a service fail, keep its last instances in `services`, except drained ones
+            /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
             file_keep_last: Flag { key: "files.keep_last", default: "false" },
         }
         "Checks": {
-            /// Successes in a row after which the host is in service again
+            /// Consecutive successes before the host returns to service
             check_successes: Positive { key: "checks.successes", default: "1" },
         }
         "Services": {
-            /// Successes in a row after which the service is in service again
+            /// Consecutive successes before the instance is marked healthy again
             service_successes: Positive { key: "services.successes", default: "1" },
-            /// Headers of an HTTP check, such as `Host`
+            /// Request headers for an HTTP check, such as `Host`
             service_headers: Tags { key: "services.headers" },
-            /// Statuses that an HTTP check accepts, such as "200-399,401"
+            /// Status codes that an HTTP check accepts, such as "200-399,401"
             service_statuses: Text { key: "services.statuses", default: "200-299" },
-            /// A failing check is normal on this host, and is not reported as a problem
+            /// Do not report a failing check as a problem, because it is expected on this host
             service_may_fail: Flag { key: "services.may_fail", default: "false" },
         }
         "Duties": {

@@ -70,7 +70,7 @@ pub struct ResolveId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SaveId(pub u64);
 
-/// Identifies an operation on a file that follows the cluster; chosen by the agent, never reused.
+/// Identifies an operation on a generated file; chosen by the agent, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FileId(pub u64);
 
@@ -301,16 +301,16 @@ pub enum Input<'a> {
         /// The difference.
         ahead: Duration,
     },
-    /// The host has lost the address that others are told. Comes again each minute while there is no other one.
+    /// The host has lost its advertised address. Comes again each minute while there is no other one.
     AddressLost {
         /// The address.
         lost: IpAddr,
-        /// Address that others should be told instead, if there is one and no setting names the lost one.
+        /// Address to advertise instead, if there is one and no setting names the lost one.
         now: Option<IpAddr>,
     },
-    /// Surroundings of the process. This is the only input that comes before [`Started`](Input::Started).
+    /// Process environment. This is the only input that comes before [`Started`](Input::Started).
     Surroundings(ProcessEnv),
-    /// [Remarks](crate::config::lint) about the settings, a line each. If there are any, they follow
+    /// [Warnings](crate::config::lint) about the settings, a line each. If there are any, they follow
     /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
     Remarks(Vec<String>),
     /// A port for HTTP or DNS is taken, or the agent has got it after all.
@@ -319,7 +319,7 @@ pub enum Input<'a> {
         addr: String,
         /// Whether the agent listens there now.
         is_open: bool,
-        /// The same in words.
+        /// The log line about it.
         line: String,
     },
     /// The host has the address again that it had [lost](Input::AddressLost).
@@ -486,7 +486,7 @@ pub enum Action<'a> {
         /// The process.
         process: &'a Process,
     },
-    /// Look at a service; the answer is [`Input::ChildExited`].
+    /// Probe a service; the answer is [`Input::ChildExited`].
     Probe {
         /// Identifies the probe in the answer.
         id: ChildId,

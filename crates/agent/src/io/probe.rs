@@ -1,4 +1,4 @@
-//! Looks at a service that need no process.
+//! Health probes that need no child process.
 
 use serde::Serialize;
 use villein_core::time::Duration;
@@ -6,7 +6,7 @@ use villein_core::time::Duration;
 /// Number of the first bytes of an answer that a probe reports, at most.
 pub const PROBE_ANSWER: usize = 256;
 
-/// A look at a service. It ends like a child: with status 0 and what it has found as its output, or with 1 and the operating
+/// A health probe. It ends like a child: with status 0 and its result as the output, or with 1 and the operating
 /// system's error text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Probe {

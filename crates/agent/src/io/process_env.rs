@@ -1,17 +1,16 @@
-//! Surroundings of an agent, which are the same from the start of its process to its end, and what it tells its service
-//! manager.
+//! The process environment of an agent, which is constant during a run, and the states it reports to its service manager.
 
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
-/// Surroundings of an agent's process.
+/// Environment of an agent's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessEnv {
     /// Identifies this run of the host's kernel; empty if it is not known.
     pub boot: String,
-    /// Beginning of the paths of this agent's files in the run folder, which last until the next boot: the folder, and a
-    /// name that no other agent of the machine has. Empty if no files can be there.
+    /// Path prefix of this agent's files in the runtime directory, which last until reboot: the directory, and a name
+    /// that is unique on this machine. Empty if the directory is not usable.
     pub run_files: Text,
     /// Service of systemd that the process belongs to.
     pub service: Option<Service>,
@@ -49,9 +48,9 @@ pub enum ServiceState {
         /// Members that failed.
         failed: usize,
     },
-    /// The agent is working: a sign of life for the watchdog.
+    /// The agent is working: a keepalive for the watchdog.
     Watchdog,
-    /// The process ends because another member has the same name.
+    /// The process exits because another member has the same name.
     NameLost,
     /// The process begins to stop, and first ends the duties of this host.
     Clearing,

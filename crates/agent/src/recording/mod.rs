@@ -37,12 +37,12 @@ const HEAD: usize = 8;
 pub struct Build {
     /// Release number.
     pub version: String,
-    /// CRC-32 of the program file.
+    /// CRC-32 of the binary.
     pub digest: u32,
 }
 
 impl Build {
-    /// Makes the identification of a program with these bytes.
+    /// Identifies the binary with these bytes.
     pub fn of(program: &[u8]) -> Build {
         Build { version: env!("CARGO_PKG_VERSION").to_owned(), digest: crc32fast::hash(program) }
     }
@@ -94,7 +94,7 @@ pub enum Event<'a> {
 /// Reason why a recording ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
-    /// The agent has ended.
+    /// The agent exited.
     Exit,
     /// The recording has reached its size limit.
     Full,
@@ -146,7 +146,7 @@ fn put(value: &impl Serialize, out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; HEAD]);
     append(value, out);
     let (head, body) = out[start..].split_at_mut(HEAD);
-    let length = u32::try_from(body.len()).expect("nothing that an agent is told is so long");
+    let length = u32::try_from(body.len()).expect("no input is that long");
     head[..4].copy_from_slice(&length.to_le_bytes());
     head[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
 }
@@ -179,17 +179,17 @@ impl<'a> Reader<'a> {
                 Some(format) if format.len() < 10 => {
                     let format = format.escape_ascii();
                     format!(
-                        "its format is {format}, and this build reads 1: replay it with the build that made it"
+                        "unsupported recording format {format} (this build reads format 1): replay it with the build that recorded it"
                     )
                 }
-                _ => "it is not a recording of an agent".to_owned(),
+                _ => "not a Villein recording".to_owned(),
             });
         }
         let mut reader = Reader { bytes, at: MAGIC.len() };
         match reader.read() {
             Ok(header) => Ok((header, reader)),
-            Err(Ending::Damaged(at, why)) => Err(format!("it is damaged at byte {at}: {why}")),
-            Err(_) => Err("it ends before its first input".to_owned()),
+            Err(Ending::Damaged(at, why)) => Err(format!("the recording is damaged at byte {at}: {why}")),
+            Err(_) => Err("the recording is truncated before its first input".to_owned()),
         }
     }
 
@@ -209,9 +209,9 @@ impl<'a> Reader<'a> {
         let [length, sum] = [0, 4].map(|at| u32::from_le_bytes(std::array::from_fn(|byte| head[at + byte])));
         let body = rest.get(..length as usize).ok_or(Ending::Cut)?;
         if body.is_empty() || crc32fast::hash(body) != sum {
-            return Err(Ending::Damaged(at, "its checksum is another one"));
+            return Err(Ending::Damaged(at, "checksum mismatch"));
         }
         self.at += HEAD + body.len();
-        postcard::from_bytes(body).map_err(|_| Ending::Damaged(at, "this build does not know what it says"))
+        postcard::from_bytes(body).map_err(|_| Ending::Damaged(at, "this build cannot decode the entry"))
     }
 }

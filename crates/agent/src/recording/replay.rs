@@ -42,7 +42,7 @@ impl<'a> Replay<'a> {
     /// Starts a replay. `Err` says why this build cannot do it.
     pub fn new(header: Header<'a>, mut reader: Reader<'a>) -> Result<Replay<'a>, String> {
         let (mut config, extension) = header.recipe.into_parts()?;
-        // The other nodes in the recording have an agent of that release before them.
+        // The recorded peers were talking to an agent of that release.
         config.node.takes_calls = !header.build.version.starts_with("0.1.");
         let snapshot = Snapshot::parse(header.snapshot, config.node.rejoin_after_leave);
         let agent = crate::agent::new_extended(config, extension, header.seed, snapshot, header.clock.now);

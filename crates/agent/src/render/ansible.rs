@@ -22,9 +22,9 @@ pub(super) fn render(members: &[Host]) -> Contents {
         let name = host.name();
         let Some(ip) = host.ip().filter(|_| !name.is_empty() && is_plain_name(name.as_bytes())) else {
             let name = escape::line(&host.member.name);
-            contents
-                .left_out
-                .push(format!("'{name}' is no plain name: letters, digits, '-', '_' and '.' make one"));
+            contents.left_out.push(format!(
+                "'{name}' is not a valid inventory name: use only letters, digits, '-', '_' and '.'"
+            ));
             continue;
         };
         let mut tags = Map::new();

@@ -1,7 +1,7 @@
 //! The members' block in a hosts file, as `/etc/hosts` (hosts(5)).
 //!
 //! Decides which names a member may have there. A name in that file is trusted by every program of the machine, so no
-//! member may take one that means something else: one that stands elsewhere in the file, `localhost`, or a name with a
+//! member may take one that means something else: one that is defined elsewhere in the file, `localhost`, or a name with a
 //! dot that is not below the operator's own domain. Of two members whose names differ only in capitals, the one that is
 //! alive has the name, and then the one without capitals. Invariant: every byte outside the block stays.
 
@@ -20,7 +20,7 @@ const END: &str = "# END villein";
 /// Byte-order mark, which some editors put before the first line.
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
-/// Names that no member may have, whether or not they stand in the file.
+/// Names that no member may have, whether or not they are in the file.
 const RESERVED: [&str; 5] = ["localhost", "localdomain", "ip6-localhost", "ip6-loopback", "broadcasthost"];
 
 /// Longest name of a host, and longest part of it between dots (RFC 1035).
@@ -41,7 +41,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     for host in by_right(members) {
         if !given.insert(host.member.name.to_ascii_lowercase()) {
             let name = escape::line(&host.member.name);
-            contents.left_out.push(format!("'{name}' is the name of another member, but for capitals"));
+            contents.left_out.push(format!("'{name}' differs from another member's name only in case"));
             continue;
         }
         contents.remarks.extend(hidden(host, domain, &elsewhere));
@@ -72,7 +72,7 @@ fn by_right(members: &[Host]) -> Vec<&Host> {
     members
 }
 
-/// The line of one member; `None` if all of its names stand elsewhere in the file.
+/// The line of one member; `None` if all of its names are defined elsewhere in the file.
 fn line(
     host: &Host,
     domain: Option<&str>,
@@ -84,7 +84,7 @@ fn line(
     Ok((!names.is_empty()).then(|| format!("{ip} {}\n", names.join(" "))))
 }
 
-/// Says so if a line outside the block gives a name of this member to another address.
+/// Warns if a line outside the block gives a name of this member to another address.
 fn hidden(host: &Host, domain: Option<&str>, elsewhere: &Entries) -> Option<String> {
     let ip = host.ip()?;
     // Installers give the machine's own name a loopback address.
@@ -93,7 +93,7 @@ fn hidden(host: &Host, domain: Option<&str>, elsewhere: &Entries) -> Option<Stri
     names_of(host, domain).ok()?.into_iter().find_map(|name| {
         let other = elsewhere.get(&name).filter(|all| !all.contains(&ip))?.iter().find(competes)?;
         Some(format!(
-            "'{name}' is at {ip}, but a line outside the block says {other} and counts more: delete that line"
+            "'{name}' has the address {ip}, but a line outside the managed block overrides it with {other}: delete that line"
         ))
     })
 }
@@ -105,18 +105,18 @@ fn names_of(host: &Host, domain: Option<&str>) -> Result<Vec<String>, &'static s
         return Err("has a control character in its name or a tag");
     }
     if !is_host_name(&name) {
-        return Err("is no host name: letters, digits, '-' and '.' make one");
+        return Err("is not a valid host name: use only letters, digits, '-' and '.'");
     }
     if RESERVED.contains(&name.as_str()) || name.ends_with(".localhost") {
-        return Err("is a name that every machine has for itself");
+        return Err("is a reserved host name");
     }
     match domain {
         _ if !name.contains('.') => {
             Ok(domain.map(|domain| format!("{name}.{domain}")).into_iter().chain([name]).collect())
         }
         Some(domain) if is_below(&name, domain) => Ok(vec![name]),
-        Some(_) => Err("has a dot, and is not below 'domain'"),
-        None => Err("has a dot, and there is no 'domain' that it could be below"),
+        Some(_) => Err("contains a dot, but is not under the configured 'domain'"),
+        None => Err("contains a dot: set 'domain' to its domain to allow it"),
     }
 }
 
@@ -153,19 +153,21 @@ fn between(file: &[u8], is_mark: fn(&[u8], &str) -> bool) -> Result<Range<usize>
         let end = at + line.len();
         if is_mark(text, BEGIN) {
             if begin.is_some() || found.is_some() {
-                return Err(format!("'{BEGIN}' stands twice in the file: delete one of the blocks"));
+                return Err(format!("'{BEGIN}' appears twice in the file: delete one of the blocks"));
             }
             begin = Some(at);
         } else if is_mark(text, END) {
             let begin = begin.take().ok_or_else(|| {
-                format!("'{END}' has no '{BEGIN}' before it: write that line where the block begins")
+                format!("'{END}' has no '{BEGIN}' before it: add that line at the start of the block")
             })?;
             found = Some(begin..end);
         }
         at = end;
     }
     match (begin, found) {
-        (Some(_), _) => Err(format!("'{BEGIN}' has no '{END}' behind it: write it where the block ends")),
+        (Some(_), _) => {
+            Err(format!("'{BEGIN}' has no '{END}' after it: add that line at the end of the block"))
+        }
         (None, found) => Ok(found.unwrap_or(at..at)),
     }
 }
@@ -267,7 +269,7 @@ mod tests {
         let members = [host("A", "10.0.0.1", &[]), host("a", "10.0.0.2", &[])];
         let (text, contents) = written(&members, None, "");
         assert!(text.contains("10.0.0.2 a\n") && !text.contains("10.0.0.1"), "{text}");
-        assert_eq!(contents.left_out, ["'A' is the name of another member, but for capitals"]);
+        assert_eq!(contents.left_out, ["'A' differs from another member's name only in case"]);
     }
 
     #[test]
@@ -292,10 +294,10 @@ mod tests {
     #[test]
     fn a_damaged_block_is_left_to_people() {
         for (file, why) in [
-            ("# BEGIN villein\n1.1.1.1 a\n", "'# BEGIN villein' has no '# END villein' behind it"),
+            ("# BEGIN villein\n1.1.1.1 a\n", "'# BEGIN villein' has no '# END villein' after it"),
             ("a\n# END villein\n", "'# END villein' has no '# BEGIN villein' before it"),
-            ("# BEGIN villein\n# END villein\n# BEGIN villein\n# END villein\n", "stands twice"),
-            ("# BEGIN villein\n# BEGIN villein\n# END villein\n", "stands twice"),
+            ("# BEGIN villein\n# END villein\n# BEGIN villein\n# END villein\n", "appears twice"),
+            ("# BEGIN villein\n# BEGIN villein\n# END villein\n", "appears twice"),
         ] {
             let told = render(&[], None, file.as_bytes()).expect_err(file);
             assert!(told.contains(why), "{told}");
@@ -337,7 +339,11 @@ mod tests {
             ("10.0.0.9 x # web1\n", false),
         ] {
             let remarks = written(&[host("web1", "10.0.0.1", &[])], Some("lan"), file).1.remarks.concat();
-            assert_eq!((remarks.contains("says 10.0.0.9"), remarks.is_empty()), (is_odd, !is_odd), "{file}");
+            assert_eq!(
+                (remarks.contains("overrides it with 10.0.0.9"), remarks.is_empty()),
+                (is_odd, !is_odd),
+                "{file}"
+            );
         }
     }
 

@@ -50,7 +50,7 @@ pub struct Contents {
     pub members: usize,
     /// Members that it cannot hold, with the reasons.
     pub left_out: Vec<String>,
-    /// Things in it that are probably not meant.
+    /// Warnings about it.
     pub remarks: Vec<String>,
 }
 
@@ -93,7 +93,7 @@ impl Form {
     }
 }
 
-/// A list that grows and is written at once, in the notation of JSON.
+/// Formats a value as indented JSON with a final newline.
 pub(super) fn json(value: &serde_json::Value) -> Vec<u8> {
     let mut bytes = serde_json::to_vec_pretty(value).expect("keys are texts");
     bytes.push(b'\n');

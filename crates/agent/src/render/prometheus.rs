@@ -18,7 +18,7 @@ pub(super) fn render(members: &[Host], port: u16) -> Contents {
 }
 
 /// Takes the groups of these members from what the file holds now. After an upgrade the agent does not know the tags of
-/// members that had failed before, and the labels of an alarm must not change.
+/// members that had failed before, and the labels of an alert must not change.
 pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>) {
     let groups = |bytes: &[u8]| serde_json::from_slice::<Vec<Value>>(bytes).unwrap_or_default();
     let name = |group: &Value| group["labels"]["name"].as_str().unwrap_or_default().to_owned();
@@ -40,7 +40,7 @@ fn group(host: &Host, port: u16) -> Option<Value> {
         SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
-    // A label that comes and goes with a drain would begin all series and alarms of the host anew.
+    // A label that comes and goes with a drain would reset all series and alerts of the host.
     for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_reserved(name)) {
         labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
     }
@@ -50,7 +50,7 @@ fn group(host: &Host, port: u16) -> Option<Value> {
     Some(group.into())
 }
 
-/// Name of the label for a tag: letters, digits and `_`. Labels that begin with `__` would change what is asked.
+/// Name of the label for a tag: letters, digits and `_`. Labels that begin with `__` would change what is scraped.
 fn label(tag: &str) -> String {
     let plain = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
     let name: String = tag.chars().map(plain).collect();

@@ -34,9 +34,9 @@ impl Choice {
 
     pub(crate) fn with(filter: Filter, service: Option<&Text>) -> Result<Choice, &'static str> {
         match service {
-            Some(name) if name.is_empty() => Err("is empty; is a variable not set?"),
+            Some(name) if name.is_empty() => Err("is empty; check for an unset variable"),
             Some(name) if !service::is_name(name) => {
-                Err("is no name of a service: these have letters, digits and '-'")
+                Err("is not a valid service name: use only letters, digits and '-'")
             }
             _ => Ok(Choice { filter, service: service.cloned() }),
         }
@@ -95,7 +95,7 @@ impl Choice {
                 }
             }
         }
-        // The figures of a live member would count for a failed one whose address it has, also if it is not chosen.
+        // A live member's metrics would be attributed to a failed one with the same address, even if it is not chosen.
         chosen.members.retain(|host| *host.member.status != *b"failed" || !taken.contains(&host.member.ip()));
         chosen
     }

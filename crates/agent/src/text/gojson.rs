@@ -56,7 +56,7 @@ impl Serialize for Object<'_> {
     }
 }
 
-/// Text of others; a byte that is not UTF-8 becomes U+FFFD.
+/// Untrusted bytes as a JSON string; a byte that is not UTF-8 becomes U+FFFD.
 pub(crate) fn text(bytes: &[u8]) -> Value {
     serde_json::to_value(Lossy(bytes)).expect("it is a text")
 }

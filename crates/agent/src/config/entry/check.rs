@@ -51,29 +51,32 @@ impl Method {
         let is_http = scheme.eq_ignore_ascii_case("http");
         if !is_http && !scheme.eq_ignore_ascii_case("tcp") {
             return Err(format!(
-                "cannot be asked over {scheme}: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
+                "does not support {scheme}: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
             ));
         }
         if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(
-                "has a space or a letter that no URL has: write its bytes as %20 and so on".to_owned()
+                "has a space or another character that is not allowed in a URL: write it percent-encoded, like %20".to_owned()
             );
         }
         let rest = rest.split('#').next().unwrap_or_default();
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         if authority.contains('@') {
-            return Err("has a user: write a command such as \"curl -fsS -u USER:PASSWORD URL\"".to_owned());
+            return Err(
+                "has credentials in its URL: write a command such as \"curl -fsS -u USER:PASSWORD URL\""
+                    .to_owned(),
+            );
         }
         if !is_http && path.len() > 1 {
-            return Err("has a path, which only http:// asks for".to_owned());
+            return Err("has a path, which tcp:// does not support: remove it, or use http://".to_owned());
         }
         let (host, port) = host_and_port(authority, if is_http && !authority.is_empty() { 80 } else { port })
-            .ok_or_else(|| format!("names no host and port: write \"{scheme}://:{port}{path}\""))?;
+            .ok_or_else(|| format!("has no valid host and port: write \"{scheme}://:{port}{path}\""))?;
         let url = Url { authority: authority.to_owned(), host: host.to_owned(), port, path: path.to_owned() };
         Ok(if is_http { Method::Http(url, HttpCheck::default()) } else { Method::Tcp(url) })
     }
 
-    /// Judges the output of a probe on the host with the address `own`. `Err` is one line.
+    /// Evaluates the output of a probe on the host with the address `own`. `Err` is one line.
     pub fn judge(&self, output: &[u8], own: IpAddr) -> Result<(), String> {
         match self {
             Method::Http(_, http) => http.judge(output),
@@ -83,9 +86,9 @@ impl Method {
                 match all.first() {
                     _ if all.iter().any(|ip| *ip == own || !ip.to_canonical().is_loopback()) => Ok(()),
                     Some(ip) => {
-                        Err(format!("port {port} is open only at {ip}, where no other host reaches it"))
+                        Err(format!("port {port} is bound only to {ip}, which other hosts cannot reach"))
                     }
-                    None => Err(format!("nothing listens at port {port}")),
+                    None => Err(format!("nothing is listening on port {port}")),
                 }
             }
             Method::Command(_) | Method::Tcp(_) => Ok(()),
@@ -120,7 +123,7 @@ fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
 
 impl Entry for CheckSpec {
     const LIST: &'static str = "checks";
-    const NOUN: &'static str = "check of this host";
+    const NOUN: &'static str = "health check";
 
     fn id(&self) -> Option<Text> {
         self.name.clone()
@@ -221,11 +224,11 @@ mod tests {
             ("http:///up", "fd00::1 81 GET /up HTTP/1.1|Host: [fd00::1]:81|"),
             ("tcp://localhost", "localhost 81 "),
             ("tcp://:82", "fd00::1 82 "),
-            ("https://x/", "Err(\"cannot be asked over https"),
+            ("https://x/", "Err(\"does not support https"),
             ("http://x/a b", "Err(\"has a space"),
             ("http://x/\r\nHost: y", "Err(\"has a space"),
-            ("http://a:b@x/", "Err(\"has a user"),
-            ("tcp://x:65536", "Err(\"names no host"),
+            ("http://a:b@x/", "Err(\"has credentials"),
+            ("tcp://x:65536", "Err(\"has no valid host"),
             ("tcp://x:1/health", "Err(\"has a path"),
         ] {
             assert!(told(text).starts_with(expected), "{text}: {}", told(text));
@@ -237,8 +240,8 @@ mod tests {
         for (found, expected) in [
             ("::1\n::\n", ""),
             ("127.0.0.2:1\n", ""),
-            ("127.0.0.1:1\n0.0.0.0:2\n", "port 1 is open only at 127.0.0.1, where no other host reaches it"),
-            ("[::]:2\n", "nothing listens at port 1"),
+            ("127.0.0.1:1\n0.0.0.0:2\n", "port 1 is bound only to 127.0.0.1, which other hosts cannot reach"),
+            ("[::]:2\n", "nothing is listening on port 1"),
         ] {
             let why = Method::Listens(1).judge(found.as_bytes(), [127, 0, 0, 2].into()).err();
             assert_eq!(why.unwrap_or_default(), expected);

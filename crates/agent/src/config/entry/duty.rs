@@ -42,7 +42,7 @@ pub(crate) struct LeaseScope<'a> {
 
 impl Entry for DutySpec {
     const LIST: &'static str = "duties";
-    const NOUN: &'static str = "duty of this host";
+    const NOUN: &'static str = "duty";
 
     fn id(&self) -> Option<Text> {
         self.name.clone()
@@ -110,7 +110,7 @@ fn fingerprint(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) 
 /// Checks that duties have voters. The two may be set in different files, so this applies only to merged settings.
 pub(crate) fn need_voters(file: &File) -> Result<(), Diagnostic> {
     if file.lease_voters.is_empty() && !file.duties.is_empty() {
-        let reason = "need voters: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
+        let reason = "need voters: set lease_voters to the same 1, 3, 5 or 7 node names on every host";
         return Err(Diagnostic::fatal("duties", reason));
     }
     Ok(())
@@ -141,26 +141,26 @@ fn validate_entry(spec: &DutySpec, _new_keys: &NewEntryKeys) -> Result<(), Diagn
     Err(match () {
         () if !is_given(&spec.name) => Diagnostic::missing("name", "is missing"),
         () if spec.name.as_ref().is_some_and(|name| name.len() > LEASE_NAME) => {
-            Diagnostic::fatal("name", "has more than 128 bytes")
+            Diagnostic::fatal("name", "is longer than 128 bytes")
         }
         () if is_given(&spec.run) && is_given(&spec.start) => Diagnostic::fatal(
             "start",
-            "stands beside 'run': 'run' is for a command that goes on, 'start' for one that ends",
+            "conflicts with 'run': use 'run' for a command that keeps running, or 'start' for one that exits",
         ),
         () if !is_given(&spec.run) && !is_given(&spec.start) => {
-            Diagnostic::missing("run", "is missing, and 'start' is too")
+            Diagnostic::missing("run", "is missing: set either 'run' or 'start'")
         }
         () if is_given(&spec.start) && !is_given(&spec.stop) => {
-            Diagnostic::missing("stop", "is missing: it ends what 'start' has begun")
+            Diagnostic::missing("stop", "is missing: a duty with 'start' needs a command that stops it")
         }
         () if spec.at_most.is_some_and(|most| most > i64::from(LEASE_PLACES)) => {
-            Diagnostic::fatal("at_most", "must be 64 at most")
+            Diagnostic::fatal("at_most", "must be at most 64")
         }
         () if spec.ends_in_ns.is_some_and(|time| !(0..=LEASE_ENDS_IN.as_nanos() as i64).contains(&time)) => {
-            Diagnostic::fatal("ends_in", "must lie between 0s and 1h")
+            Diagnostic::fatal("ends_in", "must be between 0s and 1h")
         }
         () if spec.priority.is_some_and(|priority| i32::try_from(priority).is_err()) => {
-            Diagnostic::fatal("priority", "must lie between -2147483648 and 2147483647")
+            Diagnostic::fatal("priority", "must be between -2147483648 and 2147483647")
         }
         () => return Ok(()),
     })

@@ -56,12 +56,12 @@ impl Pattern {
         };
         if let Some(word) = plain(b"|&;<>$`") {
             return Err(format!(
-                "'{word}' is for a shell, and none stands between: write sh -c '...', or '{word}' in quotation marks"
+                "'{word}' is shell syntax, but commands run without a shell: write sh -c '...', or put '{word}' in quotes"
             ));
         }
         if let Some(word) = plain(b"*") {
             return Err(format!(
-                "a * stands for all further words, as the last one; write '{word}' in quotation marks for the character"
+                "* is a wildcard only as the whole last argument; put '{word}' in quotes to match it literally"
             ));
         }
         if words.is_empty() && !allows_more {
@@ -115,7 +115,7 @@ fn split(entry: &[u8]) -> Result<Vec<Word>, String> {
         }
     }
     if mark.is_some() {
-        return Err("a quotation mark is not closed".to_owned());
+        return Err("has an unclosed quote".to_owned());
     }
     words.extend(word);
     Ok(words)
@@ -167,11 +167,11 @@ mod tests {
     fn wrong_entries_are_named() {
         for (entry, why) in [
             (" ", "is empty"),
-            ("sh -c 'x", "a quotation mark is not closed"),
-            ("deploy-* 1", "a * stands for all further words"),
-            ("a * b", "a * stands for all further words"),
-            ("uptime | wc -l", "'|' is for a shell"),
-            ("echo $HOME", "'$HOME' is for a shell"),
+            ("sh -c 'x", "has an unclosed quote"),
+            ("deploy-* 1", "* is a wildcard only as the whole last argument"),
+            ("a * b", "* is a wildcard only as the whole last argument"),
+            ("uptime | wc -l", "'|' is shell syntax"),
+            ("echo $HOME", "'$HOME' is shell syntax"),
             ("\u{201c}uptime\u{201d}", "write \" instead of"),
         ] {
             let (at, told) = Allowed::new(&["ok".into(), entry.into()], false, None).expect_err(entry);

@@ -28,13 +28,13 @@ pub const MODE: u32 = 0o644;
 /// Status that chooses every member.
 pub const ANY: &str = "any";
 
-/// A file that follows the cluster.
+/// A generated file.
 #[derive(Clone, Debug)]
 pub struct FileRule {
     spec: FileSpec,
     new_keys: NewEntryKeys,
     pub(crate) plan: Plan,
-    /// Command that has a service read the file.
+    /// Command that reloads the service.
     pub(crate) reload: Option<Text>,
     pub(crate) source: Source,
     pub(crate) choice: Choice,
@@ -53,7 +53,7 @@ pub enum Source {
     Template(PathBuf),
 }
 
-/// A fault of an entry, with its key.
+/// An error in an entry, with its key.
 pub type Fault = (&'static str, String);
 
 impl FileRule {
@@ -85,7 +85,7 @@ impl FileRule {
 
 pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule, Diagnostic> {
     let path = spec.path.clone().filter(|path| path.file_name().is_some());
-    let path = path.ok_or_else(|| Diagnostic::missing("path", "names no file"))?;
+    let path = path.ok_or_else(|| Diagnostic::missing("path", "must name a file"))?;
     let mode = spec
         .mode
         .as_ref()
@@ -99,7 +99,10 @@ pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule
     let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
     let filter = Filter::new(&chosen(spec, &source)).map_err(|why| Diagnostic::fatal("tags", why))?;
     if !filter.can_match() {
-        return Err(Diagnostic::fatal("status", "matches none: alive, leaving, left, failed, or any"));
+        return Err(Diagnostic::fatal(
+            "status",
+            "matches no status: use alive, leaving, left, failed or any",
+        ));
     }
     Ok(FileRule {
         choice: Choice::with(filter, spec.service.as_ref())
@@ -125,12 +128,12 @@ fn source(spec: &FileSpec) -> Result<Source, Diagnostic> {
             return Ok(Source::Template(template.clone()));
         }
         (Some(_), Some(_)) => {
-            return Err(Diagnostic::fatal("format", "stands beside 'template': one of them makes the file"));
+            return Err(Diagnostic::fatal("format", "conflicts with 'template': set only one of them"));
         }
         (None, None) => {
             return Err(Diagnostic::missing(
                 "format",
-                format!("is missing: {} or a 'template'", FORMATS.join(", ")),
+                format!("is missing: use one of {}, or set 'template'", FORMATS.join(", ")),
             ));
         }
         (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
@@ -159,7 +162,7 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
             let domain = domain.map(|domain| domain.to_string().trim_matches('.').to_lowercase());
             match domain {
                 Some(domain) if !is_host_name(&domain) => {
-                    Err(Diagnostic::fatal("domain", format!("'{domain}' is no domain")))
+                    Err(Diagnostic::fatal("domain", format!("'{domain}' is not a valid domain")))
                 }
                 domain => Ok(Form::Hosts { domain }),
             }
@@ -168,12 +171,12 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
             let port = port.ok_or_else(|| {
                 Diagnostic::missing(
                     "port",
-                    "is missing: the port that Prometheus asks, such as 9100; or name a service",
+                    "is missing: set the port that Prometheus scrapes, such as 9100, or select a service",
                 )
             })?;
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
             Ok(Form::Prometheus {
-                port: port.ok_or_else(|| Diagnostic::fatal("port", "is no port: 1 to 65535"))?,
+                port: port.ok_or_else(|| Diagnostic::fatal("port", "must be between 1 and 65535"))?,
             })
         }
         "ansible" => Ok(Form::Ansible),
@@ -183,7 +186,10 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
             let all = FORMATS.join(", ");
             Err(Diagnostic::fatal(
                 "format",
-                format!("'{other}' is unknown{}", meant.unwrap_or_else(|| format!(": there are {all}"))),
+                format!(
+                    "'{other}' is unknown{}",
+                    meant.unwrap_or_else(|| format!(": valid formats are {all}"))
+                ),
             ))
         }
     }
@@ -192,7 +198,7 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
 fn reject_unused(spec: &FileSpec, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
     let unused = keys.iter().find(|(_, is_there)| *is_there);
     let what = spec.format.as_ref().map_or_else(|| "a template".to_owned(), Text::to_string);
-    unused.map_or(Ok(()), |(key, _)| Err(Diagnostic::fatal(*key, format!("means nothing for {what}"))))
+    unused.map_or(Ok(()), |(key, _)| Err(Diagnostic::fatal(*key, format!("does not apply to {what}"))))
 }
 
 /// Expressions that choose the members.
@@ -214,7 +220,7 @@ fn chosen(spec: &FileSpec, source: &Source) -> MemberFilter {
 
 fn mode(text: &str) -> Result<u32, String> {
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
-    mode.ok_or_else(|| format!("'{text}' is no mode: write octal digits, like \"0644\""))
+    mode.ok_or_else(|| format!("'{text}' is not a valid mode: write octal digits, like \"0644\""))
 }
 
 /// How one file is replaced.
@@ -232,7 +238,7 @@ pub struct Plan {
 
 impl Entry for FileSpec {
     const LIST: &'static str = "files";
-    const NOUN: &'static str = "file that follows the cluster";
+    const NOUN: &'static str = "generated file";
     const ID: &'static str = "path";
 
     fn id(&self) -> Option<Text> {
@@ -272,25 +278,25 @@ mod tests {
     fn faults_are_named_with_their_key() {
         let template = FileSpec { format: None, template: Some("/t".into()), ..hosts() };
         for (spec, key, told) in [
-            (FileSpec::default(), "path", "names no file"),
-            (FileSpec { path: Some("/".into()), ..hosts() }, "path", "names no file"),
+            (FileSpec::default(), "path", "must name a file"),
+            (FileSpec { path: Some("/".into()), ..hosts() }, "path", "must name a file"),
             (FileSpec { format: None, ..hosts() }, "format", "is missing"),
             (FileSpec { format: Some("host".into()), ..hosts() }, "format", "did you mean hosts?"),
-            (FileSpec { format: Some("yaml".into()), ..hosts() }, "format", "there are hosts"),
-            (FileSpec { template: Some("/t".into()), ..hosts() }, "format", "stands beside"),
+            (FileSpec { format: Some("yaml".into()), ..hosts() }, "format", "valid formats are hosts"),
+            (FileSpec { template: Some("/t".into()), ..hosts() }, "format", "conflicts with"),
             (FileSpec { format: Some("prometheus".into()), ..hosts() }, "port", "is missing"),
-            (FileSpec { port: Some(1), ..hosts() }, "port", "means nothing for hosts"),
+            (FileSpec { port: Some(1), ..hosts() }, "port", "does not apply to hosts"),
             (
                 FileSpec { domain: Some("lan".into()), ..template.clone() },
                 "domain",
-                "means nothing for a template",
+                "does not apply to a template",
             ),
-            (FileSpec { domain: Some("a b".into()), ..hosts() }, "domain", "is no domain"),
+            (FileSpec { domain: Some("a b".into()), ..hosts() }, "domain", "is not a valid domain"),
             (FileSpec { mode: Some("rw".into()), ..hosts() }, "mode", "octal"),
             (FileSpec { mode: Some("4755".into()), ..hosts() }, "mode", "octal"),
             (FileSpec { name: Some("(".into()), ..hosts() }, "tags", "compile"),
             (FileSpec { at_least: Some(-1), ..hosts() }, "at_least", "negative"),
-            (FileSpec { status: Some("aliv".into()), ..hosts() }, "status", "matches none"),
+            (FileSpec { status: Some("aliv".into()), ..hosts() }, "status", "matches no status"),
             (FileSpec { settle_ns: Some(-1), ..hosts() }, "settle", "negative"),
         ] {
             let (found, why) = FileRule::new(&spec).expect_err(told);

@@ -30,7 +30,10 @@ impl HttpCheck {
             return Ok(HttpCheck { headers, ..HttpCheck::default() });
         };
         let statuses = text.to_string().split(',').map(range).collect::<Option<_>>().ok_or_else(|| {
-            Diagnostic::fatal("statuses", "is not a list of statuses from 200 to 599: write \"200-399,401\"")
+            Diagnostic::fatal(
+                "statuses",
+                "is not a list of status codes from 200 to 599: write \"200-399,401\"",
+            )
         })?;
         Ok(HttpCheck { headers, statuses })
     }
@@ -54,7 +57,7 @@ impl HttpCheck {
         request + "\r\n"
     }
 
-    /// Judges the status line of a response. `Err` is one line.
+    /// Evaluates the status line of a response. `Err` is one line.
     pub(crate) fn judge(&self, response: &[u8]) -> Result<(), String> {
         let line = response.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
         if status(line).is_some_and(|code| self.statuses.iter().any(|range| range.contains(&code))) {
@@ -62,8 +65,8 @@ impl HttpCheck {
         }
         match line.strip_prefix(b"HTTP/").and_then(|rest| rest.splitn(2, |byte| *byte == b' ').nth(1)) {
             Some(status) => Err(escape::line(status).into_owned()),
-            None if response.is_empty() => Err("the connection was closed without an answer".to_owned()),
-            None => Err("the answer is not HTTP".to_owned()),
+            None if response.is_empty() => Err("the connection was closed without a response".to_owned()),
+            None => Err("the response is not HTTP".to_owned()),
         }
     }
 }
@@ -88,7 +91,7 @@ fn header((name, value): &(Text, Text)) -> Result<(String, String), String> {
         return Err("has an invalid header name: use letters, digits and '-', without a colon".to_owned());
     }
     if FRAMING.iter().any(|framing| framing.eq_ignore_ascii_case(&name)) {
-        return Err(format!("cannot set {name}: leave it out"));
+        return Err(format!("cannot set {name}: remove this header"));
     }
     if value.contains(char::is_control) {
         return Err(format!("has a control character in the value of {name}: delete it"));
@@ -155,7 +158,7 @@ mod tests {
             ("", "HTTP/1.1 302 Found||", "fails: 302 Found"),
             ("", "HTTP/1.1 100 Continue||HTTP/1.1 103 Early Hints|Link: </a>||HTTP/1.1 200 OK||", "passes"),
             ("", "HTTP/1.1 103 Early Hints||HTTP/1.1 503 Busy||", "fails: 503 Busy"),
-            ("", "HTTP/1.1 103 Early Hints||", "fails: the connection was closed without an answer"),
+            ("", "HTTP/1.1 103 Early Hints||", "fails: the connection was closed without a response"),
             ("", "HTTP/1.1 101 Switching Protocols||", "fails: 101 Switching Protocols"),
             ("", "HTTP/1.0 204|Content-Length: 5||", "passes"),
             ("", "HTTP/1.0 200 OK\n\nno length", "passes"),
@@ -168,7 +171,7 @@ mod tests {
                 "fails: the response has an invalid chunk",
             ),
             ("", "HTTP/1.1 2000 OK||", "fails: 2000 OK"),
-            ("", "SSH-2.0 200 OK|", "fails: the answer is not HTTP"),
+            ("", "SSH-2.0 200 OK|", "fails: the response is not HTTP"),
             (r#", "headers": {"A": "b\r\nC: d"}"#, ok, "headers' has a control character in the value of A"),
             (r#", "headers": {"Host:": "a"}"#, ok, "headers' has an invalid header name"),
             (r#", "headers": {"Content-Length": "1"}"#, ok, "headers' cannot set Content-Length"),

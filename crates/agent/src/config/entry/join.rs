@@ -66,7 +66,7 @@ pub fn check(text: &[u8]) -> Result<(), String> {
 /// the remedy. Ordinary spaces and numbers are left to the name lookup.
 ///
 /// # Errors
-/// The reason, such as `address 10.0.0.1/24: '/' cannot stand there: leave out the netmask`.
+/// The reason, such as `address 10.0.0.1/24: '/' is not allowed: remove the netmask`.
 pub fn check_host(host: &str) -> Result<(), String> {
     // The part after `%` is the name of an interface.
     let address = host.split('%').next().unwrap_or_default();
@@ -74,8 +74,8 @@ pub fn check_host(host: &str) -> Result<(), String> {
         return Ok(());
     };
     let remedy = match invalid {
-        '/' if address[..at].parse::<IpAddr>().is_ok() => "leave out the netmask".to_owned(),
-        '/' if at == 0 => "this is a path".to_owned(),
+        '/' if address[..at].parse::<IpAddr>().is_ok() => "remove the netmask".to_owned(),
+        '/' if at == 0 => "this is a path, not an address".to_owned(),
         '@' => match lint::address::meant(host, Purpose::Advertise) {
             Some(meant) => format!("write {meant}"),
             None => "write HOST or HOST:PORT".to_owned(),
@@ -87,14 +87,14 @@ pub fn check_host(host: &str) -> Result<(), String> {
     } else {
         format!("'{invalid}' (U+{:04X})", u32::from(invalid))
     };
-    Err(format!("address {host}: {shown} cannot stand there: {remedy}"))
+    Err(format!("address {host}: {shown} is not allowed: {remedy}"))
 }
 
 /// Advice about a character that no host name can contain; `None` for all others.
 fn remedy(invalid: char) -> Option<String> {
-    let leave_out = || Some("leave it out".to_owned());
+    let leave_out = || Some("remove it".to_owned());
     match character::plain(invalid).unwrap_or(invalid) {
-        ',' | ';' => Some("give each address on its own".to_owned()),
+        ',' | ';' => Some("give each address separately".to_owned()),
         '/' | '=' | '@' | '"' | '\'' => leave_out(),
         _ if invalid.is_ascii() => None,
         _ if character::is_blank(invalid) => leave_out(),
@@ -233,8 +233,8 @@ mod tests {
             ("\u{3000}host.example ", host("host.example", 7946)),
             ("http://127.0.0.1:1", address("127.0.0.1:1")),
             ("http://127.0.0.1:1/", address("127.0.0.1:1")),
-            ("10.0.0.1,b", error("address 10.0.0.1,b: ',' cannot stand there: give each address on its own")),
-            ("10.0.0.1/24", error("address 10.0.0.1/24: '/' cannot stand there: leave out the netmask")),
+            ("10.0.0.1,b", error("address 10.0.0.1,b: ',' is not allowed: give each address separately")),
+            ("10.0.0.1/24", error("address 10.0.0.1/24: '/' is not allowed: remove the netmask")),
         ] {
             assert_eq!(Target::parse(text.as_bytes(), 7946), target, "{text}");
         }
@@ -256,14 +256,14 @@ mod tests {
             assert_eq!(check_host(host), Ok(()), "{host}");
         }
         for (host, why) in [
-            ("10.0.0.1/24", "'/' cannot stand there: leave out the netmask"),
-            ("a/b", "'/' cannot stand there: leave it out"),
-            ("\u{ff11}\u{ff12}\u{ff17}.0.0.1", "'\u{ff11}' (U+FF11) cannot stand there: write '1'"),
-            ("127.0.0.1\u{ff1a}7946", "'\u{ff1a}' (U+FF1A) cannot stand there: write ':'"),
-            ("web\u{2013}1", "'\u{2013}' (U+2013) cannot stand there: write '-'"),
-            ("\u{201c}web", "'\u{201c}' (U+201C) cannot stand there: leave it out"),
-            ("\u{feff}web", "'\u{feff}' (U+FEFF) cannot stand there: leave it out"),
-            ("a\u{a0}b", "'\u{a0}' (U+00A0) cannot stand there: leave it out"),
+            ("10.0.0.1/24", "'/' is not allowed: remove the netmask"),
+            ("a/b", "'/' is not allowed: remove it"),
+            ("\u{ff11}\u{ff12}\u{ff17}.0.0.1", "'\u{ff11}' (U+FF11) is not allowed: write '1'"),
+            ("127.0.0.1\u{ff1a}7946", "'\u{ff1a}' (U+FF1A) is not allowed: write ':'"),
+            ("web\u{2013}1", "'\u{2013}' (U+2013) is not allowed: write '-'"),
+            ("\u{201c}web", "'\u{201c}' (U+201C) is not allowed: remove it"),
+            ("\u{feff}web", "'\u{feff}' (U+FEFF) is not allowed: remove it"),
+            ("a\u{a0}b", "'\u{a0}' (U+00A0) is not allowed: remove it"),
         ] {
             assert_eq!(check_host(host), Err(format!("address {host}: {why}")));
         }

@@ -54,7 +54,10 @@ pub(crate) fn entries<E: Entry, T>(
         }
         let id = entry.id().map(|id| if E::IGNORES_CASE { id.to_ascii_lowercase() } else { id.to_vec() });
         if id.is_some_and(|id| !ids.insert(id)) {
-            errors.push(Diagnostic::fatal(full(E::ID), "stands in an earlier entry too"));
+            errors.push(Diagnostic::fatal(
+                full(E::ID),
+                "duplicates an earlier entry: change or remove one of them",
+            ));
         }
     }
     Entries { parsed, errors, noun: E::NOUN }

@@ -21,7 +21,7 @@ pub(crate) struct ServiceRule {
 
 impl Entry for ServiceSpec {
     const LIST: &'static str = "services";
-    const NOUN: &'static str = "service of this host";
+    const NOUN: &'static str = "service";
     // Services have names in DNS.
     const IGNORES_CASE: bool = true;
 
@@ -34,13 +34,16 @@ pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<Servi
     let name = spec.name.as_ref().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
     if !is_name(name) {
-        return Err(Diagnostic::fatal("name", "is no name for DNS: write up to 63 letters, digits and '-'"));
+        return Err(Diagnostic::fatal(
+            "name",
+            "is not a valid DNS label: write up to 63 letters, digits and '-'",
+        ));
     }
-    let no_port = || Diagnostic::missing("port", "is missing: the port at which others reach the service");
+    let no_port = || Diagnostic::missing("port", "is missing: set the port that clients connect to");
     let port = u16::try_from(spec.port.ok_or_else(no_port)?).ok().filter(|port| *port > 0);
-    let port = port.ok_or_else(|| Diagnostic::fatal("port", "is no port: 1 to 65535"))?;
+    let port = port.ok_or_else(|| Diagnostic::fatal("port", "must be between 1 and 65535"))?;
     if spec.tags.iter().any(|(tag, _)| *tag == "port" || is_reserved(tag)) {
-        let reason = "has a tag that the agent sets: leave out port, villein_out and villein_services";
+        let reason = "has a reserved tag: the agent sets port, villein_out and villein_services itself";
         return Err(Diagnostic::fatal("tags", reason));
     }
     let timing = [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.service_successes];
@@ -54,7 +57,7 @@ pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<Servi
 fn method(spec: &ServiceSpec, new_keys: &NewEntryKeys, port: u16) -> Result<Method, Diagnostic> {
     let (headers, statuses) = (&new_keys.service_headers, new_keys.service_statuses.as_ref());
     let needs_http =
-        |key| Diagnostic::fatal(key, "needs an HTTP check: leave it out, or begin 'check' with http://");
+        |key| Diagnostic::fatal(key, "needs an HTTP check: remove it, or start 'check' with http://");
     match Method::of_service(spec.check.as_deref().unwrap_or_default(), port) {
         Err(why) => Err(Diagnostic::fatal("check", why)),
         Ok(Method::Http(url, _)) => Ok(Method::Http(url, HttpCheck::new(headers, statuses)?)),

@@ -10,15 +10,15 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub enum Purpose {
     /// The agent listens there for gossip.
     Bind,
-    /// Other members are told it.
+    /// The agent advertises it to other members.
     Advertise,
     /// Another agent listens there for gossip.
     Join,
-    /// The agent takes commands there.
+    /// The agent listens there for RPC.
     Rpc,
-    /// The agent answers HTTP there.
+    /// The agent listens there for HTTP.
     Http,
-    /// The agent answers DNS there.
+    /// The agent listens there for DNS.
     Dns,
     /// Metrics are sent there.
     Metrics,
@@ -46,16 +46,16 @@ impl Purpose {
     }
 }
 
-/// Judges an address.
+/// Lints an address.
 pub fn flaw(text: &str, purpose: Purpose) -> Option<Flaw> {
     if let Some(host) = text.trim().strip_suffix(":7373").filter(|_| purpose == Purpose::Join) {
         return Some(Flaw::new(
-            "7373 is the port for commands, and gossip has 7946",
+            "7373 is the RPC port, but joins use the gossip port",
             format!("write {host}:7946"),
         ));
     }
     let meant = meant(text, purpose)?;
-    Some(Flaw::new(format!("'{text}' does not have the form of an address"), format!("write {meant}")))
+    Some(Flaw::new(format!("'{text}' is not a valid address"), format!("write {meant}")))
 }
 
 /// The address that a person reads in this text, if the agent does not.

@@ -93,7 +93,7 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
         return found("never passes, because its URL is in angle brackets", url.to_owned());
     }
     if let Some(rest) = text.strip_prefix("CMD ").or_else(|| text.strip_prefix("CMD-SHELL ")) {
-        return found("never passes, because CMD is a keyword of Docker and not a program", rest.to_owned());
+        return found("never passes, because CMD is a Docker keyword, not a program", rest.to_owned());
     }
     if is_word && lacks_scheme(text) {
         let scheme = if text.contains('/') { "http" } else { "tcp" };
@@ -108,15 +108,21 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
         (Ok(Method::Tcp(url)), Some(port)) => of_url("tcp", &url, port),
         (Ok(Method::Tcp(url)), None) => {
             let command = format!("nc -z {} {}", quoted(&url.host([127, 0, 0, 1].into())), url.port);
-            found("never passes, because only services take a URL", command)
+            found("never passes, because only services support URL checks", command)
         }
         (Ok(Method::Http(..)) | Err(_), None) if is_word => {
             let url = text.replacen("://:", "://127.0.0.1:", 1);
-            found("never passes, because only services take a URL", format!("curl -fsS {}", quoted(&url)))
+            found(
+                "never passes, because only services support URL checks",
+                format!("curl -fsS {}", quoted(&url)),
+            )
         }
         (Err(_), Some(_)) if is_word && text.starts_with("https://") => {
             // The parser refuses this itself, but the correction of another mistake may lead here.
-            found("needs curl, because the agent speaks no TLS", format!("curl -fsS {}", quoted(text)))
+            found(
+                "needs curl, because built-in checks do not support TLS",
+                format!("curl -fsS {}", quoted(text)),
+            )
         }
         _ => None,
     }
@@ -140,7 +146,7 @@ fn of_url(scheme: &str, url: &Url, port: u16) -> Option<Mistake> {
         && !host.chars().all(|one| one.is_ascii_digit() || one == '.');
     let (reason, meant) = if !(host.is_empty() || is_address || is_name) {
         let why = if has_variable(host) {
-            "the variable in its URL is not filled in"
+            "the variable in its URL is not expanded"
         } else {
             "its URL has no valid host"
         };
@@ -149,7 +155,7 @@ fn of_url(scheme: &str, url: &Url, port: u16) -> Option<Mistake> {
             format!("{scheme}://:{}{path}", if has_port { url.port } else { port }),
         )
     } else if has_variable(path) {
-        ("has a variable that is not filled in: write the value itself".to_owned(), String::new())
+        ("has a variable that is not expanded: write the literal value".to_owned(), String::new())
     } else if !has_port && url.port != port {
         // Port 443 would expect TLS.
         let meant = if port == 443 { url.port } else { port };
@@ -216,7 +222,7 @@ impl Script<'_> {
         let span = self.spans[at].clone();
         if operator(&self.tokens[at]) == Some("&>") {
             let file = self.spans.get(at + 1)?.clone();
-            let reason = "never fails where /bin/sh is dash, which takes the & of &> for a background job";
+            let reason = "never fails where /bin/sh is dash, which reads the & in &> as a background job";
             return Some(self.replace(
                 span.start..file.end,
                 &format!(">{} 2>&1", &self.text[file.clone()]),
@@ -331,7 +337,7 @@ mod tests {
             (SERVICE, "http://127.0.0:8080/", "never passes", "http://:8080/"),
             (SERVICE, "http://*:8080/", "never passes", "http://:8080/"),
             (SERVICE, "http://localhost;8080/", "never passes", "http://:8080/"),
-            (SERVICE, "http://localhost:80800/up", "names no host", "http://:8080/up"),
+            (SERVICE, "http://localhost:80800/up", "has no valid host", "http://:8080/up"),
             (SERVICE, "<http://localhost/>", "angle brackets", "http://localhost:8080/"),
             (SERVICE, "<https://a/>", "angle brackets", "curl -fsS https://a/"),
             (SERVICE, "CMD curl -f http://a/ || exit 1", "Docker", "curl -f http://a/ || exit 1"),

@@ -47,8 +47,8 @@ impl Line {
     pub fn read(text: &str) -> Line {
         let mut line = Line::default();
         if text.starts_with("$ ") || text.starts_with("# ") && !text.contains('\n') {
-            let reason = format!("begins with the prompt of a shell, '{}'", &text[..1]);
-            line.flaw = Some(Flaw::new(reason, "leave it out"));
+            let reason = format!("starts with a shell prompt, '{}'", &text[..1]);
+            line.flaw = Some(Flaw::new(reason, "remove the prompt"));
             return line;
         }
         let mut rest = text.trim_start_matches([' ', '\t']);
@@ -84,7 +84,7 @@ impl Line {
         commands.map_while(program).filter(|words| !words.is_empty()).collect()
     }
 
-    /// Reads one token, and returns the text behind it. `None` ends the reading.
+    /// Reads one token, and returns the text after it. `None` ends the reading.
     fn token<'a>(&mut self, text: &'a str) -> Option<&'a str> {
         if text.is_empty() || text.starts_with("<<") {
             return None;
@@ -134,8 +134,8 @@ impl Line {
             }
         }
         if let Some(mark) = mark {
-            let remedy = format!("close it, or write \\{mark} for the character");
-            self.flaw.get_or_insert(Flaw::new(format!("the quotation mark {mark} is not closed"), remedy));
+            let remedy = format!("close it, or escape it as \\{mark}");
+            self.flaw.get_or_insert(Flaw::new(format!("has an unclosed {mark} quote"), remedy));
             return None;
         }
         self.tokens.push(Token::Word(word));
@@ -216,10 +216,10 @@ fn program(tokens: &[Token]) -> Option<Vec<&str>> {
     Some(words)
 }
 
-/// Judges a character outside of quotation marks. `before` is the beginning of its word.
+/// Lints a character outside of quotation marks. `before` is the beginning of its word.
 fn pasted(before: &str, character: char, after: &str) -> Option<Flaw> {
     if character == '\r' {
-        return Some(Flaw::new("holds a carriage return, as line ends of Windows do", "delete the \\r"));
+        return Some(Flaw::new("contains a carriage return (Windows line ending)", "delete the \\r"));
     }
     let is_syntax = match plain(character) {
         Some('-') => {
@@ -232,28 +232,28 @@ fn pasted(before: &str, character: char, after: &str) -> Option<Flaw> {
     let remedy = character::remedy(character).filter(|_| is_syntax)?;
     // Word processors make an em dash of two hyphens.
     let remedy = if character == '—' { remedy.replacen('-', "--", 1) } else { remedy };
-    Some(Flaw::new("holds a character that the shell takes as part of a word", remedy))
+    Some(Flaw::new("contains a character that looks like shell syntax but is not", remedy))
 }
 
-/// Judges a command that must run for as long as its work does.
+/// Lints a command that must run for as long as its work does.
 pub(super) fn in_background(text: &str) -> Option<Flaw> {
     let is_sent = text.trim_end().ends_with('&')
         && Line::read(text).tokens.last() == Some(&Token::Operator("&".into()));
     is_sent.then(|| {
-        Flaw::new("ends at once, because it starts its program in the background", "leave out the &")
+        Flaw::new("exits immediately, because it starts its program in the background", "remove the &")
     })
 }
 
-/// Judges a command that is to test the draft of the file `path`.
+/// Lints a command that validates the new version of the file `path`.
 pub fn without_draft(text: &str, path: &str) -> Option<Flaw> {
     if text.contains("{}") {
         return None;
     }
     let has_word = |wanted: &str| text.split([' ', '=', '"', '\'']).any(|word| word == wanted);
     let (typed, reason) = if has_word("%s") {
-        ("%s", "%s is Ansible's word for the new file")
+        ("%s", "%s is Ansible's placeholder for the new file")
     } else if let Some(typed) = ["{{.src}}", "{{ .src }}"].into_iter().find(|typed| text.contains(typed)) {
-        (typed, "{{.src}} is confd's word for the new file")
+        (typed, "{{.src}} is confd's placeholder for the new file")
     } else if !path.is_empty() && has_word(path) {
         (path, "tests the old file, not the new one")
     } else {
@@ -263,14 +263,14 @@ pub fn without_draft(text: &str, path: &str) -> Option<Flaw> {
     Some(Flaw::new(reason, format!("write {before}{{}}{after}")))
 }
 
-/// Judges an entry of `exec.allow`.
+/// Lints an entry of `exec.allow`.
 pub fn without_shell(entry: &str) -> Option<Flaw> {
     let words = exec::words(entry);
     let ends_entry = |word: &String| word.ends_with(',') && word.len() > 1 && !word.starts_with('-');
     if words.first()?.contains(',') || words.iter().any(ends_entry) && !entry.contains(['"', '\'']) {
         let entries: Vec<&str> = entry.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
         return Some(Flaw::new(
-            "is one command with a comma in it",
+            "is read as a single command that contains a comma",
             format!("write {}", name::listed(&entries)),
         ));
     }

@@ -28,8 +28,8 @@ use crate::model::tags;
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
 
-/// Remedy that `doctor` gives for each remark: the agent looks at its settings only when it reads them.
-pub const REMEDY: &str = "correct that, and reload the agent";
+/// Remedy that `doctor` gives for each warning: the agent lints its settings only when it loads them.
+pub const REMEDY: &str = "fix the configuration and reload the agent";
 
 /// Meaning of a text in the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +147,7 @@ pub fn all_values(file: &File, extension: &Extension) -> Vec<Value> {
     found
 }
 
-/// Remarks about merged settings that hold on every machine. Line numbers are not known here.
+/// Warnings about merged settings that hold on every machine. Line numbers are not known here.
 pub fn remarks(file: &File) -> Vec<Problem> {
     lint(file, &Extension::default()).into_iter().map(Problem::from).collect()
 }
@@ -167,9 +167,10 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
                 let meant = duration(Duration::from_nanos(nanos.unsigned_abs()));
                 Some(correction(Flaw::new("is negative", format!("write {meant}")).at(key)))
             }
-            ("duties.at_most", Slot::Positive(Some(..1))) => {
-                Some(correction(Flaw::new("is below 1, so no host gets the duty", "write 1 to 64").at(key)))
-            }
+            ("duties.at_most", Slot::Positive(Some(..1))) => Some(correction(
+                Flaw::new("is less than 1, so no host can hold the duty", "write a number from 1 to 64")
+                    .at(key),
+            )),
             ("duties.run", Slot::Text(Some(line))) => {
                 command::in_background(&line.to_string()).map(|flaw| warning(flaw.at(key)))
             }
@@ -193,18 +194,21 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
     found
 }
 
-/// Judges whether the services can travel in the tags.
+/// Checks that the services fit into the tags.
 fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
     let rules =
         Some(entries(&file.services, extension, service::parse).parsed).filter(|all| !all.is_empty())?;
     let services: Vec<_> = rules.into_iter().map(|rule| rule.service).collect();
     if file.protocol == Some(2) {
-        return Some(Flaw::new("cannot be told with protocol 2, which has no tags", "leave protocol out"));
+        return Some(Flaw::new(
+            "cannot be advertised with protocol 2, which has no tags",
+            "remove the 'protocol' setting",
+        ));
     }
     let excess = tags::excess(&crate::config::settings::tags(file).ok()?, &services, 5);
     (excess > 0).then(|| {
         Flaw::new(
-            format!("and tags are {excess} bytes too long together, so not all are offered"),
+            format!("and tags together exceed the size limit by {excess} bytes, so some services are not advertised"),
             tags::TAGS_TOO_LONG_REMEDY,
         )
     })
@@ -212,20 +216,20 @@ fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
 
 fn lint_value(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
     let unfilled = |remedy: &str| {
-        has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not filled in"), remedy))
+        has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not expanded"), remedy))
     };
     match kind {
         Kind::Command => command::Line::read(text).flaw,
         Kind::Words => command::without_shell(text),
-        Kind::OwnName => unfilled("leave node_name out to get the host name, or write the name itself"),
-        Kind::Member => unfilled("write the name itself").or_else(|| name::of_voter(text, file)),
+        Kind::OwnName => unfilled("omit node_name to use the host name, or write the literal name"),
+        Kind::Member => unfilled("write the literal name").or_else(|| name::of_voter(text, file)),
         Kind::Address(purpose) => {
-            unfilled("write the address itself").or_else(|| address::flaw(text, *purpose))
+            unfilled("write the literal address").or_else(|| address::flaw(text, *purpose))
         }
         Kind::Choice => expression::meant(text).map(|meant| expression::warning(text, &meant)),
         Kind::TagChoice => expression::glob(text).map(|meant| expression::warning(text, &meant)),
-        Kind::Tag => unfilled("write the value itself"),
-        Kind::Path => unfilled("write the whole path").or_else(|| tilde(text)),
+        Kind::Tag => unfilled("write the literal value"),
+        Kind::Path => unfilled("write the full path").or_else(|| tilde(text)),
     }
 }
 
@@ -238,8 +242,8 @@ fn has_variable(text: &str) -> bool {
 }
 
 fn tilde(path: &str) -> Option<Flaw> {
-    let reason = || format!("only a shell takes the ~ in '{path}' for a home directory");
-    (path.starts_with('~') && path.contains('/')).then(|| Flaw::new(reason(), "write the whole path"))
+    let reason = || format!("the ~ in '{path}' is not expanded to a home directory");
+    (path.starts_with('~') && path.contains('/')).then(|| Flaw::new(reason(), "write the full path"))
 }
 
 /// A key without its indices: `checks.command` for `checks[2].command`.
@@ -290,7 +294,7 @@ mod tests {
         for (prefix, settings) in tables {
             for setting in settings {
                 let first = setting.help.split_whitespace().next();
-                if matches!(first, Some("Command" | "Address" | "File" | "Folder")) {
+                if matches!(first, Some("Command" | "Address" | "File" | "Directory")) {
                     assert!(Kind::of(&format!("{prefix}{}", setting.key)).is_some(), "{}", setting.key);
                     seen += 1;
                 }

@@ -47,7 +47,7 @@ fn expanded(text: &str) -> Option<Vec<String>> {
     (names.len() > 1).then_some(names)
 }
 
-/// The address that stands in the place of a name.
+/// Parses an address that was written in place of a name.
 pub fn address(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| text.parse().ok().map(|addr: SocketAddr| addr.ip()))
 }
@@ -60,9 +60,9 @@ pub fn is_like(one: &str, other: &str) -> bool {
     one == other || has_domain(&one, &other) || has_domain(&other, &one)
 }
 
-/// Judges an entry of `lease_voters`.
+/// Lints an entry of `lease_voters`.
 pub(super) fn of_voter(text: &str, file: &File) -> Option<Flaw> {
-    const LOOK: &str = "write the name of each voter as 'villein members' shows it";
+    const LOOK: &str = "write each voter's node name as 'villein members' shows it";
     let own = file.node_name.as_ref().map(Text::to_string).unwrap_or_default();
     let meant = names(text);
     if meant.is_empty() {
@@ -73,19 +73,24 @@ pub(super) fn of_voter(text: &str, file: &File) -> Option<Flaw> {
     }
     if address(text).is_some() {
         // Some clusters name all their nodes by address.
-        return address(&own).is_none().then(|| Flaw::new(format!("'{text}' is an address"), LOOK));
+        return address(&own)
+            .is_none()
+            .then(|| Flaw::new(format!("'{text}' is an address, not a node name"), LOOK));
     }
     if meant.iter().any(|name| name.contains(['*', '?', '[', '{'])) {
-        return Some(Flaw::new(format!("'{text}' is a pattern"), LOOK));
+        return Some(Flaw::new(format!("'{text}' is a pattern, not a node name"), LOOK));
     }
     if meant != [text] {
-        let reason = format!("{} is taken as one name, character by character", quote(text.as_bytes()));
+        let reason = format!("{} is read literally, as a single name", quote(text.as_bytes()));
         return Some(Flaw::new(reason, format!("write {}", listed(&meant))));
     }
     let is_mistaken =
         is_like(text, &own) && !file.lease_voters.iter().any(|voter| **voter == *own.as_bytes());
     is_mistaken.then(|| {
-        Flaw::new(format!("'{text}' is not quite the name of this node"), format!("write {}", listed(&[own])))
+        Flaw::new(
+            format!("'{text}' differs from this node's name only in case or domain"),
+            format!("write {}", listed(&[own])),
+        )
     })
 }
 

@@ -19,7 +19,7 @@ pub struct Needed {
 pub fn needed(beginning: &[u8]) -> Result<Needed, String> {
     if beginning.starts_with(b"\xef\xbb\xbf#!") {
         return Err(
-            "a byte-order mark stands before its '#!', which does not count then: save it without one"
+            "a byte-order mark precedes its '#!' line and disables it: save it without a byte-order mark"
                 .to_owned(),
         );
     }
@@ -47,14 +47,14 @@ pub fn needed(beginning: &[u8]) -> Result<Needed, String> {
         let (interpreter, argument) =
             (String::from_utf8_lossy(&interpreter), String::from_utf8_lossy(argument));
         return Err(format!(
-            "env takes '{argument}' in its first line for one name: write '#!{interpreter} -S {argument}'"
+            "env reads '{argument}' in its '#!' line as a single program name: write '#!{interpreter} -S {argument}'"
         ));
     }
     Ok(Needed { interpreter, program: Some(argument.to_vec()) })
 }
 
 fn carriage_return() -> String {
-    "its first line ends with a carriage return: save it with the line ends of Unix (sed -i 's/\\r$//')"
+    "its first line ends with a carriage return: convert it to Unix line endings (sed -i 's/\\r$//')"
         .to_owned()
 }
 
@@ -88,9 +88,12 @@ mod tests {
             (b"#!/usr/bin/env bash\r\n", carriage_return),
             (b"#!/bin/sh\recho\r", carriage_return),
             (b"echo a\r\n", carriage_return),
-            (b"\xef\xbb\xbf#!/bin/sh\n", "a byte-order mark stands before its '#!'"),
+            (b"\xef\xbb\xbf#!/bin/sh\n", "a byte-order mark precedes its '#!'"),
             (b"\xff\xfe#\0!\0/\0", "it is UTF-16: "),
-            (b"#!/usr/bin/env python3 -u\n", "env takes 'python3 -u' in its first line for one name: write "),
+            (
+                b"#!/usr/bin/env python3 -u\n",
+                "env reads 'python3 -u' in its '#!' line as a single program name: write ",
+            ),
         ] {
             let refused = needed(beginning).expect_err("it cannot run");
             assert!(refused.starts_with(why), "{refused}");

@@ -23,7 +23,7 @@ const KEYS: [&str; 9] = [
     "record",
 ];
 
-/// Finds oddities in these settings, without line numbers.
+/// Finds suspicious values in these settings, without line numbers.
 pub(crate) fn lint_source(file: &File) -> Vec<Problem> {
     let mut file = file.clone();
     let mut found = Vec::new();
@@ -54,7 +54,7 @@ pub(crate) fn lint_source(file: &File) -> Vec<Problem> {
     found
 }
 
-/// Finds an oddity in one tag, which messages call `key`.
+/// Lints one tag, which messages call `key`.
 pub(crate) fn lint_tag(key: &str, (name, value): &(Text, Text)) -> Option<Problem> {
     lint_invisible_ends(key, "its name", name).or_else(|| lint_invisible_ends(key, "its value", value))
 }
@@ -68,12 +68,12 @@ fn lint_handler((index, spec): (usize, &HandlerSpec)) -> Vec<Problem> {
 fn lint_key(key: &[u8]) -> Option<Problem> {
     let (reason, remedy) = if key.is_empty() {
         // An unset variable in a script leads to an empty key.
-        ("is empty, which is the same as no key", "gossip is not encrypted unless a key is given elsewhere")
+        ("is empty, so it is ignored", "gossip is not encrypted unless a key is set elsewhere")
     } else if is_hex(key) && decode_base64(key).is_ok() {
         // Hex digits are valid base64 too: 32 of them decode to 24 bytes, which is a valid key length.
         (
-            "is made of hex digits, and read as base64",
-            "write it in base64, unless all agents have it in this form",
+            "looks like hex, but is decoded as base64",
+            "write it in base64, unless all agents already use this exact value",
         )
     } else {
         return None;
@@ -93,9 +93,8 @@ pub(crate) fn lint_invisible_ends(key: &str, what: &str, text: &[u8]) -> Option<
     let first = text.chars().next().filter(blank).map(|character| ("begins", character));
     let last = || text.chars().next_back().filter(blank).map(|character| ("ends", character));
     let (does, character) = first.or_else(last)?;
-    let reason =
-        format!("{what} {does} with a character that cannot be seen: {}", character::named(character));
-    let remedy = "delete it unless it is meant".to_owned();
+    let reason = format!("{what} {does} with an invisible character: {}", character::named(character));
+    let remedy = "delete it unless it is intended".to_owned();
     Some(Problem { line: None, key: key.to_owned(), reason, remedy })
 }
 
@@ -118,8 +117,8 @@ mod tests {
             ..File::default()
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
-        let text = "with a character that cannot be seen";
-        let remedy = "delete it unless it is meant";
+        let text = "with an invisible character";
+        let remedy = "delete it unless it is intended";
         assert_eq!(
             told,
             [
@@ -144,8 +143,8 @@ mod tests {
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let expected = [
-            "f: 'event_handlers[1]': 'user:dep*' matches only events of exactly this name: '*' is no wildcard in a name",
-            "f: 'encrypt_key': is empty, which is the same as no key: gossip is not encrypted unless a key is given elsewhere",
+            "f: 'event_handlers[1]': 'user:dep*' matches only events with exactly this name: event names do not support the wildcard '*'",
+            "f: 'encrypt_key': is empty, so it is ignored: gossip is not encrypted unless a key is set elsewhere",
         ];
         assert_eq!(told, expected);
     }

@@ -41,7 +41,7 @@ pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
         ("services.check", _, Json::Map(entries)) => return Some(of_consul_check(entries)),
         ("services.check", _, Json::Bool(_)) => {
             return Some(
-                "write \"\" or leave it out, to check that something listens on the port".to_owned(),
+                "write \"\" or omit it, to check only that something listens on the port".to_owned(),
             );
         }
         ("services.check", _, Json::Number(port)) if is_port(*port) => format!("tcp://:{port}"),
@@ -62,7 +62,7 @@ pub(crate) fn of_text(key: &str, value: &Json) -> Option<String> {
             (Some(words), _) if matches!(key, "tags" | "event_handlers.filter" | "services.statuses") => {
                 words.join(",")
             }
-            _ => return Some("write one text in double quotes".to_owned()),
+            _ => return Some("write a single string in double quotes".to_owned()),
         },
         _ => return None,
     };
@@ -135,7 +135,7 @@ fn of_consul_check(entries: &[Entry]) -> String {
     format!("write {} in the service itself", pairs.join(", "))
 }
 
-/// The keys of a service for the one value that stands beside its name: a port or a check.
+/// The keys of a service for a single value next to its name: a port or a check.
 fn of_service(value: &Json) -> Vec<String> {
     let port = match word(value).map(|text| (text.parse::<u16>(), Method::of_service(text.as_bytes(), 0))) {
         Some((Ok(port), _)) => return vec![format!("\"port\": {port}")],

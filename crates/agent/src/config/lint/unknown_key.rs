@@ -55,7 +55,7 @@ pub(crate) fn message(parent: &str, key: &str, names: &[&'static str]) -> String
     if let Some((object, inner)) =
         folded.split_once('.').filter(|_| parent.is_empty() && find_setting(&folded).is_some())
     {
-        return format!("is a key within an object: write {{\"{object}\": {{\"{inner}\": ...}}}}");
+        return format!("is a nested key: write {{\"{object}\": {{\"{inner}\": ...}}}}");
     }
     let meant =
         match OTHER_WORDS.iter().find(|(within, _, words, _)| *within == object && words.contains(&&*folded))

@@ -1,4 +1,4 @@
-//! Finds the members at which a template fails, so that one odd tag does not stop a file for all.
+//! Finds the members that cause a template error, so that one bad tag does not block the whole file.
 //!
 //! A member is left out only if the template works without it and fails with it. Invariant: the search is bounded, and a
 //! template that works for no member is itself at fault.
@@ -10,7 +10,7 @@ use villein_template::{Cause, Fault, Filled, Template};
 /// Output of a template, and the places of the members that it lacks, each with its fault.
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
 
-/// Fills a template in with all members that it can take.
+/// Renders a template with all members that cause no error.
 pub(super) fn fill(
     template: &mut Template,
     members: &[Seen<'_>],
@@ -57,7 +57,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Fills the template in with the members at these places. `None` if the search must end.
+    /// Renders the template with the members at these places. `None` if the search must end.
     fn fill(&mut self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
         let members = places.iter().map(|&place| self.members[place].clone()).collect();
         Some(self.template.fill(&values(members, self.scope), steps))

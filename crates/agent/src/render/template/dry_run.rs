@@ -1,6 +1,6 @@
-//! Fills a template in with two members that are made up, which shows faults before the agent runs.
+//! Renders a template with two dummy members, to find errors before the agent runs.
 //!
-//! Invariant: nothing counts as a fault that the real members could make right.
+//! Invariant: nothing is reported as an error if it could work with the real members.
 
 use super::{KEYS, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
@@ -13,12 +13,12 @@ use villein_template::{Cause, Fault, Value};
 const PARSERS: [&str; 7] =
     ["from_json", "b64decode", "regex_search", "regex_findall", "ipaddr", "version(", "split"];
 
-/// Checks a template. `Err` is a fault with which no file can be written.
+/// Checks a template. `Err` is an error that prevents rendering.
 pub fn rehearse(template: &Template) -> Result<(), String> {
     review(template).map(drop)
 }
 
-/// The same, with remarks about a template that may work all the same.
+/// The same, with warnings about a template that may still work.
 pub fn review(template: &Template) -> Result<Vec<String>, String> {
     let mut compiled = match template.compile() {
         Err(why) if template.is_empty() => return Ok(vec![why]),

@@ -41,7 +41,7 @@ impl Template {
             Ok(text) => Ok(Template { name, text: text.to_owned() }),
             Err(error) => {
                 let line = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n').count();
-                Err(format!("{name}: is not UTF-8 in line {line}: save it as UTF-8"))
+                Err(format!("{name}: has invalid UTF-8 on line {line}: save it as UTF-8"))
             }
         }
     }
@@ -54,13 +54,13 @@ impl Template {
     fn compile(&self) -> Result<villein_template::Template, String> {
         if self.is_empty() {
             return Err(self.warning(
-                "is empty, as after a broken copy: restore it, or write {# empty #} for an empty file",
+                "is empty, possibly after a failed copy: restore it, or write {# empty #} to generate an empty file",
             ));
         }
         villein_template::Template::compile(&self.text).map_err(|fault| self.describe(&fault))
     }
 
-    /// Remarks about the text, whatever the members are.
+    /// Warnings about the text that hold for any members.
     fn warnings(&self, compiled: &villein_template::Template) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
         let names = compiled.keys_of("services").chain(compiled.keys_of("all_services"));
@@ -69,7 +69,7 @@ impl Template {
             let remedy = if service::is_name(meant.as_bytes()) {
                 format!("write services['{meant}']")
             } else {
-                "names have letters, digits and '-'".to_owned()
+                "service names contain only letters, digits and '-'".to_owned()
             };
             let why = format!("is always an empty list, because no service can have this name: {remedy}");
             self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why })
@@ -154,7 +154,7 @@ pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result
     render_with(template, (members, &[]), me)
 }
 
-/// Fills a template in. It does not get hosts that should get no work, whose text could end a line, or at which it fails.
+/// Renders a template, without hosts that are out of service, could inject a line, or cause an error.
 pub(super) fn render_with(
     template: &Template,
     (members, services): (&[Host], &[(String, Host)]),
@@ -177,20 +177,20 @@ pub(super) fn render_with(
     for (place, fault) in &failed {
         let length = lengths.entry(all[*place].0).or_default();
         *length -= 1;
-        // A template that works for nobody in a list is itself at fault, and must not empty a balancer.
+        // A template that works for nobody in a list is itself at fault, and must not empty a load balancer.
         if *length == 0 {
             return Err(template.describe(fault));
         }
     }
     let about = |(service, host): (Option<&str>, &Host), why: &str| {
-        let service = service.map(|name| format!(" with its service {name}")).unwrap_or_default();
+        let service = service.map(|name| format!(" (service {name})")).unwrap_or_default();
         format!("'{}'{service} {why}", escape::line(&host.member.name))
     };
     let odd =
-        odd.iter().map(|host| about(*host, "has a control character in its name or a tag, or no address"));
-    let blamed = failed
-        .iter()
-        .map(|(place, fault)| about(kept[*place], &format!("fails in {}", template.describe(fault))));
+        odd.iter().map(|host| about(*host, "has no address, or a control character in its name or a tag"));
+    let blamed = failed.iter().map(|(place, fault)| {
+        about(kept[*place], &format!("causes a template error at {}", template.describe(fault)))
+    });
     Ok(Contents {
         members: lengths.get(&None).copied().unwrap_or(0),
         left_out: odd.chain(blamed).collect(),
@@ -247,7 +247,7 @@ mod tests {
             ("{{ 'a' | nosuch }}", "x.j2:1: "),
             (
                 "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}",
-                "takes too long",
+                "exceeds the work limit",
             ),
         ] {
             let why = filled(text, &members).expect_err(text);

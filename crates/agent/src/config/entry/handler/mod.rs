@@ -3,7 +3,7 @@
 //! Decides the syntax of filters and of the options of handlers, and whether an event matches; does not decide when a
 //! handler runs. An event matches a filter once, even if several words of the filter match it.
 //!
-//! Options stand in braces before the filter: `{timeout=5s,queue=64,concurrency=4}user:deploy=x.sh`. Serf takes
+//! Options are written in braces before the filter: `{timeout=5s,queue=64,concurrency=4}user:deploy=x.sh`. Serf takes
 //! everything before the first `=` for a filter and refuses a filter that begins with a brace. So every handler that
 //! works in Serf means the same here. Invariant: every number of a [`Handler`] is within its bounds.
 
@@ -64,7 +64,11 @@ impl EventFilter {
             return Ok(EventFilter { words: vec![Word::Any] });
         }
         let words = text.split(|&byte| byte == b',').map(trimmed);
-        let contact = |word: &[u8]| Contact::ALL.into_iter().find(|known| known.name().as_bytes() == word);
+        let contact = |word: &[u8]| match word {
+            // The usual term for the event `cut-off`, whose released name handlers still receive.
+            b"partitioned" => Some(Contact::Partitioned),
+            _ => Contact::ALL.into_iter().find(|known| known.name().as_bytes() == word),
+        };
         let known = |word: &[u8]| {
             Word::parse(word)
                 .or_else(|| contact(word).map(Word::Contact))
@@ -79,7 +83,7 @@ impl EventFilter {
         self.words.iter().any(|word| word.matches(event))
     }
 
-    /// Whether the filter names this news about the agent itself. `*` means only events that Serf's agent has too.
+    /// Whether the filter names this event about the agent itself. `*` means only events that Serf's agent has too.
     pub(crate) fn names(&self, contact: Contact) -> bool {
         self.words.contains(&Word::Contact(contact))
     }
@@ -94,7 +98,7 @@ impl EventFilter {
         self.words.iter().map(Word::text)
     }
 
-    /// Remarks about names that are allowed, because events may have any name, but look like mistakes: a sentence for
+    /// Warnings about names that are allowed, because events may have any name, but look like mistakes: a sentence for
     /// each.
     pub fn doubts(&self) -> Vec<String> {
         self.words.iter().filter_map(Word::doubt).collect()
@@ -131,10 +135,12 @@ impl Word {
     fn doubt(&self) -> Option<String> {
         let (Word::User(name) | Word::Query(name)) = self else { return None };
         let text = String::from_utf8(self.text()).ok()?;
-        let matches = format!("'{text}' matches only events of exactly this name");
+        let matches = format!("'{text}' matches only events with exactly this name");
         match suggest::filter(&text) {
             Some(meant) if meant != text => Some(format!("{matches}; did you mean '{meant}'?")),
-            _ if name.contains(&b'*') => Some(format!("{matches}: '*' is no wildcard in a name")),
+            _ if name.contains(&b'*') => {
+                Some(format!("{matches}: event names do not support the wildcard '*'"))
+            }
             _ => None,
         }
     }
@@ -277,7 +283,7 @@ impl Handler {
             None => (Options::default(), text),
             Some(first) => {
                 let Some(end) = text.iter().position(|&byte| byte == b'}') else {
-                    return Err(refused(format!("no '}}' ends the options that begin with '{first}'")));
+                    return Err(refused(format!("missing '}}' after the options that start with '{first}'")));
                 };
                 (Options::parse(&text[1..end]).map_err(refused)?, &text[end + 1..])
             }
@@ -356,7 +362,7 @@ impl Options {
                         value.parse().map_err(|_| "option 'again' must be true or false".to_owned())?;
                     options.again.replace(value).is_some()
                 }
-                _ => return Err(format!("there is no option '{name}'")),
+                _ => return Err(format!("unknown option '{name}'")),
             };
             if is_repeated {
                 return Err(format!("option '{name}' is given twice"));
@@ -451,6 +457,7 @@ mod tests {
             assert!(!filter(text).names(Contact::Reconnected), "{text}");
         }
         assert_eq!(filter("cut-off").words().collect::<Vec<_>>(), [b"cut-off"]);
+        assert_eq!(filter("partitioned"), filter("cut-off"));
         assert!(!filter("cut-off").matches(&user("cut-off")));
         assert_eq!(EventFilter::parse(b"cut-off"), None, "clients have no such stream");
     }
@@ -549,16 +556,16 @@ mod tests {
                  write a number with its unit and no space, like 5s, 1m30s or 24h",
             ),
             ("{timeout=-5s}x", "option 'timeout' must not be negative"),
-            ("{timeout=5s,tiemout=5s}x", "there is no option 'tiemout'"),
-            ("{timeout=5s,}x", "there is no option ''"),
-            ("{FOO=bar}x", "there is no option 'FOO'"),
+            ("{timeout=5s,tiemout=5s}x", "unknown option 'tiemout'"),
+            ("{timeout=5s,}x", "unknown option ''"),
+            ("{FOO=bar}x", "unknown option 'FOO'"),
             ("{queue=0}x", "option 'queue' must be a number from 1 to 16384"),
             ("{timeout=5s,queue}x", "option 'queue' must be a number from 1 to 16384"),
             ("{queue=many}x", "option 'queue' must be a number from 1 to 16384"),
             ("{queue=16385}x", "option 'queue' must be a number from 1 to 16384"),
             ("{concurrency=65}x", "option 'concurrency' must be a number from 1 to 64"),
             ("{concurrency=2,concurrency=3}x", "option 'concurrency' is given twice"),
-            ("{timeout=5s user=x.sh", "no '}' ends the options that begin with 'timeout'"),
+            ("{timeout=5s user=x.sh", "missing '}' after the options that start with 'timeout'"),
         ] {
             let message = Handler::parse(text.as_bytes()).unwrap_err().to_string();
             assert_eq!(
@@ -606,9 +613,9 @@ mod tests {
         {
             assert_eq!(doubts(filter), [""; 0], "{filter}");
         }
-        let only = |word: &str| format!("'{word}' matches only events of exactly this name");
+        let only = |word: &str| format!("'{word}' matches only events with exactly this name");
         for (filter, word, rest) in [
-            ("user,user:dep*", "user:dep*", ": '*' is no wildcard in a name"),
+            ("user,user:dep*", "user:dep*", ": event names do not support the wildcard '*'"),
             ("query:*", "query:*", "; did you mean 'query'?"),
             ("user:a，user:b", "user:a，user:b", "; did you mean 'user:a,user:b'?"),
             ("user:“a”", "user:“a”", "; did you mean 'user:a'?"),
