@@ -1,4 +1,4 @@
-//! The `agent` command: has the host start an agent with these flags, and runs it on the chosen event loop.
+//! The `agent` command: starts an agent from the flags and runs it on the chosen event loop.
 //!
 //! A failed start prints one line on standard output. Its exit status is 1, or the one that `refusal` chooses for a
 //! service manager.

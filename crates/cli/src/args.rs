@@ -25,7 +25,7 @@ use crate::govalue::text;
 use crate::help;
 use crate::mistyped::is_key;
 
-/// Name of the program. Help texts use the name by which the program was called.
+/// Name of the binary. Help texts use the name that it was invoked as.
 pub const PROGRAM: &str = "villein";
 
 /// Defines the commands. Each has a help text, a variant with its flags, and a name.
@@ -67,79 +67,80 @@ macro_rules! commands {
 }
 
 commands! {
-    /// Runs an agent
+    /// Run an agent
     Agent(Box<AgentArgs>) = "agent",
-    /// Finds what is wrong with the cluster, and says what to do
+    /// Diagnose cluster problems and suggest fixes
     Doctor(AskArgs) = "doctor",
-    /// Takes the host out of service while it stays a member
+    /// Take this host out of service for maintenance
     Drain(DrainArgs) = "drain",
-    /// Lists who holds what, who waits and who votes
+    /// List duties and locks: leaders, standbys and voters
     Duties(DutiesArgs) = "duties",
-    /// Sends a custom event through the cluster
+    /// Send a custom event to the cluster
     Event(EventArgs) = "event",
-    /// Runs a command on other hosts
+    /// Run a command on other hosts
     Exec(ExecArgs) = "exec",
-    /// Forces a member of the cluster into the "left" state
+    /// Force a failed member into the "left" state
     ForceLeave(ForceLeaveArgs) = "force-leave",
-    /// Shows numbers about a running agent
+    /// Show agent statistics
     Info(InfoArgs) = "info",
-    /// Tells an agent to join a cluster
+    /// Join the agent to a cluster
     Join(JoinArgs) = "join",
-    /// Generates a new encryption key
+    /// Generate a new encryption key
     Keygen = "keygen",
-    /// Changes or lists the encryption keys of the cluster
+    /// List, change or rotate the cluster's encryption keys
     Keys(KeysArgs) = "keys",
-    /// Leaves the cluster gracefully and shuts the agent down
+    /// Leave the cluster gracefully and stop the agent
     Leave(LeaveArgs) = "leave",
-    /// Runs a command while this host holds a lease
+    /// Run a command under a cluster-wide lock
     Lock(LockArgs) = "lock",
-    /// Lists the members of the cluster
+    /// List the members of the cluster
     Members(MembersArgs) = "members",
-    /// Streams the log lines and events of an agent
+    /// Stream the agent's log and events
     Monitor(MonitorArgs) = "monitor",
-    /// Asks the cluster and prints the answers
+    /// Send a query to the cluster and print the responses
     Query(QueryArgs) = "query",
-    /// Tests whether every live member can be reached
+    /// Test whether every live member is reachable
     Reachability(ReachabilityArgs) = "reachability",
-    /// Prints a file that follows the cluster, or writes it
+    /// Generate a file from a template or a built-in format
     Render(RenderArgs) = "render",
-    /// Replays a recording and shows what its agent said
+    /// Replay an agent's recording and show its log
     Replay(ReplayArgs) = "replay",
-    /// Estimates the network round trip time between two members
+    /// Estimate the round-trip time between two members
     Rtt(RttArgs) = "rtt",
-    /// Lists the services of all hosts, and why some get no work
+    /// List services and the health of their instances
     Services(ServicesArgs) = "services",
-    /// Says whether the cluster is well
+    /// Show cluster health
     Status(AskArgs) = "status",
-    /// Changes the tags of a running agent
+    /// Change the tags of a running agent
     Tags(TagsArgs) = "tags",
-    /// Checks configuration files without starting an agent
+    /// Check configuration files without starting an agent
     Validate(ValidateArgs) = "validate",
-    /// Prints the version
+    /// Print the version
     Version = "version",
-    /// Waits until so many members match
+    /// Wait until enough members match a filter
     Wait(WaitArgs) = "wait",
-    /// Says why a member was called failed
+    /// Explain why a member was marked as failed
     Why(AskArgs) = "why",
 }
 
-/// Where the agent listens, and the token that it wants.
+/// The agent's address and RPC token.
 #[derive(Args, Clone, Debug)]
 pub struct RpcArgs {
     /// Address of the agent's RPC port.
     #[arg(long, value_name = "ADDRESS", value_parser = text::<Text>())]
-    #[arg(help = "Address of the agent, HOST:PORT or unix:PATH [default: $SERF_RPC_ADDR or 127.0.0.1:7373]")]
+    #[arg(help = "RPC address of the agent: HOST:PORT or unix:PATH \
+                  [default: $SERF_RPC_ADDR, then unix:/run/villein/rpc.sock, then 127.0.0.1:7373]")]
     pub rpc_addr: Option<Text>,
-    /// Token that the agent wants; empty is none.
+    /// RPC token. An empty value means no token.
     #[arg(long, value_name = "TOKEN", value_parser = text::<Secret>())]
-    #[arg(help = "Token for the agent [default: $SERF_RPC_AUTH]")]
+    #[arg(help = "RPC token of the agent [default: $SERF_RPC_AUTH]")]
     pub rpc_auth: Option<Secret>,
 }
 
-/// Flags and words of `status`, `doctor` and `why`.
+/// Flags and arguments of `status`, `doctor` and `why`.
 #[derive(Args, Debug)]
 pub struct AskArgs {
-    /// Output format: text or json, with one object in a line [default: text]
+    /// Output format: text or json (one object per line) [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]
@@ -148,7 +149,7 @@ pub struct AskArgs {
     pub(crate) words: Vec<Text>,
 }
 
-/// Flags and words of `services`.
+/// Flags and arguments of `services`.
 #[derive(Args, Debug)]
 pub struct ServicesArgs {
     /// Output format: text or json [default: text]
@@ -160,10 +161,10 @@ pub struct ServicesArgs {
     pub(crate) words: Vec<Text>,
 }
 
-/// Flags and words of `duties`.
+/// Flags and arguments of `duties`.
 #[derive(Args, Debug)]
 pub struct DutiesArgs {
-    /// Say that nothing of this duty runs any more on the agent's host, so that the next one has its turn
+    /// Release a stuck duty on this host. Confirms that you have stopped it by hand, so that a standby can take over
     #[arg(long, text = "NAME")]
     pub ended: Option<Text>,
     /// Output format: text or json [default: text]
@@ -175,11 +176,11 @@ pub struct DutiesArgs {
     pub(crate) words: Vec<Text>,
 }
 
-/// Flags and words of `event`.
+/// Flags and arguments of `event`.
 #[derive(Args, Debug)]
 #[command(after_help = help::ORDER_NOTES)]
 pub struct EventArgs {
-    /// Whether receivers may fold repeated events of one name into the last one [default: true]
+    /// Let receivers keep only the last of several events with the same name [default: true]
     #[arg(long, value_name = "BOOL", switch = true)]
     pub coalesce: bool,
     #[command(flatten)]
@@ -188,11 +189,11 @@ pub struct EventArgs {
     pub(crate) words: Vec<Text>,
 }
 
-/// Flags and words of `force-leave`.
+/// Flags and arguments of `force-leave`.
 #[derive(Args, Debug)]
 #[command(after_help = help::ORDER_NOTES)]
 pub struct ForceLeaveArgs {
-    /// Also remove the member from the list of members
+    /// Also remove the member from the member list
     #[arg(long, switch = false)]
     pub prune: bool,
     #[command(flatten)]
@@ -213,10 +214,10 @@ pub struct InfoArgs {
     ignored: Vec<Text>,
 }
 
-/// Flags and words of `join`.
+/// Flags and arguments of `join`.
 #[derive(Args, Debug)]
 pub struct JoinArgs {
-    /// Also deliver user events from before the join
+    /// Also deliver custom events that were sent before the join
     #[arg(long, switch = false)]
     pub replay: bool,
     #[command(flatten)]
@@ -228,22 +229,23 @@ pub struct JoinArgs {
 /// Flags of `keys`.
 #[derive(Args, Debug)]
 pub struct KeysArgs {
-    /// List the keys of all members
+    /// List the keys installed on the members
     #[arg(long, switch = false)]
     pub list: bool,
-    /// Install this key, in base64, on all members
+    /// Install this base64-encoded key on all members
     #[arg(long, secret = "KEY", default_value = "")]
     pub install: Secret,
-    /// Encrypt with this key from now on; it must be installed
+    /// Make this the primary key, which encrypts messages. It must already be installed
     #[arg(long = "use", secret = "KEY", default_value = "")]
     pub primary: Secret,
-    /// Remove this key from all members; it must not be the one in use
+    /// Remove this key from all members. The primary key cannot be removed
     #[arg(long, secret = "KEY", default_value = "")]
     pub remove: Secret,
-    /// Replace the key: make a new one, have all members use it, and remove the old one. Goes on with an interrupted change
+    /// Rotate the key: generate a new one, make it primary on all members and remove the old one. Resumes an
+    /// interrupted rotation
     #[arg(long, switch = false)]
     pub rotate: bool,
-    /// With -rotate: remove the old key even if failed members may come back with it
+    /// With -rotate, remove the old key even if failed members still need it to rejoin
     #[arg(long, switch = false)]
     pub ignore_failed: bool,
     #[command(flatten)]
@@ -264,25 +266,25 @@ pub struct LeaveArgs {
 /// Flags of `members`.
 #[derive(Args, Debug)]
 pub struct MembersArgs {
-    /// Add the protocol versions (text format only)
+    /// Also show protocol versions (text format only)
     #[arg(long, switch = false)]
     pub detailed: bool,
     /// Output format: text or json [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
-    /// Only members whose whole name matches this expression
+    /// Only members whose whole name matches REGEX
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only members whose status matches: alive, leaving, left, failed
     #[arg(long, text = "REGEX", default_value = "")]
     pub status: Text,
-    /// Deprecated: the same as -tag role=REGEX
+    /// Deprecated: use -tag role=REGEX
     #[arg(long, text = "REGEX", default_value = "")]
     pub role: Text,
-    /// Only members whose tag matches; can be given several times, then all must
+    /// Only members whose tag KEY matches REGEX. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Go on, and show the table anew whenever it changes
+    /// Keep running and redraw the table when it changes
     #[arg(long, switch = false)]
     pub watch: bool,
     #[command(flatten)]
@@ -294,7 +296,7 @@ pub struct MembersArgs {
 /// Flags of `monitor`.
 #[derive(Args, Debug)]
 pub struct MonitorArgs {
-    /// Lowest level of log lines: trace, debug, info, warn, err [default: INFO]
+    /// Minimum log level: trace, debug, info, warn, err [default: INFO]
     #[arg(long, text = "LEVEL", default_value = "INFO")]
     pub log_level: Text,
     #[command(flatten)]
@@ -303,23 +305,23 @@ pub struct MonitorArgs {
     ignored: Vec<Text>,
 }
 
-/// Flags and words of `query`.
+/// Flags and arguments of `query`.
 #[derive(Args, Debug)]
 #[command(after_help = help::ORDER_NOTES)]
 pub struct QueryArgs {
-    /// Only ask the node with this name; can be given several times
+    /// Only query the node with this name. May be repeated
     #[arg(long = "node", text = "NAME")]
     pub nodes: Vec<Text>,
-    /// Only ask nodes whose tag matches (not anchored); can be given several times, then all must
+    /// Only query nodes whose tag KEY matches REGEX (unanchored). May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// How long to wait for answers, like 5s; 0 lets the agent choose by the size of the cluster [default: 0]
+    /// How long to wait for responses, such as 5s. With 0, the agent chooses by cluster size [default: 0]
     #[arg(long = "timeout", time = "DURATION", default_value = "0")]
     pub timeout_ns: i64,
-    /// Do not ask for acknowledgements
+    /// Do not request acknowledgements
     #[arg(long, switch = false)]
     pub no_ack: bool,
-    /// How many other nodes relay each answer, 0 to 255 [default: 0]
+    /// Number of other nodes that relay each response, 0 to 255 [default: 0]
     #[arg(long, number = "NUMBER", default_value = "0")]
     pub relay_factor: i64,
     /// Output format: text or json [default: text]
@@ -334,7 +336,7 @@ pub struct QueryArgs {
 /// Flags of `reachability`.
 #[derive(Args, Debug)]
 pub struct ReachabilityArgs {
-    /// Print each acknowledgement and the times
+    /// Print each acknowledgement and timing information
     #[arg(long, switch = false)]
     pub verbose: bool,
     #[command(flatten)]
@@ -343,43 +345,43 @@ pub struct ReachabilityArgs {
     pub(crate) ignored: Vec<Text>,
 }
 
-/// Flags and words of `render`.
+/// Flags and arguments of `render`.
 #[derive(Args, Debug)]
 pub struct RenderArgs {
-    /// Write this instead of a template: hosts, prometheus, ansible or json
+    /// Use a built-in format instead of a template: hosts, prometheus, ansible or json
     #[arg(long, text = "NAME", default_value = "")]
     pub format: Text,
-    /// Only hosts with this service, each with the port and the tags of the service; may be repeated
+    /// Only instances of this service, with the service's port and tags. May be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// All values of `-service`. The released field has only the last one.
     #[arg(skip)]
     pub(crate) services: Vec<Text>,
-    /// Port of the targets for prometheus
+    /// Port of the scrape targets, for -format=prometheus
     #[arg(long, number = "NUMBER")]
     pub port: Option<i64>,
-    /// Domain that hosts adds to the names
+    /// Domain to append to host names, for -format=hosts
     #[arg(long, text = "DOMAIN")]
     pub domain: Option<Text>,
-    /// Only members whose whole name matches this expression
+    /// Only members whose whole name matches REGEX
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
-    /// Only members whose status matches; any for all [default: alive; prometheus adds failed, hosts also rebooting]
+    /// Only members whose status matches REGEX; 'any' selects all [default: alive; prometheus also includes failed members, and hosts failed and rebooting ones]
     #[arg(long, text = "REGEX", default_value = "")]
     pub status: Text,
-    /// Only members whose tag matches; can be given several times, then all must
+    /// Only members whose tag KEY matches REGEX. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Write this file instead of standard output, if it is not right already
+    /// Write to this file instead of standard output. An up-to-date file is left untouched
     #[arg(long, path = "PATH")]
     pub out: Option<PathBuf>,
-    /// Command that must accept the new file first; {} stands for its path
+    /// Validate the new file with this command before installing it; {} is replaced by its path
     #[arg(long, text = "COMMAND")]
     pub check: Option<Text>,
-    /// Command that has a service read the new file; if it fails, the old file comes back
+    /// Run this command after replacing the file. If it fails, the old file is restored
     #[arg(long, text = "COMMAND")]
     pub reload: Option<Text>,
-    /// Fewest members to write [default: 1]
+    /// Fail if fewer members than this match [default: 1]
     #[arg(long, number = "NUMBER", default_value = "1")]
     pub at_least: i64,
     #[command(flatten)]
@@ -388,28 +390,28 @@ pub struct RenderArgs {
     pub(crate) templates: Vec<PathBuf>,
 }
 
-/// Flags and words of `replay`.
+/// Flags and arguments of `replay`.
 #[derive(Args, Debug)]
 #[command(after_help = help::REPLAY_NOTES)]
 pub struct ReplayArgs {
-    /// Stop after the input with this number, and list the members as they were then
+    /// Stop after this input and list the members at that point
     #[arg(long, number = "NUMBER")]
     pub until: Option<i64>,
-    /// Also show every single note of the gossip layers, of any level
+    /// Also show all diagnostics of the gossip layers, regardless of log level
     #[arg(long, switch = false)]
     pub notes: bool,
-    /// Lowest level of log lines: trace, debug, info, warn, err [default: info]
+    /// Minimum log level: trace, debug, info, warn, err [default: info]
     #[arg(long, text = "LEVEL")]
     pub log_level: Option<Text>,
-    /// Replay nothing, but write each gossip packet that was received into a file of this directory, as a corpus for
-    /// tests and fuzzers
+    /// Extract the received gossip packets into this directory instead of replaying. Writes one file per packet, as a
+    /// corpus for tests and fuzzers
     #[arg(long, path = "PATH")]
     pub extract: Option<PathBuf>,
     #[arg(hide = true, path = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
 
-/// Flags and words of `rtt`.
+/// Flags and arguments of `rtt`.
 #[derive(Args, Debug)]
 pub struct RttArgs {
     #[command(flatten)]
@@ -421,10 +423,10 @@ pub struct RttArgs {
 /// Flags of `tags`.
 #[derive(Args, Debug)]
 pub struct TagsArgs {
-    /// Set a tag; can be given several times
+    /// Set a tag. May be repeated
     #[arg(long, text = "KEY=VALUE")]
     pub set: Vec<Text>,
-    /// Delete a tag; can be given several times
+    /// Delete a tag. May be repeated
     #[arg(long, text = "KEY")]
     pub delete: Vec<Text>,
     #[command(flatten)]
@@ -433,14 +435,14 @@ pub struct TagsArgs {
     ignored: Vec<Text>,
 }
 
-/// Words of `validate`.
+/// Flags and arguments of `validate`.
 #[derive(Args, Debug)]
 #[command(after_help = help::VALIDATE_NOTES)]
 pub struct ValidateArgs {
-    /// Leave out what only the machine of the agent can know: interfaces, addresses, other files, scripts
+    /// Skip checks that depend on the target host: interfaces, addresses, other files, scripts
     #[arg(long, switch = false)]
     pub elsewhere: bool,
-    /// Also fail for mistakes with which an agent starts, such as a command that cannot run
+    /// Also fail on warnings, such as a command that cannot run
     #[arg(long, switch = false)]
     pub strict: bool,
     #[arg(hide = true, path = "PATH...")]
@@ -453,22 +455,22 @@ pub struct WaitArgs {
     /// Number of members to wait for [default: 1]
     #[arg(long, number = "NUMBER", default_value = "1")]
     pub count: i64,
-    /// Only members whose whole name matches this expression
+    /// Only members whose whole name matches REGEX
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only members whose status matches: alive, leaving, left, failed [default: alive]
     #[arg(long, text = "REGEX", default_value = "alive")]
     pub status: Text,
-    /// Only members whose tag matches; can be given several times, then all must
+    /// Only members whose tag KEY matches REGEX. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Only hosts on which this service is healthy; if repeated, each service needs -count hosts
+    /// Only count healthy instances of this service. If repeated, each service needs -count instances
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// All values of `-service`. The released field has only the last one.
     #[arg(skip)]
     pub(crate) services: Vec<Text>,
-    /// How long to wait, like 2m; 0 is without limit [default: 1m]
+    /// How long to wait, such as 2m; 0 waits forever [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
     #[command(flatten)]
@@ -482,7 +484,7 @@ pub(crate) fn definition(name: &str) -> Command {
     command(name).expect("only known commands are asked for")
 }
 
-/// Definition of the whole program.
+/// Definition of the whole command line.
 pub fn program() -> Command {
     Command::new(PROGRAM)
         .subcommands(NAMES.iter().filter_map(|name| command(name)))
@@ -502,7 +504,7 @@ pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
 pub fn split_tag(word: &[u8]) -> Result<(&[u8], &[u8]), Vec<u8>> {
     // A key in base64 ends with `=`, and would become a tag, which all members see.
     if is_key(word) {
-        return Err(b"Error: Invalid tag: an encryption key stands in its place".to_vec());
+        return Err(b"Error: Invalid tag: the value looks like an encryption key; write KEY=VALUE".to_vec());
     }
     match word.iter().position(|&byte| byte == b'=') {
         None | Some(0) => {

@@ -26,12 +26,12 @@ const NAME_MAX: usize = 20;
 /// Exit status when no program reads the output any more: the one that a shell shows for SIGPIPE.
 const BROKEN_PIPE: u8 = 128 + 13;
 
-/// Request that the command line makes.
+/// What the command line asks for.
 #[derive(Debug, PartialEq, Eq)]
 enum Plan<'a> {
     /// Print the version, whatever else was typed.
     Version,
-    /// List the commands, and end with this status.
+    /// List the commands, and exit with this status.
     List(u8),
     /// List the commands, because there is none with this name; `None` for a word that may be the value of a flag.
     Unknown(Option<&'a OsString>),
@@ -39,11 +39,11 @@ enum Plan<'a> {
     Help(&'a str),
     /// Report that there are flags before this command.
     Misplaced(&'a str),
-    /// Run this command with the words after its name.
+    /// Run this command with the arguments after its name.
     Run(&'a str, &'a [OsString]),
 }
 
-/// Runs the program. `line` is its name and the words after it. Returns the exit status.
+/// Runs the program. `line` is its name followed by its arguments. Returns the exit status.
 pub fn run(line: &[OsString]) -> u8 {
     let (name, words) = match line.split_first() {
         Some((name, words)) => (Path::new(name).file_name().unwrap_or(name), words),
@@ -131,7 +131,7 @@ fn plan(words: &[OsString]) -> Plan<'_> {
 /// it is not repeated.
 fn unknown(word: Option<&OsString>) -> String {
     let Some(word) = word else {
-        return "No command stands before the flags: they belong behind it.".to_owned();
+        return "Missing command. Write the command first, then its flags.".to_owned();
     };
     let command = Command::new(args::PROGRAM).arg(Arg::new("version").long("version"));
     if let Some(dashed) = TypographicFlag::read(word.as_bytes()) {
@@ -139,7 +139,7 @@ fn unknown(word: Option<&OsString>) -> String {
     }
     let is_name = |word: &&str| word.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'-');
     let Some(word) = word.to_str().filter(is_name).filter(|word| word.len() <= NAME_MAX) else {
-        return "The first word is no command.".to_owned();
+        return "The first argument is not a command.".to_owned();
     };
     match nearest(word, args::NAMES) {
         Some(meant) => format!("unknown command '{word}'; did you mean {meant}?"),
@@ -185,7 +185,7 @@ impl Shell {
                 for text in &remarks {
                     warn(text);
                 }
-                // Whoever names a format, or calls this program by Serf's name, wants Serf's columns.
+                // An explicit format, or invocation as `serf`, selects Serf's columns.
                 let names_format = |word: &OsString| {
                     goflags::parts(word.as_bytes()).is_some_and(|(name, _)| name == b"format")
                 };
@@ -210,7 +210,7 @@ impl Shell {
                     status = status_of_misuse(command, &line);
                     // The help would push the cause off the screen.
                     if Terminal::of_output().is_some() {
-                        warn(&format!("'{} {command} -help' lists the flags.", self.name));
+                        warn(&format!("Run '{} {command} -help' to list the flags.", self.name));
                         return Ok(status);
                     }
                 }
@@ -275,7 +275,7 @@ impl Shell {
     }
 }
 
-/// Parses the flags of the command, and collects remarks about the words. A command without flags ignores its words.
+/// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
 fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
@@ -389,8 +389,8 @@ mod tests {
             ("member", "unknown command 'member'; did you mean members?"),
             ("Members", "unknown command 'Members'; did you mean members?"),
             ("start", "unknown command 'start'"),
-            ("5K9OtfP7", "The first word is no command."),
-            ("–version", "The word for -version begins with an en dash (U+2013): write a plain hyphen."),
+            ("5K9OtfP7", "The first argument is not a command."),
+            ("–version", "The flag -version starts with an en dash (U+2013): use a plain hyphen."),
         ] {
             assert_eq!(unknown(Some(&OsString::from(word))), expected);
         }
@@ -431,9 +431,9 @@ mod tests {
     fn help_begins_with_the_name_of_the_caller() {
         let shell = Shell { name: "serf".to_owned() };
         let begins = [
-            ("event", "Usage: serf event [flags] NAME [PAYLOAD]\n\n  Sends a custom event"),
-            ("keygen", "Usage: serf keygen\n\n  Generates"),
-            ("members", "Usage: serf members [flags]\n\n  Lists the members"),
+            ("event", "Usage: serf event [flags] NAME [PAYLOAD]\n\n  Send a custom event"),
+            ("keygen", "Usage: serf keygen\n\n  Generate"),
+            ("members", "Usage: serf members [flags]\n\n  List the members"),
         ];
         for (command, expected) in begins {
             let help = shell.help(command);
@@ -448,10 +448,10 @@ mod tests {
         let mut listed = Vec::new();
         shell.list(&mut listed).expect("a vector takes everything");
         let listed = String::from_utf8(listed).expect("synopses are text");
-        assert!(listed.starts_with("Usage: serf [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n    agent           Runs"), "{listed}");
-        assert!(listed.contains("\n    reachability    Tests"), "{listed}");
+        assert!(listed.starts_with("Usage: serf [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n    agent           Run"), "{listed}");
+        assert!(listed.contains("\n    reachability    Test"), "{listed}");
         assert!(listed.lines().all(|line| line.chars().count() <= 80), "{listed}");
-        assert!(listed.contains("\n    version         Prints the version\n"), "{listed}");
-        assert!(listed.ends_with("called failed\n\n"), "{listed}");
+        assert!(listed.contains("\n    version         Print the version\n"), "{listed}");
+        assert!(listed.ends_with("marked as failed\n\n"), "{listed}");
     }
 }

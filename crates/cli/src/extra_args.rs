@@ -1,7 +1,7 @@
-//! Judges words that a command would drop, or would read otherwise than they were meant.
+//! Checks for positional arguments that a command would ignore or misread.
 //!
-//! A word is refused where the command would do harm without it, or could do nothing. Otherwise the command runs as
-//! scripts expect, with a remark. Invariant: no message repeats an encryption key.
+//! An argument is rejected if ignoring it would do harm or leave nothing to do. Otherwise the command runs as scripts
+//! expect, with a warning. Invariant: no message echoes an encryption key.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -16,8 +16,8 @@ use crate::args;
 use crate::goflags::{Rewritten, known, parts};
 use crate::mistyped::{self, TypographicFlag, is_key};
 
-/// Remarks about the words of a command. `Err` refuses them. `typed` is everything behind the name of the command, and
-/// `is_watched` says that its output goes to a terminal.
+/// Warnings about a command's arguments; `Err` rejects them. `typed` is everything after the command name, and
+/// `is_watched` is true if the output goes to a terminal.
 pub(crate) fn lint(
     command: &str,
     typed: &[OsString],
@@ -50,7 +50,7 @@ pub(crate) fn lint(
             match steps.iter().position(|step| first == step).filter(|_| !has_step) {
                 Some(at) => {
                     return Err(format!(
-                        "keys takes no words: write -{}{}.",
+                        "keys takes no arguments: write -{}{}.",
                         steps[at],
                         if at < 2 { "" } else { "=KEY" }
                     ));
@@ -64,7 +64,7 @@ pub(crate) fn lint(
     Ok(late(command, &line.late, words.len()).into_iter().chain(own).collect())
 }
 
-/// Remarks about flags whose values are commands, as the same commands get them in a file.
+/// Warnings about flags whose values are commands. They match the warnings for a configuration file.
 pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
     let last = |flag| line.values(flag).last().and_then(|value| str::from_utf8(value).ok());
     let told = |flag| {
@@ -77,7 +77,10 @@ pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
 }
 
 fn misplaced(flags: &[String]) -> String {
-    format!("Nothing was asked: write {} before the first word.", flags.join(", "))
+    format!(
+        "Nothing was done: flags must precede arguments. Move {} before the first argument.",
+        flags.join(", ")
+    )
 }
 
 /// Message about flags after an argument. Other words may be keys, so they are not repeated.
@@ -95,7 +98,7 @@ fn late(command: &str, late: &[String], ignored: usize) -> Option<String> {
     })
 }
 
-/// Judges flags of `exec` that stand behind its command, and so belong to that.
+/// Checks for flags of `exec` that follow its command and are therefore passed to that command.
 fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, String> {
     let (definition, mut remarks) = (args::definition("exec"), Vec::new());
     for word in words.iter().take_while(|word| *word != "--") {
@@ -104,19 +107,20 @@ fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, S
         else {
             continue;
         };
-        let remedy = format!("write {} before the command, or -- before the command.", shown(word));
+        let remedy =
+            format!("move {} before the command, or put -- before the command to pass it on.", shown(word));
         // Without such a flag more hosts run the command than were meant. `find -name x` has no `=`.
         let limits = matches!(name, b"node" | b"tag" | b"service" | b"at-once" | b"stop-after")
             || name == b"name" && value.is_some();
         if limits && is_watched {
             return Err(format!("Nothing was run: {remedy}"));
         }
-        remarks.push(format!("A flag of exec is passed on to the command: {remedy}"));
+        remarks.push(format!("An exec flag is being passed to the command: {remedy}"));
     }
     Ok(remarks)
 }
 
-/// Judges the path of a configuration among the words of `agent`.
+/// Checks for a configuration path among the arguments of `agent`.
 fn configuration(words: &[OsString], line: &Rewritten) -> Result<Option<String>, String> {
     let is_path = |word: &&OsString| {
         let bytes = word.as_bytes();
@@ -125,17 +129,17 @@ fn configuration(words: &[OsString], line: &Rewritten) -> Result<Option<String>,
     let mut before_flags = words.iter().take_while(|word| !is_flag(word));
     let Some(path) = before_flags.find(is_path) else { return Ok(None) };
     let flag = if Path::new(path).is_dir() { "config-dir" } else { "config-file" };
-    let text = format!("{0} is not read: write -{flag}={0}", shown(path));
+    let text = format!("{0} is not loaded: write -{flag}={0}", shown(path));
     // An agent without any configuration would run without the key of its cluster.
     let has_other = line.values("config-file").chain(line.values("config-dir")).next().is_some();
     if Path::new(path).exists() && !has_other { Err(text) } else { Ok(Some(text)) }
 }
 
-/// Judges the name and the command of `lock`.
+/// Checks the name and the command of `lock`.
 fn lease(typed: &[OsString], words: &[OsString]) -> Result<Option<String>, String> {
     let behind = typed.iter().position(|word| word == "--").map(|at| &typed[at + 1..]);
     if behind.is_some_and(|behind| behind.len() == words.len()) {
-        return Err("The name of the lease is missing before --; is a variable not set?".to_owned());
+        return Err("The lock name is missing before --; is a variable not set?".to_owned());
     }
     let dash =
         words.get(1).and_then(|word| word.to_str()?.chars().next()).filter(|dash| plain(*dash) == Some('-'));
@@ -146,15 +150,15 @@ fn lease(typed: &[OsString], words: &[OsString]) -> Result<Option<String>, Strin
     }
 }
 
-/// Remark about a whole command line in the place of a program.
+/// Warning for a whole command line that was quoted as one argument.
 pub(crate) fn one_word(word: &[u8]) -> Option<String> {
     let line = Some(escape::line(word)).filter(|line| line.contains(' '))?;
     let remedy = if line.contains(['|', '&', ';', '<', '>', '$', '`', '*']) {
         format!("write sh -c {}", quoted(&line))
     } else {
-        "leave out the quotes".to_owned()
+        "remove the quotes".to_owned()
     };
-    Some(format!("The whole command is one word, and no shell reads it: {remedy}."))
+    Some(format!("The whole command line is a single argument, and no shell is used to split it: {remedy}."))
 }
 
 fn tags(words: &[OsString], line: &Rewritten) -> Result<Option<String>, String> {
@@ -174,10 +178,10 @@ fn tags(words: &[OsString], line: &Rewritten) -> Result<Option<String>, String> 
     if has("set") || has("delete") {
         return Ok(Some(format!("Words without a flag are ignored: write {remedy}.")));
     }
-    Err(format!("tags takes no words: write {remedy}."))
+    Err(format!("tags takes no arguments: write {remedy}."))
 }
 
-/// Remark about the name of an event or a query that no handler with a name will get.
+/// Warning for an event or query name that no named handler will match.
 fn name(command: &str, name: &OsString) -> Option<String> {
     if name.is_empty() {
         return Some(format!("The {command} has no name; is a variable not set?"));
@@ -185,12 +189,12 @@ fn name(command: &str, name: &OsString) -> Option<String> {
     let kind = if command == "event" { "user:" } else { "query:" };
     let bare = escape::line(name.as_bytes().strip_prefix(kind.as_bytes()).filter(|bare| !bare.is_empty())?);
     Some(format!(
-        "Handlers for {kind}{bare} do not get this {command}: write {} without {kind} before it.",
+        "Handlers for {kind}{bare} will not receive this {command}: write {} without the {kind} prefix.",
         quoted(&bare)
     ))
 }
 
-/// A word as one would type it again.
+/// An argument, quoted for a shell. Keys are redacted.
 fn shown(word: &OsString) -> String {
     let word = word.as_bytes();
     // A key has 24, 32 or 44 characters, and may be glued to a mistyped flag.

@@ -54,7 +54,7 @@ impl Args for AgentArgs {
             .value_name("PATH")
             .value_parser(path())
             .action(ArgAction::Append)
-            .help("Configuration file, or directory whose *.json files are read; can be given several times, later ones win");
+            .help("Configuration file, or directory of *.json files. May be repeated; later files override earlier ones");
         let (mut file, mut new_keys) = (File::default(), NewKeys::default());
         let slots: BTreeMap<&str, Slot<'_>> =
             file.slots().chain(new_keys.places()).map(|(setting, slot)| (setting.key, slot)).collect();

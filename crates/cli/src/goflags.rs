@@ -1,4 +1,4 @@
-//! Rewrites a command line in Go's flag syntax (cli.md 1.3) into words that clap reads.
+//! Rewrites a command line in Go's flag syntax (cli.md 1.3) into arguments that clap accepts.
 //!
 //! Decides where the flags end and the arguments begin, and which value belongs to which flag, from the clap definition
 //! of the command. `govalue` checks the values when clap reads them. Invariant: whatever was typed, the rewritten words
@@ -11,10 +11,10 @@ use clap::{Arg, Command};
 
 use crate::mistyped::{self, TypographicFlag};
 
-/// Commands that Serf does not have, and whose flags may stand behind their words too.
+/// Commands that Serf does not have and that also accept flags after their arguments.
 const MIXED: [&str; 1] = ["render"];
 
-/// Command whose flags may also stand behind its first word, and end where the command begins that it runs.
+/// Command that also accepts flags after its first argument, up to the command that it runs.
 const LEADING: &str = "lock";
 
 /// Result of rewriting the words of one command.
@@ -27,7 +27,7 @@ pub(crate) struct Rewritten {
     /// Flags, with their dash, that come after an argument and so are arguments themselves. Empty if `--` ends the
     /// flags, because then the user means them as arguments.
     pub(crate) late: Vec<String>,
-    /// Remarks about words that were probably meant in another way.
+    /// Warnings about likely typing errors.
     pub(crate) remarks: Vec<String>,
 }
 
@@ -105,7 +105,7 @@ impl Rewritten {
         flags.filter(|(name, _)| *name == flag.as_bytes()).filter_map(|(_, value)| Some(value?.as_bytes()))
     }
 
-    /// The words behind the flags.
+    /// The positional arguments.
     pub(crate) fn arguments(&self) -> &[OsString] {
         self.words.iter().position(|word| word == "--").map_or(&[], |at| &self.words[at + 1..])
     }
@@ -129,14 +129,14 @@ impl Rewritten {
             let name = format!("-{}", flag.get_long().unwrap_or_default());
             // Otherwise the secret would be sent to the agent, which logs it, or to the whole cluster.
             if takes_words(definition) && at < plain && mistyped::is_secret(flag) {
-                return Some(Fault::Refused(format!("{name} must stand before the first word.")));
+                return Some(Fault::Refused(format!("{name} must come before the first argument.")));
             }
             if !self.late.contains(&name) {
                 self.late.push(name);
             }
         }
         if takes_words(definition) {
-            self.remarks.extend(mistyped::quoted("the first word", words[0].as_bytes()));
+            self.remarks.extend(mistyped::quoted("the first argument", words[0].as_bytes()));
         }
         let last = flags
             .last()
@@ -340,7 +340,7 @@ mod tests {
         };
         let expected = "-ack takes its value as -ack=false: false is read as a word.";
         assert_eq!(remarks(&["-ack", "false", "x"]), [expected]);
-        assert_eq!(remarks(&["-addr=", "x"]), ["The value of -addr is empty: it stands right behind the =."]);
+        assert_eq!(remarks(&["-addr=", "x"]), ["The value of -addr is empty: remove the space after =."]);
         assert_eq!(remarks(&["-addr", "“x”"]).len(), 1);
         for line in [&["-ack", "x"][..], &["-addr", "x", "false"], &["-addr="]] {
             assert_eq!(remarks(line), [""; 0], "{line:?}");

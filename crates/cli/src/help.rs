@@ -20,37 +20,37 @@ const OPTIONS: &str = "Options";
 /// Text of `agent -help` about event handlers.
 const HANDLER_NOTES: &str = "\
 Event handlers:
-  -event-handler=SCRIPT                 runs on every event
+  -event-handler=SCRIPT                 run on every event
   -event-handler=TYPE[,TYPE...]=SCRIPT  member-join, member-leave,
                                         member-failed, member-update,
                                         member-reap, user, query, or * for all
-  -event-handler=user:NAME=SCRIPT       custom events of this name only
-  -event-handler=query:NAME=SCRIPT      queries of this name only; what it
-                                        prints is the answer
-  -event-handler={OPTIONS}TYPE=SCRIPT   with limits, as in
+  -event-handler=user:NAME=SCRIPT       only custom events with this name
+  -event-handler=query:NAME=SCRIPT      only queries with this name; the
+                                        script's output is the response
+  -event-handler={OPTIONS}TYPE=SCRIPT   with options, for example
                              '{timeout=5s,queue=64}user:deploy=deploy.sh'
-      timeout=5s     ends a script that still runs then, with all that it
-                     started: SIGTERM, and SIGKILL 5s later [default: never]
-      queue=64       events that may wait for it; the oldest are dropped and
-                     counted [default: 1024]
-      concurrency=4  scripts of it at once; with more than one, events lose
-                     their order [default: 1]
-      again=true     runs it again for an event if a restart of agent or host
-                     has interrupted it [default: false]
+      timeout=5s     stop the script and its children after this time: SIGTERM,
+                     then SIGKILL 5s later [default: never]
+      queue=64       maximum queued events; the oldest are dropped and counted
+                     [default: 1024]
+      concurrency=4  maximum concurrent runs; above 1, events may be handled out
+                     of order [default: 1]
+      again=true     rerun the script if an agent restart or a reboot
+                     interrupted it [default: false]
 
-  A script is a command line for /bin/sh; one that contains '=' needs a TYPE, as
-  in '*=LANG=C x.sh'. It finds the event in SERF_EVENT, SERF_USER_EVENT,
-  SERF_QUERY_NAME, SERF_SELF_NAME, SERF_TAG_... and on standard input. What it
-  prints is logged at -log-level=debug; a script that fails is reported at any
-  level. Scripts take turns in the order of events and of the configuration; one
-  that runs for more than a second delays only the later events of its own
-  handler. 'info' shows how they fare. Events that wait when the agent ends run
-  after its restart, if there is a snapshot or -events-file.";
+  SCRIPT is run by /bin/sh. If it contains '=', it needs a TYPE, as in
+  '*=LANG=C x.sh'. The event is passed in SERF_EVENT, SERF_USER_EVENT,
+  SERF_QUERY_NAME, SERF_SELF_NAME, SERF_TAG_... and on standard input. Output is
+  logged at -log-level=debug; failures are logged at every level. Scripts run
+  one at a time, in event order and then in configuration order. A script that
+  takes more than a second delays only later events of its own handler. 'info'
+  shows handler statistics. With a snapshot or -events-file, queued events
+  survive a restart of the agent.";
 
 /// Text of `agent -help` about the syntax of flags, below the keys of files.
 const SYNTAX: &str = "\
-Flags may be written -flag=value, -flag value or --flag=value, those without a
-value also -flag=false; durations are like 500ms, 5s or 1m.";
+Write flags as -flag=value, -flag value or --flag=value. Turn a boolean flag off
+with -flag=false. Durations need a unit, as in 500ms, 5s or 1m.";
 
 /// Text of `agent -help` below its flags.
 pub(crate) fn agent_notes() -> String {
@@ -59,7 +59,7 @@ pub(crate) fn agent_notes() -> String {
     };
     let otherwise = all_settings().into_iter().filter(named_otherwise).map(|setting| {
         let (flag, _) = setting.flag().unwrap_or_default();
-        let opposite = if setting.is_opposite { ", its opposite" } else { "" };
+        let opposite = if setting.is_opposite { " (inverted)" } else { "" };
         format!("  {:<24}-{flag}{opposite}\n", setting.key)
     });
     let only_in_files =
@@ -74,58 +74,71 @@ pub(crate) fn agent_notes() -> String {
     let at_once: Vec<&str> =
         all_settings().into_iter().filter(|setting| setting.reload).map(|setting| setting.key).collect();
     let reload = format!(
-        "'validate' checks files. On SIGHUP an agent reads them again; these count at once: {}.",
+        "Use 'validate' to check files. SIGHUP reloads them. These keys take effect without a restart: {}.",
         at_once.join(", ")
     );
     let reload = format!("  {}\n", wrapped(&reload, WIDTH - 2).join("\n  "));
     format!(
-        "{HANDLER_NOTES}\n\nConfiguration files:\n  A file holds one JSON object. Flags count more than files. Keys are named like\n  \
-         their flags, with '_' for '-', but for these:\n\n{}\n  These have no flag:\n\n{}\n{reload}\n{SYNTAX}",
+        "{HANDLER_NOTES}\n\nConfiguration files:\n  \
+         A file contains one JSON object. Comments (//, /* */, #) and trailing commas\n  \
+         are allowed. Flags override files. Keys are named after their flags, with '_'\n  \
+         for '-', except for these:\n\n{}\n  These keys have no flag:\n\n{}\n{reload}\n{SYNTAX}",
         otherwise.collect::<String>(),
         only_in_files.collect::<String>(),
     )
 }
 
-/// Text below the flags of commands whose arguments may be any text.
+/// Help footer of commands whose arguments may be any text.
 pub(crate) const ORDER_NOTES: &str = "\
-Flags stand before the first word; behind it they are words themselves.";
+Flags must precede arguments. Anything after the first argument is an argument.";
+
+/// Text of `drain -help` below its flags.
+pub(crate) const DRAIN_NOTES: &str = "\
+A drained host stays a member, but is removed from load balancers and hands over
+its duties. The command returns once all live members have applied the change.
+
+To drain another host, run the command there: over SSH, or with 'exec' if that
+host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
+
+  villein exec -node=web1 -- villein drain
+  villein exec -node=web1 -all -- villein drain -off";
 
 /// Text of `exec -help` below its flags.
 pub(crate) const EXEC_NOTES: &str = "\
-Each host runs only what the list \"exec\" in its configuration allows. No shell
-stands between: for pipes and variables the list must name one, as in
-'sh -c *'. Equal results are printed together. Ctrl-C ends the commands.
-Every word behind the first one of COMMAND belongs to it, also without --.
+A host runs only the commands that exec.allow in its configuration permits. No
+shell is involved: for pipes and variables, allow one, as in 'sh -c *'.
+Identical results are grouped. Ctrl-C stops the commands. Everything after the
+start of COMMAND is passed to it, even without --.
 
-The exit status is 0 if the command succeeded everywhere, 2 if a host did not
-answer, and otherwise 1.";
+Exits with status 0 if the command succeeded on every host, 2 if a host did not
+respond, and 1 otherwise.";
 
 /// Text of `lock -help` below its flags.
 pub(crate) const LOCK_NOTES: &str = "\
-COMMAND finds the number of its lease in VILLEIN_LEASE_NUMBER; later leases of
-the same NAME have higher ones. When the lease ends, COMMAND and all that it has
-started get SIGTERM, and SIGKILL if they do not end in time. -fence, -stop and
--check are command lines for /bin/sh.
+The lock is a lease granted by a quorum of voters. COMMAND receives a fencing
+token in VILLEIN_LEASE_NUMBER, which increases with each lease of the same NAME.
+If the lease ends, COMMAND and its children get SIGTERM, then SIGKILL if they do
+not exit in time. -fence, -stop and -check are run by /bin/sh.
 
-The exit status is that of COMMAND, or 128 and the number of the signal that has
-killed it. With -try it is 75 if the lease cannot be had now.";
+Exits with the status of COMMAND, or 128 plus the number of the signal that
+killed it. With -try, exits with status 75 if the lock is not available.";
 
 /// Text of `replay -help` below its flags.
 pub(crate) const REPLAY_NOTES: &str = "\
-FILE was written by 'agent -record=FILE'. It holds the secrets of its agent:
-keys, tokens, payloads. Lines and events are those of 'monitor', with their
-times; nothing is sent and no handler runs. Where the agent does something else
-than it did then, the input is named, and the exit status is 1; the same build
-does the same.";
+FILE is a recording from 'agent -record=FILE'. It contains the agent's secrets:
+keys, tokens and payloads. The output is that of 'monitor', with the original
+timestamps. Nothing is sent and no handler runs. If the replay diverges from the
+recording, the command reports the input and exits with status 1. The build that
+made a recording always reproduces it.";
 
 /// Text of `validate -help` below its flags.
 pub(crate) const VALIDATE_NOTES: &str = "\
-Each PATH is a configuration file, or a directory whose *.json files are meant.
-They are read in this order and checked together, as at the start of an agent
-with -config-file=PATH on this machine; but no port is taken, and nothing is
-changed. Each mistake is one line, FILE:LINE: 'KEY': REASON. The exit status is
-1 if the agent would not start, or would not read or write a file as meant.
-Other mistakes, such as a command that cannot run, count only with -strict.";
+Each PATH is a configuration file or a directory of *.json files. They are read
+in order and checked together, as 'agent -config-file=PATH' would on this host,
+but no port is bound and nothing is changed. Each problem is printed as
+FILE:LINE: 'KEY': REASON. Exits with status 1 if the agent would not start, or
+would not read or write a file as intended. Warnings, such as a command that
+cannot run, do not stop the agent and affect the exit status only with -strict.";
 
 /// Help text of a command, for a program called as `program`; no newline at the end.
 pub(crate) fn of(command: &Command, program: &str) -> String {

@@ -1,10 +1,9 @@
-//! The `villein` program: the agent, and the commands that talk to a running one.
+//! The `villein` binary: the agent, and the commands that talk to a running one.
 //!
 //! [`run`] takes a command line and returns an exit status. `args` defines every flag once, for clap. `goflags` and
-//! `govalue` have clap read them in Go's syntax, which scripts for the reference program use. `help` describes them,
-//! and `dispatch` chooses the command. `mistyped`, `stray` and `choosing` find words that were meant otherwise.
-//! `commands` has one file for each command except `agent`. The wire format is that
-//! of `villein-rpc`.
+//! `govalue` make clap accept Go's flag syntax, which scripts written for Serf use. `help` formats the help, and
+//! `dispatch` selects the command. `mistyped`, `extra_args` and `member_filter` detect likely typing errors. `commands`
+//! has one file for each command except `agent`. `villein-rpc` implements the wire format.
 //!
 //! Invariant of all commands: their output and exit status are those of the reference program (cli.md), except where
 //! cli.md 7 names a compatible improvement.

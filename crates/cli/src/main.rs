@@ -1,4 +1,4 @@
-//! The `villein` program. Everything is in the library, where tests can use it.
+//! The `villein` binary. Everything is in the library, where tests can use it.
 
 use std::ffi::OsString;
 use std::process::ExitCode;

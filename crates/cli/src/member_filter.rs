@@ -1,4 +1,4 @@
-//! Judges the flags that choose members, for all commands alike: `-name`, `-status`, `-tag` and `-node`.
+//! Checks the member filters that commands share: `-name`, `-status`, `-tag` and `-node`.
 //!
 //! A variable that is not set leaves an empty value, which would mean all members, or all without a tag. Invariant: an
 //! empty value never chooses hosts for `exec`, `wait` or `render`; `members` and `query` keep the meaning of Serf's.
@@ -10,7 +10,7 @@ use villein_agent::internal::text::escape;
 use crate::goflags::Rewritten;
 use crate::mistyped::is_key;
 
-/// Remarks about the choice of members. `Err` refuses it.
+/// Warnings about the filters; `Err` rejects them.
 pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, String> {
     let acts = matches!(command, "exec" | "wait" | "render");
     if !acts && !matches!(command, "members" | "query") {
@@ -30,7 +30,7 @@ pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, Strin
             }
             if expr.is_empty() && (command, flag) == ("query", "tag") {
                 remarks.push(format!(
-                    "-tag={key} has an empty expression, so all nodes match it. For those without the tag, write -tag='{key}^$'."
+                    "-tag={key} has an empty expression, which matches all nodes. To select nodes without the tag, write -tag='{key}^$'."
                 ));
             }
             let meant = match flag {
@@ -51,11 +51,11 @@ pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, Strin
     let mut names: Vec<_> = line.values("name").map(String::from_utf8_lossy).collect();
     names.dedup();
     if names.len() > 1 {
-        let either = format!("To find either, write -name={}.", quoted(&names.join("|")));
+        let either = format!("To match any of them, write -name={}.", quoted(&names.join("|")));
         if command == "exec" {
-            return Err(format!("-name stands there twice. {either}"));
+            return Err(format!("-name is given more than once. {either}"));
         }
-        remarks.push(format!("Only the last -name counts. {either}"));
+        remarks.push(format!("Only the last -name is used. {either}"));
     }
     Ok(remarks)
 }
@@ -63,9 +63,9 @@ pub(crate) fn lint(command: &str, line: &Rewritten) -> Result<Vec<String>, Strin
 /// Refusal of an empty value. `key` is that of a tag, with its `=`.
 fn empty(flag: &str, key: &str) -> String {
     let remedy = match flag {
-        "tag" => format!("For the hosts without this tag, write -tag='{key}{NOTHING}'"),
-        "status" => "For every status, write -status='.*'".to_owned(),
-        _ => format!("For all hosts, leave -{flag} out"),
+        "tag" => format!("To select hosts without this tag, write -tag='{key}{NOTHING}'"),
+        "status" => "To select every status, write -status='.*'".to_owned(),
+        _ => format!("To select all hosts, omit -{flag}"),
     };
     format!("-{flag}={key} has an empty value; is a variable not set? {remedy}.")
 }

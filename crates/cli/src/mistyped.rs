@@ -1,5 +1,5 @@
-//! Finds words that are read in another way than they were probably meant: flags that begin with a typographic dash,
-//! quotes that the shell has not removed, and flags that became the value of another flag.
+//! Detects likely typing errors: flags that start with a typographic dash, quotes that the shell did not remove, and
+//! flags that became the value of another flag.
 //!
 //! Web pages and word processors change hyphens and quotes, and an empty variable makes a flag take the next flag as
 //! its value. Decides how such words are recognized, and the messages about them; `goflags` decides which words are
@@ -76,14 +76,14 @@ impl TypographicFlag {
     /// Message that names the wrong character and the remedy.
     pub(crate) fn told(&self, definition: &Command) -> String {
         let name = shown(&self.name);
-        let remedy = if is_blank(self.odd) { "leave it out" } else { "write a plain hyphen" };
+        let remedy = if is_blank(self.odd) { "remove it" } else { "use a plain hyphen" };
         let called = called(self.odd);
         let article = if called.starts_with(['a', 'e', 'i']) { "an" } else { "a" };
-        let text = format!("The word for -{name} begins with {article} {called}: {remedy}.");
+        let text = format!("The flag -{name} starts with {article} {called}: {remedy}.");
         if self.is_known(definition) || !takes_words(definition) {
             return text;
         }
-        format!("{text} If it is no flag, put -- before it.")
+        format!("{text} If it is not a flag, put -- before it.")
     }
 }
 
@@ -120,14 +120,14 @@ pub(crate) fn undefined(definition: &Command, name: &[u8]) -> Vec<u8> {
         Some(_) => Some(format!("write -{head}=VALUE")),
         None => character::remedy(odd),
     };
-    let remedy = remedy.map(|remedy| format!(" with {} behind it: {remedy}", named(odd)));
+    let remedy = remedy.map(|remedy| format!(" followed by {}: {remedy}", named(odd)));
     format!("flag provided but not defined: -{}{}", shown(head), remedy.unwrap_or_default()).into()
 }
 
 /// Message about `word`, a flag that would become the value of `flag`.
 pub(crate) fn swallowed(definition: &Command, flag: &Arg, word: &[u8]) -> Option<String> {
     let (flag, next) = (flag.get_long()?, flag_named(definition, parts(word)?.0)?);
-    Some(format!("flag needs an argument: -{flag}. Behind it stands -{next}; is a variable empty?"))
+    Some(format!("flag needs an argument: -{flag}. It is followed by -{next}; is a variable empty?"))
 }
 
 /// Message about a flag of `agent` in the place of a file for `validate`.
@@ -141,7 +141,7 @@ pub(crate) fn no_file(word: &[u8]) -> Option<String> {
         return Some(dashed.told(&agent));
     }
     let flag = flag_named(&agent, flag?.0)?;
-    Some(format!("-{flag} is no file, and a flag of 'agent'."))
+    Some(format!("-{flag} is a flag of 'agent', not a file."))
 }
 
 /// Message about `word`, the first argument, if it was probably meant as the value of the flag before it.
@@ -155,7 +155,7 @@ pub(crate) fn separated_value(definition: &Command, flag: &[u8], word: &[u8]) ->
             Some(format!("-{name} takes its value as -{name}={word}: {word} is read as a word."))
         }
         (Some(value), _) if value.is_empty() && !takes_words(definition) => {
-            Some(format!("The value of -{name} is empty: it stands right behind the =."))
+            Some(format!("The value of -{name} is empty: remove the space after =."))
         }
         _ => None,
     }
@@ -172,19 +172,19 @@ pub(crate) fn embedded(definition: &Command, flag: &Arg, value: &[u8]) -> Option
     })?;
     let flag = flag.get_long()?;
     Some(format!(
-        "The value of -{flag} holds the flag -{inner}: each flag must be a word of its own. \
-         A unit of systemd makes words of $NAME, and one word of ${{NAME}}."
+        "The value of -{flag} contains the flag -{inner}: pass each flag as a separate argument. \
+         In a systemd unit, $NAME is split into arguments and ${{NAME}} is not."
     ))
 }
 
-/// Message about a value that begins with a typographic quotation mark, or has one after its `=`. `whose` names the
+/// Message about a value that starts with a typographic quotation mark, or has one after its `=`. `whose` names the
 /// value at the end of the sentence.
 pub(crate) fn quoted(whose: &str, value: &[u8]) -> Option<String> {
     let text = value.utf8_chunks().next()?.valid();
     let behind = text.split_once('=').map(|(_, value)| value);
     let mut begins = [Some(text), behind].into_iter().flatten().filter_map(|part| part.chars().next());
     let mark = begins.find(|&mark| !mark.is_ascii() && matches!(plain(mark), Some('"' | '\'')))?;
-    Some(format!("The quotes are a part of {whose}: {}.", character::remedy(mark)?))
+    Some(format!("The quotes are part of {whose}: {}.", character::remedy(mark)?))
 }
 
 /// Whether the text has the form of an encryption key. Such a text is never repeated, wherever it was typed by mistake.
@@ -263,30 +263,24 @@ mod tests {
     #[test]
     fn every_dash_is_known_by_its_name() {
         for (word, expected) in [
-            ("–encrypt=KEY", "The word for -encrypt begins with an en dash (U+2013): write a plain hyphen."),
-            ("—encrypt", "The word for -encrypt begins with an em dash (U+2014): write a plain hyphen."),
-            ("−node", "The word for -node begins with a minus sign (U+2212): write a plain hyphen."),
-            ("－node", "The word for -node begins with a full-width hyphen (U+FF0D): write a plain hyphen."),
-            ("‐node", "The word for -node begins with a typographic hyphen (U+2010): write a plain hyphen."),
-            ("‑node", "The word for -node begins with a typographic hyphen (U+2011): write a plain hyphen."),
-            ("﹣node", "The word for -node begins with a small hyphen (U+FE63): write a plain hyphen."),
-            (
-                "ーnode",
-                "The word for -node begins with a Japanese long vowel mark (U+30FC): write a plain hyphen.",
-            ),
-            ("-–node", "The word for -node begins with an en dash (U+2013): write a plain hyphen."),
-            ("–rpc–addr", "The word for -rpc-addr begins with an en dash (U+2013): write a plain hyphen."),
-            ("\u{a0}-node", "The word for -node begins with a no-break space (U+00A0): leave it out."),
-            ("\u{200b}--node", "The word for -node begins with a zero-width space (U+200B): leave it out."),
-            (
-                "\u{200d}-node",
-                "The word for -node begins with an invisible character (U+200D): leave it out.",
-            ),
-            (" -node", "The word for -node begins with a space: leave it out."),
-            ("–help", "The word for -help begins with an en dash (U+2013): write a plain hyphen."),
+            ("–encrypt=KEY", "The flag -encrypt starts with an en dash (U+2013): use a plain hyphen."),
+            ("—encrypt", "The flag -encrypt starts with an em dash (U+2014): use a plain hyphen."),
+            ("−node", "The flag -node starts with a minus sign (U+2212): use a plain hyphen."),
+            ("－node", "The flag -node starts with a full-width hyphen (U+FF0D): use a plain hyphen."),
+            ("‐node", "The flag -node starts with a typographic hyphen (U+2010): use a plain hyphen."),
+            ("‑node", "The flag -node starts with a typographic hyphen (U+2011): use a plain hyphen."),
+            ("﹣node", "The flag -node starts with a small hyphen (U+FE63): use a plain hyphen."),
+            ("ーnode", "The flag -node starts with a Japanese long vowel mark (U+30FC): use a plain hyphen."),
+            ("-–node", "The flag -node starts with an en dash (U+2013): use a plain hyphen."),
+            ("–rpc–addr", "The flag -rpc-addr starts with an en dash (U+2013): use a plain hyphen."),
+            ("\u{a0}-node", "The flag -node starts with a no-break space (U+00A0): remove it."),
+            ("\u{200b}--node", "The flag -node starts with a zero-width space (U+200B): remove it."),
+            ("\u{200d}-node", "The flag -node starts with an invisible character (U+200D): remove it."),
+            (" -node", "The flag -node starts with a space: remove it."),
+            ("–help", "The flag -help starts with an en dash (U+2013): use a plain hyphen."),
             (
                 "–encryptS0meKeyThatIsGlued",
-                "The word for -encrypt begins with an en dash (U+2013): write a plain hyphen.",
+                "The flag -encrypt starts with an en dash (U+2013): use a plain hyphen.",
             ),
         ] {
             let told = TypographicFlag::read(word.as_bytes()).map(|dashed| dashed.told(&agent()));
@@ -305,13 +299,13 @@ mod tests {
             ("nosuch", "-nosuch"),
             ("größe", "-größe"),
             ("encrypt-key-file", "-encrypt-key-file"),
-            ("encrypt＝KEY", "-encrypt with ＝ (U+FF1D) behind it: write -encrypt=VALUE"),
-            ("encrypt KEY", "-encrypt with space behind it: write -encrypt=VALUE"),
-            ("encrypt:KEY", "-encrypt with : behind it: write -encrypt=VALUE"),
-            ("syslog”", "-syslog with ” (U+201D) behind it: write -syslog alone"),
+            ("encrypt＝KEY", "-encrypt followed by ＝ (U+FF1D): write -encrypt=VALUE"),
+            ("encrypt KEY", "-encrypt followed by space: write -encrypt=VALUE"),
+            ("encrypt:KEY", "-encrypt followed by :: write -encrypt=VALUE"),
+            ("syslog”", "-syslog followed by ” (U+201D): write -syslog alone"),
             ("encryptS0meKeyThatIsGlued", "-encrypt"),
             ("nosuch KEY", "-nosuch"),
-            ("rpc–addr", "-rpc with – (U+2013) behind it: write - instead of – (U+2013)"),
+            ("rpc–addr", "-rpc followed by – (U+2013): write - instead of – (U+2013)"),
         ] {
             let expected = format!("flag provided but not defined: {expected}");
             assert_eq!(text(undefined(&agent(), name.as_bytes())), expected);
@@ -322,7 +316,7 @@ mod tests {
     #[test]
     fn flags_of_agents_are_no_files() {
         let told = no_file(b"-encrypt=KEY");
-        assert_eq!(told.as_deref(), Some("-encrypt is no file, and a flag of 'agent'."));
+        assert_eq!(told.as_deref(), Some("-encrypt is a flag of 'agent', not a file."));
         assert!(no_file("–rpc-auth=KEY".as_bytes()).is_some_and(|told| !told.contains("KEY")));
         for file in [&b"/etc/villein"[..], b"-", b"-x.json", b""] {
             assert_eq!(no_file(file), None);
@@ -338,14 +332,14 @@ mod tests {
         assert!(!inner("event-handler", "x.sh -node=a") && !inner("node", "web -nosuch=1"));
         assert!(!inner("node", "-encrypt=KEY") && !inner("tag", "a=see -node"));
         let told = swallowed(&agent, flag("node"), b"-encrypt=KEY");
-        let expected = "flag needs an argument: -node. Behind it stands -encrypt; is a variable empty?";
+        let expected = "flag needs an argument: -node. It is followed by -encrypt; is a variable empty?";
         assert_eq!(told.as_deref(), Some(expected));
         assert_eq!(swallowed(&agent, flag("node"), b"-web"), None);
     }
 
     #[test]
     fn quotes_of_typography_are_told() {
-        let expected = "The quotes are a part of it: write \" instead of “ (U+201C).";
+        let expected = "The quotes are part of it: write \" instead of “ (U+201C).";
         assert_eq!(quoted("it", "“web-1”".as_bytes()).as_deref(), Some(expected));
         assert_eq!(quoted("it", "role=“web”".as_bytes()).as_deref(), Some(expected));
         assert!(is_key(b"5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=") && !is_key(b"web=") && !is_key(b""));

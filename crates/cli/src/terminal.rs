@@ -1,6 +1,6 @@
 //! Output for people: colours, and columns that line up with any names.
 //!
-//! Pipes and files get the same bytes as ever. Invariant: nothing that comes from a cluster can control the terminal.
+//! Pipes and files get plain output. Invariant: data from the cluster can never inject terminal control sequences.
 
 use std::io::{self, IsTerminal};
 
@@ -12,9 +12,9 @@ use villein_agent::internal::text::escape;
 pub(crate) enum Colour {
     /// Something has failed.
     Bad,
-    /// Somebody should look.
+    /// Needs attention.
     Odd,
-    /// It is over, or of no importance.
+    /// Past or unimportant.
     Past,
 }
 
@@ -25,27 +25,27 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// The terminal behind standard output; `None` for a pipe or a file.
+    /// The terminal on standard output; `None` for a pipe or a file.
     pub(crate) fn of_output() -> Option<Terminal> {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_plain = is_set("NO_COLOR") || Terminal::is_dumb();
         io::stdout().is_terminal().then_some(Terminal { has_colours: !is_plain })
     }
 
-    /// Whether standard output or standard error is a terminal, so that a person reads a refusal.
+    /// Whether standard output or standard error is a terminal, so that a person will see an error.
     pub(crate) fn is_watched() -> bool {
         io::stdout().is_terminal() || io::stderr().is_terminal()
     }
 
-    /// Stands in where columns are wanted without a terminal.
+    /// Aligns columns when there is no terminal.
     pub(crate) const PLAIN: Terminal = Terminal { has_colours: false };
 
-    /// Whether the terminal says of itself that it can do nothing but print lines.
+    /// Whether `TERM` is unset or `dumb`.
     pub(crate) fn is_dumb() -> bool {
         std::env::var_os("TERM").is_none_or(|term| term == "dumb")
     }
 
-    /// Columns that it shows.
+    /// Width in columns.
     pub(crate) fn width() -> usize {
         rustix::termios::tcgetwinsize(io::stdout())
             .ok()
@@ -57,20 +57,20 @@ impl Terminal {
     #[cfg(test)]
     pub(crate) const COLOURED: Terminal = Terminal { has_colours: true };
 
-    /// Lines that it shows.
+    /// Height in lines.
     pub(crate) fn rows() -> usize {
         let size = rustix::termios::tcgetwinsize(io::stdout()).map_or(0, |size| size.ws_row);
         // A terminal on a serial line does not know its size.
         if size == 0 { 24 } else { size.into() }
     }
 
-    /// Columns of the terminal behind standard error.
+    /// Columns of the terminal on standard error.
     pub(crate) fn columns() -> usize {
         let size = rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
         if size == 0 { 80 } else { size.into() }
     }
 
-    /// Puts a text into a colour.
+    /// Colours a text.
     pub(crate) fn paint(self, text: &str, colour: Option<Colour>) -> String {
         let code = match colour.filter(|_| self.has_colours) {
             None => return text.to_owned(),
@@ -111,7 +111,7 @@ impl Terminal {
     }
 }
 
-/// Cuts a text to so many columns, with `…` in place of the rest.
+/// Truncates a text to this many columns, with `…` in place of the rest.
 pub(crate) fn cut(text: &str, columns: usize) -> String {
     if text.width() <= columns {
         return text.to_owned();

@@ -1,8 +1,8 @@
 //! Reports a failed start to the service manager.
 //!
-//! Decides whether the service manager should try the start again. An interface or a port may be there in a minute. A
-//! faulty configuration file stays faulty, and restarts would only fill the log. Invariant: an agent that was not
-//! started by a service manager ends with 1, as Serf's agent does.
+//! Decides whether the service manager should retry. A missing interface or a busy port may be available in a minute,
+//! but an invalid configuration stays invalid, and restarts would only fill the log. Invariant: without a service
+//! manager the agent exits with status 1, as Serf's does.
 
 use crate::args::ValidateArgs;
 use crate::commands::validate;
@@ -14,7 +14,7 @@ use villein_host::internal::fs::files;
 use villein_host::internal::os::notify;
 use villein_host::internal::preflight::diagnose;
 
-/// Tells the service manager, if there is one, why an agent with these flags did not start. Returns the exit status.
+/// Reports to the service manager, if there is one, why the agent did not start. Returns the exit status.
 pub(super) fn status(args: &AgentArgs, new_flags: &NewKeys, message: &str) -> u8 {
     let Some(manager) = notify::service_manager() else { return 1 };
     if !is_lasting(args, new_flags) {

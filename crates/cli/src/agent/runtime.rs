@@ -17,7 +17,7 @@ pub(super) enum EventLoop {
     Glommio(villein_rt_glommio::Glommio),
 }
 
-/// Makes the configured event loop. If that fails, it is smol, with a warning for the operator.
+/// Creates the configured event loop. Falls back to smol, with a warning, if that fails.
 pub(super) fn choose(wanted: Runtime) -> Chosen<EventLoop> {
     let (event_loop, warning) = match wanted {
         Runtime::Auto | Runtime::Smol => (EventLoop::Smol, None),
@@ -36,7 +36,7 @@ fn glommio() -> Result<EventLoop, String> {
 
 #[cfg(not(feature = "glommio"))]
 fn glommio() -> Result<EventLoop, String> {
-    Err("this program was built without it".to_owned())
+    Err("this binary was built without glommio".to_owned())
 }
 
 impl EventLoop {
@@ -49,7 +49,7 @@ impl EventLoop {
         }
     }
 
-    /// Runs the agent until it ends, and returns its exit status.
+    /// Runs the agent until it exits, and returns its exit status.
     pub(super) fn run(self, boot: Boot) -> io::Result<u8> {
         match self {
             EventLoop::Smol => villein_rt_smol::run(boot),

@@ -1,4 +1,4 @@
-//! Flags of the commands about the work of hosts: `drain` and `exec`.
+//! Flags of `drain` and `exec`.
 
 use clap::Args;
 use villein_core::text::Text;
@@ -8,23 +8,24 @@ use crate::help;
 
 /// Flags of `drain`.
 #[derive(Args, Debug)]
+#[command(after_help = help::DRAIN_NOTES)]
 pub struct DrainArgs {
-    /// Only this service, not the whole host; may be repeated
+    /// Drain only this service instead of the whole host. May be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// All values of `-service`. The released field has only the last one.
     #[arg(skip)]
     pub(crate) services: Vec<Text>,
-    /// Let the host take work again
+    /// End the drain and go back into service
     #[arg(long, switch = false)]
     pub off: bool,
-    /// Time after which the host takes work again by itself, like 30m; 0 for never [default: 0]
+    /// End the drain automatically after this time, such as 30m; 0 means never [default: 0]
     #[arg(long = "for", time = "DURATION", default_value = "0")]
     pub time_ns: i64,
-    /// How long to wait until all others have followed [default: 1m]
+    /// How long to wait for all members to apply the change [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
-    /// Only if the machine shuts down, and until its next boot
+    /// Drain until the next boot, but only if the machine is shutting down
     #[arg(long, switch = false)]
     pub shutdown: bool,
     #[command(flatten)]
@@ -33,50 +34,50 @@ pub struct DrainArgs {
     pub(crate) words: Vec<Text>,
 }
 
-/// Flags and words of `exec`.
+/// Flags and arguments of `exec`.
 #[derive(Args, Debug)]
 #[command(after_help = help::EXEC_NOTES)]
 pub struct ExecArgs {
-    /// Only the node with this name; can be given several times
+    /// Only run on the host with this name. May be repeated
     #[arg(long = "node", text = "NAME")]
     pub nodes: Vec<Text>,
-    /// Only nodes whose tag matches this expression as a whole; can be given several times, then all must
+    /// Only run on hosts whose tag KEY matches REGEX in full. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Only nodes whose whole name matches this expression
+    /// Only run on hosts whose whole name matches REGEX
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
-    /// Only hosts with this service, whether it is healthy or not; may be repeated
+    /// Only run on hosts that have this service, healthy or not. May be repeated
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// All values of `-service`. The released field has only the last one.
     #[arg(skip)]
     pub(crate) services: Vec<Text>,
-    /// Also on hosts that are drained
+    /// Include drained hosts
     #[arg(long, switch = false)]
     pub all: bool,
-    /// Give the command the standard input of this one, up to 1 MiB
+    /// Forward standard input to the command, up to 1 MiB
     #[arg(long, switch = false)]
     pub stdin: bool,
-    /// How many hosts at once, like 2 or 10% [default: all]
+    /// Number of hosts to run on concurrently, such as 2 or 10% [default: all]
     #[arg(long, text = "NUMBER")]
     pub at_once: Option<Text>,
-    /// Begin on a host only while so many of the others take work [default: 0]
+    /// Start on a host only while at least this many of the other selected hosts are in service [default: 0]
     #[arg(long, number = "NUMBER", default_value = "0")]
     pub keep: i64,
-    /// Pause after each host, before the next one takes its place, like 5s [default: 0]
+    /// Wait this long after a host finishes before starting the next, such as 5s [default: 0]
     #[arg(long = "pause", time = "DURATION", default_value = "0")]
     pub pause_ns: i64,
-    /// Ask no other host after so many failures
+    /// Do not start on further hosts after this many failures
     #[arg(long, number = "NUMBER")]
     pub stop_after: Option<i64>,
-    /// End the command on a host where it takes longer, like 30s; 0 is without limit [default: 0]
+    /// Stop the command on a host after this time, such as 30s; 0 means no limit [default: 0]
     #[arg(long = "timeout", time = "DURATION", default_value = "0")]
     pub timeout_ns: i64,
-    /// Print the result of each host when it comes, instead of equal ones together
+    /// Print each host's result as it arrives instead of grouping identical results
     #[arg(long, switch = false)]
     pub each: bool,
-    /// Output format: text or json, with a line for each host [default: text]
+    /// Output format: text or json (one line per host) [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
     #[command(flatten)]

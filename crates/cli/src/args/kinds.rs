@@ -1,11 +1,11 @@
-//! The kinds of flags. Each is one word in a flag's row, with the name of its value for the help: `#[arg(long, time = "DURATION")]`.
+//! Flag types. Each is one attribute that also names the value for the help: `#[arg(long, time = "DURATION")]`.
 
 use crate::govalue::{boolean, duration, integer, text};
 use clap::{Arg, ArgAction};
 use villein_core::text::{Secret, Text};
 
 pub(super) trait Kinds: Into<Arg> {
-    /// A boolean with its default. It takes a value only behind `=`.
+    /// A boolean with its default. It takes a value only after `=`.
     fn switch(self, default: bool) -> Arg {
         let default = if default { "true" } else { "false" };
         self.into().require_equals(true).action(ArgAction::Set).default_value(default).value_parser(boolean())
@@ -32,7 +32,7 @@ pub(super) trait Kinds: Into<Arg> {
         self.into().value_name(name).value_parser(super::path())
     }
 
-    /// The words behind the flags, as the line of usage shows them.
+    /// Positional arguments, as the usage line shows them.
     fn words(self, usage: &'static str) -> Arg {
         self.text(usage).hide(true)
     }

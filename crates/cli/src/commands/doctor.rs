@@ -1,4 +1,4 @@
-//! `doctor`: has agents test the network between them, and prints what is wrong, with the remedies.
+//! `doctor`: has agents test the network between them, and prints each problem with its remedy.
 
 use std::io::Write;
 
@@ -14,7 +14,7 @@ use crate::terminal::{Colour, Terminal};
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     let mut client = connect(&args.rpc)?;
-    let findings = client.doctor(args.words.clone()).map_err(failed("Error asking the agent"))?;
+    let findings = client.doctor(args.words.clone()).map_err(failed("Error querying the agent"))?;
     if !args.words.is_empty() {
         suggest::propose(&mut client, &args.words);
     }
@@ -50,7 +50,7 @@ fn shortened(findings: &[Finding]) -> Vec<Finding> {
             _ if alike.len() <= MANY || finding.remedy.is_empty() => Some(finding.clone()),
             Some(SHOWN) => Some(Finding {
                 node: format!("{} more", alike.len() - SHOWN).into(),
-                what: "problems with the same remedy, which -format=json lists".into(),
+                what: "problems with the same remedy; use -format=json to list them".into(),
                 remedy: "".into(),
                 ..finding.clone()
             }),

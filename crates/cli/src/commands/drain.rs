@@ -1,5 +1,5 @@
-//! `drain`: takes the host out of service while it stays a member, and returns when that is true: every live member has
-//! followed, and the duties of the host have ended. `drain -off` returns when the host gets work again.
+//! `drain`: takes the host out of service while it stays a member. Returns once every live member has applied the
+//! change and the host's duties have stopped. `drain -off` returns once the host is back in service.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -17,14 +17,20 @@ use villein_rpc::{Client, RpcError};
 use super::{Failure, Outcome, connect, connect_quietly, failed, warn};
 use crate::args::DrainArgs;
 
-/// Time for members to follow if the agent is of an older release, and cannot ask them: its program was replaced, and it
-/// has not been started again yet.
+/// Time allowed for members to apply the change if the agent has no drain barrier. That happens after an upgrade, while
+/// the old agent is still running.
 const UNASKED: Duration = Duration::from_secs(3);
+
+const NO_ARGUMENTS: &str = "\
+drain takes no arguments: it drains the host of the agent that it connects to.
+To drain another host, run 'ssh HOST villein drain'. If that host's exec.allow
+permits it, 'villein exec -node=HOST -- villein drain' works too.
+To drain one service, use -service=NAME. To end a drain, use -off.";
 
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let seconds = seconds(args)?;
     let Some(timeout) = u64::try_from(args.timeout_ns).ok().filter(|nanos| *nanos > 0) else {
-        return Err(Failure::Misuse(Some("-timeout must be longer than 0")));
+        return Err(Failure::Misuse(Some("-timeout must be greater than 0")));
     };
     if args.shutdown && !shuts_down() {
         return Ok(());
@@ -35,13 +41,12 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     };
     let mut client = connect(&args.rpc)?;
     // A shutdown must not wait for anything else.
-    if !args.shutdown {
-        look_ahead(&mut client, args, &targets)?;
-    }
+    let name = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
+    let host = name.as_deref().unwrap_or("this host");
     let mut unconfirmed = Vec::new();
     for target in targets {
         let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
-        unconfirmed.extend(drain_one(&mut client, order, out)?);
+        unconfirmed.extend(drain_one(&mut client, order, host, out)?);
     }
     if args.services.is_empty() && !args.off && !args.shutdown {
         warn_of_duties(args);
@@ -49,15 +54,16 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
 }
 
-/// Refuses several services unless this host has them all, and warns if a service is about to lose its last instance.
-fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Outcome {
+/// Rejects a list of services unless this host has them all, and warns if a service is about to lose its last healthy
+/// instance. Returns the host's name, if the agent reports it.
+fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Result<Option<String>, Failure> {
     // If these fail, so does the drain itself, with a better message.
-    let (Ok(members), Ok(stats)) = (client.members(), client.stats()) else { return Ok(()) };
+    let (Ok(members), Ok(stats)) = (client.members(), client.stats()) else { return Ok(None) };
     let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
-    let Some(own) = members.iter().find(|member| Some(&member.name) == name) else { return Ok(()) };
+    let Some(own) = members.iter().find(|member| Some(&member.name) == name) else { return Ok(None) };
     let unknown = args.services.iter().find(|service| host_of(own, service).is_none());
     if let Some(service) = unknown.filter(|_| args.services.len() > 1) {
-        let text = format!("This host has no service '{}'. Nothing has changed.", escape::line(service));
+        let text = format!("This host has no service '{}'. Nothing was changed.", escape::line(service));
         return Err(Failure::Message(text.into()));
     }
     for service in drain::last_healthy(&members, &own.name, targets).iter().filter(|_| !args.off) {
@@ -65,7 +71,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Outc
             "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
         ));
     }
-    Ok(())
+    Ok(Some(escape::line(&own.name).into_owned()))
 }
 
 /// Warns of duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
@@ -77,58 +83,73 @@ fn warn_of_duties(args: &DrainArgs) {
     }
 }
 
-/// Performs one order. Returns the message if it is in force, but not confirmed.
-fn drain_one(client: &mut Client, order: Order, out: &mut impl Write) -> Result<Option<String>, Failure> {
-    let (who, context) = match &order.target {
-        Target::Service(name) => (format!("The service {name} of this host"), "Error draining the service"),
-        Target::Host | Target::Shutdown => ("This host".to_owned(), "Error draining this host"),
+/// Performs one order on `host`. Returns the error message if the change was made but not confirmed.
+fn drain_one(
+    client: &mut Client,
+    order: Order,
+    host: &str,
+    out: &mut impl Write,
+) -> Result<Option<String>, Failure> {
+    let (subject, context) = match &order.target {
+        Target::Service(name) => {
+            (format!("service {} on {host}", escape::line(name)), "Error draining the service")
+        }
+        Target::Host | Target::Shutdown => (host.to_owned(), "Error draining this host"),
     };
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
+    let (done, state) = if is_off {
+        (format!("Ended the drain of {subject}"), "back in service")
+    } else {
+        (format!("Drained {subject}"), "out of the load balancers")
+    };
     match perform(client, order, context)? {
-        drain::Outcome::Confirmed { passed_over } if passed_over.is_empty() || is_off => {}
-        drain::Outcome::Confirmed { passed_over } => warn(&format!(
-            "Not asked, because they are marked as failed: {}. A load balancer there may still send traffic.",
-            listed(&passed_over)
-        )),
-        drain::Outcome::Unasked => thread::sleep(UNASKED),
+        drain::Outcome::Confirmed { passed_over } => {
+            if !passed_over.is_empty() && !is_off {
+                warn(&format!(
+                    "Warning: not confirmed by failed members: {}. A load balancer there may still send traffic.",
+                    listed(&passed_over)
+                ));
+            }
+            writeln!(out, "{done}. It is {state} on all live members.")?;
+        }
+        drain::Outcome::Unasked => {
+            thread::sleep(UNASKED);
+            writeln!(out, "{done}. The running agent is too old to confirm that it is {state}.")?;
+        }
         drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
         drain::Outcome::Unconfirmed(blockers) => {
-            let state = match () {
-                () if began.elapsed() < timeout => "was changed, but that is not confirmed:".to_owned(),
-                () if is_off => {
-                    format!("is not drained any more. After {} it still waits for:", duration(timeout))
-                }
-                () => format!("takes no more work. After {} it still waits for:", duration(timeout)),
+            let outcome = if began.elapsed() < timeout {
+                "the change is not confirmed".to_owned()
+            } else {
+                format!("timed out after {} waiting for", duration(timeout))
             };
             let line =
                 |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
-            return Ok(Some(format!("{who} {state}{}", blockers.into_iter().map(line).collect::<String>())));
+            let blockers: String = blockers.into_iter().map(line).collect();
+            return Ok(Some(format!("{done}, but {outcome}:{blockers}")));
         }
     }
-    let state = if is_off { "takes work again" } else { "takes no more work" };
-    writeln!(out, "{who} {state}, and every live member knows.")?;
     Ok(None)
 }
 
-/// Checks the flags. Returns the time of the drain in seconds; 0 for one without an end.
+/// Checks the flags. Returns the drain's duration in seconds; 0 means indefinite.
 fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     let Ok(nanos) = u64::try_from(args.time_ns) else {
         return Err(Failure::Misuse(Some("-for cannot be negative")));
     };
     if args.off && nanos > 0 {
-        return Err(Failure::Misuse(Some("-for and -off exclude each other")));
+        return Err(Failure::Misuse(Some("-for cannot be combined with -off")));
     }
     if args.shutdown && (args.off || nanos > 0) {
         return Err(Failure::Misuse(Some(
-            "-shutdown goes with neither -for nor -off: it ends with the next boot",
+            "-shutdown cannot be combined with -for or -off: the drain ends at the next boot",
         )));
     }
     if args.shutdown && args.service.is_some() {
-        return Err(Failure::Misuse(Some("-shutdown means the whole host: leave -service out")));
+        return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service")));
     }
     if !args.words.is_empty() {
-        let mistake = "Only the host of the agent can be drained: drain takes no words. To end a drain, write -off; for one service, -service=NAME";
-        return Err(Failure::Misuse(Some(mistake)));
+        return Err(Failure::Message(NO_ARGUMENTS.into()));
     }
     Ok(nanos.div_ceil(1_000_000_000))
 }

@@ -1,4 +1,4 @@
-//! `duties`: lists who holds what, who waits, and who votes.
+//! `duties`: lists duties and locks with their holders and standbys, and the voters.
 
 use std::io::Write;
 use std::time::Duration;
@@ -17,13 +17,16 @@ pub(crate) fn run(args: &DutiesArgs, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     let mut client = connect(&args.rpc)?;
     if let Some(name) = &args.ended {
-        return client.ended(name.clone()).map_err(failed("Error telling the agent"));
+        return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
     }
-    let mut duties = client.duties().map_err(failed("Error asking the agent"))?;
+    let mut duties = client.duties().map_err(failed("Error querying the agent"))?;
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
-        warn(&format!("Nobody holds '{}' or waits for it.", escape::line(name)));
+        warn(&format!(
+            "No host holds or is waiting for '{}'. Run 'villein duties' to list all duties.",
+            escape::line(name)
+        ));
         are_held = false;
     }
     if !args.words.is_empty() {

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use villein_rpc::request::UserEvent;
 
-use super::{Failure, Outcome, connect, failed, print_line};
+use super::{Failure, Outcome, connect_as_serf, failed, print_line};
 use crate::args::EventArgs;
 
 pub(crate) fn run(args: &EventArgs, out: &mut impl Write) -> Outcome {
@@ -22,7 +22,7 @@ pub(crate) fn run(args: &EventArgs, out: &mut impl Write) -> Outcome {
         payload: payload.map(|payload| payload.as_bytes().to_vec()),
         coalesce: args.coalesce,
     };
-    connect(&args.rpc)?.event(event).map_err(failed("Error sending event"))?;
+    connect_as_serf(&args.rpc)?.event(event).map_err(failed("Error sending event"))?;
     let coalescing = if args.coalesce { "true" } else { "false" };
     print_line(out, &[b"Event '", name, b"' dispatched! Coalescing enabled: ", coalescing.as_bytes()])?;
     Ok(())

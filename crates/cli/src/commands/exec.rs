@@ -1,8 +1,8 @@
-//! `exec`: runs a command on other hosts, all at once or a few at a time, and prints what came of it.
+//! `exec`: runs a command on other hosts, all at once or a few at a time, and prints the results.
 //!
-//! The agent of this host passes each command on to the agent of another one. This process decides which hosts are asked
-//! and when, through the dispatcher of the `agent` crate. If it dies, nothing more is started, and what runs goes on.
-//! `results` folds equal results and prints them. Invariant: each host that matched is in the output once.
+//! The local agent forwards each command to the target's agent. This process decides where and when commands start,
+//! through the dispatcher of the `agent` crate. If it dies, no further commands start, and running ones continue.
+//! `results` groups identical results and prints them. Invariant: each selected host appears in the output once.
 
 mod driver;
 mod pace;
@@ -29,17 +29,17 @@ use crate::args::ExecArgs;
 use crate::extra_args;
 use crate::terminal::Terminal;
 
-/// Most hosts at once. Each takes a connection of the agent.
+/// Maximum concurrent hosts. Each uses one of the agent's connections.
 const AT_ONCE: usize = 200;
-/// Bytes of standard input that all hosts together may have under way.
+/// Maximum bytes of standard input in flight to all hosts together.
 const INPUT_UNDER_WAY: usize = 64 << 20;
-/// Longest standard input.
+/// Maximum size of standard input.
 const INPUT: usize = 1 << 20;
 
-/// Exit status if a host that was asked did not answer.
+/// Exit status if a selected host did not respond.
 const NO_ANSWER: u8 = 2;
 
-/// Runs the command. Standard output is for results, which programs may read, so mistakes are told on standard error.
+/// Runs the command. Errors go to standard error, because scripts may parse the results on standard output.
 pub(crate) fn run(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     if args.words.is_empty() {
         return Err(Failure::Misuse(Some("A command must be specified.")));
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Wr
 }
 
 fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    let format = format_named(&args.format).ok_or(Failure::Misuse(Some("-format is text or json")))?;
+    let format = format_named(&args.format).ok_or(Failure::Misuse(Some("-format must be text or json")))?;
     let time_limit =
         u64::try_from(args.timeout_ns).map_err(|_| Failure::Misuse(Some("-timeout cannot be negative")))?;
     let input = if args.stdin { Some(standard_input()?) } else { None };
@@ -92,7 +92,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     }
 }
 
-/// Remark about a first word that was not meant as a program.
+/// Hint for a first argument that is probably not a program name.
 fn no_program(word: &Text, members: &[Member]) -> Option<String> {
     let names = name::names(&word.to_string());
     if names.is_empty()
@@ -111,7 +111,7 @@ fn standard_input() -> Result<Vec<u8>, Failure> {
     io::stdin().lock().take(INPUT as u64 + 1).read_to_end(&mut input)?;
     if input.len() > INPUT {
         let why =
-            "Standard input has more than 1 MiB: put it where the hosts can fetch it, and send the address.";
+            "Standard input exceeds 1 MiB: put the data where the hosts can download it, and pass its URL.";
         return Err(Failure::Message(why.into()));
     }
     Ok(input)

@@ -1,10 +1,10 @@
-//! `force-leave`: declares failed members gone (cli.md 5.7). Success prints nothing, except a remark if no member has
-//! that name.
+//! `force-leave`: marks failed members as left (cli.md 5.7). Prints nothing on success, except a warning for an unknown
+//! name.
 
 use villein_rpc::RpcError;
 use villein_rpc::request::ForceLeave;
 
-use super::{Failure, Outcome, connect, failed, unknown_member, warn};
+use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, warn};
 use crate::args::ForceLeaveArgs;
 
 /// Under Serf's name the command takes one member, as Serf's does.
@@ -13,7 +13,7 @@ pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
     if args.words.is_empty() || has_misplaced_flag || is_classic && args.words.len() > 1 {
         return Err(Failure::Misuse(Some("A node name must be specified to force leave.")));
     }
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     // The members are listed first, because a prune removes the member from the list. If the agent refuses the list, it
     // refuses the command itself in the same way.
     let members = match client.members() {
@@ -24,7 +24,7 @@ pub(crate) fn run(args: &ForceLeaveArgs, is_classic: bool) -> Outcome {
     for node in &args.words {
         let request = ForceLeave { node: node.clone(), prune: args.prune };
         client.force_leave(request).map_err(failed("Error force leaving"))?;
-        // An unknown name is still a success, and the remark goes to stderr, because scripts may rely on both.
+        // An unknown name is still a success, and the warning goes to stderr, because scripts may rely on both.
         if let Some(text) = members.as_ref().and_then(|members| unknown_member(members, node)) {
             warn(&text);
         }

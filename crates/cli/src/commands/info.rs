@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use villein_agent::internal::text::gojson::{self, Lossy, Object};
 use villein_rpc::response::Stats;
 
-use super::{Format, Outcome, connect, failed, output_format, print_line};
+use super::{Format, Outcome, connect_as_serf, failed, output_format, print_line};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
@@ -15,7 +15,7 @@ use villein_agent::internal::ops::status::is_failure;
 use villein_agent::internal::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    let stats = connect(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;
+    let stats = connect_as_serf(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;
     match output_format(&args.format)? {
         Format::Json => print_line(out, &[gojson::pretty(&Sections(&stats)).as_bytes()])?,
         Format::Text => {
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Wr
     Ok(())
 }
 
-/// The same text, with a colour where somebody should look.
+/// The same text, with values that need attention in colour.
 fn painted(text: &[u8], terminal: Terminal) -> String {
     let mut section = String::new();
     let text = escape::block(text);

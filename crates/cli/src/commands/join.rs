@@ -6,7 +6,7 @@ use villein_agent::internal::config::lint::address::{self, Purpose};
 use villein_agent::internal::text::escape;
 use villein_rpc::request::Join;
 
-use super::{Failure, Outcome, connect, failed, warn};
+use super::{Failure, Outcome, connect_as_serf, failed, warn};
 use crate::args::JoinArgs;
 
 pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
@@ -14,7 +14,7 @@ pub(crate) fn run(args: &JoinArgs, out: &mut impl Write) -> Outcome {
         return Err(Failure::Misuse(Some("At least one address to join must be specified.")));
     }
     let request = Join { existing: args.words.clone(), replay: args.replay };
-    let joined = connect(&args.rpc)?.join(request);
+    let joined = connect_as_serf(&args.rpc)?.join(request);
     if joined.is_err() {
         for flaw in args.words.iter().filter_map(|word| address::flaw(&escape::line(word), Purpose::Join)) {
             warn(&format!("{}: {}.", flaw.reason, flaw.remedy));

@@ -1,4 +1,4 @@
-//! `keys`: lists and changes the encryption keys of all members (cli.md 5.9). `rotation` does a whole change.
+//! `keys`: lists and changes the encryption keys of all members (cli.md 5.9). `rotation` implements `-rotate`.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use villein_rpc::client::KeyAnswer;
 use villein_rpc::response::KeyReport;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, connect, error_text, print_line, rotation};
+use super::{Failure, Outcome, connect, connect_as_serf, error_text, print_line, rotation};
 use crate::args::KeysArgs;
 use crate::output;
 
@@ -29,12 +29,12 @@ pub(crate) fn run(args: &KeysArgs, out: &mut impl Write) -> Outcome {
         return rotation::run(&mut connect(&args.rpc)?, args.ignore_failed, out);
     }
     if args.rotate || args.ignore_failed {
-        let mistake = "-rotate does all steps, so -install, -use, -remove and -list do not go with it; \
-                       -ignore-failed goes only with -rotate";
+        let mistake = "-rotate cannot be combined with -install, -use, -remove or -list, and \
+                       -ignore-failed requires -rotate";
         return Err(Failure::Misuse(Some(mistake)));
     }
     let action = action(args)?;
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     writeln!(out, "==> {}", action.begins)?;
     let (error, report) = match (action.ask)(&mut client, args) {
         Ok(KeyAnswer { error, report }) => (error.map(Text::into_bytes), report),

@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
-use super::{Outcome, connect, failed};
+use super::{Outcome, connect_as_serf, failed};
 use crate::args::LeaveArgs;
 
 pub(crate) fn run(args: &LeaveArgs, out: &mut impl Write) -> Outcome {
-    connect(&args.rpc)?.leave().map_err(failed("Error leaving"))?;
+    connect_as_serf(&args.rpc)?.leave().map_err(failed("Error leaving"))?;
     writeln!(out, "Graceful leave complete")?;
     Ok(())
 }

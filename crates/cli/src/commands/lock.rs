@@ -1,8 +1,9 @@
 //! `lock`: runs a command while this host holds a lease.
 //!
-//! The program that the user starts is only the front. It starts the guard, another process of the same program, and
-//! ends as that does. If the front dies, the guard ends the command; if the guard is killed, the command dies with it, and
-//! the front kills what is left. Invariant: the command has ended when the front ends, unless both were killed.
+//! The process that the user starts is only the front. It spawns the guard, a second process of the same binary, and
+//! exits with the guard's status. If the front dies, the guard stops the command. If the guard is killed, the command
+//! dies with it, and the front kills any remaining processes. Invariant: the command has exited when the front exits,
+//! unless both were killed.
 
 mod children;
 mod events;
@@ -38,14 +39,15 @@ use self::stderr::Stderr;
 use super::{Failure, Outcome};
 use crate::args::LockArgs;
 
-/// Shortest and longest pause between two looks whether killed processes are gone.
+/// Minimum and maximum interval for polling whether killed processes have exited.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 pub(crate) fn run(args: &LockArgs) -> Outcome {
     if args.words.is_empty() || command(args).is_empty() {
-        return Err(Failure::Misuse(Some("The name of a lease and a command must be specified")));
+        return Err(Failure::Misuse(Some("A lock name and a command must be specified.")));
     }
-    // The words no longer tell where `--` stood. A name that is an empty variable must not make a command the name.
+    // The parsed arguments do not record where `--` was. If the name is an empty variable, the command must not become
+    // the name.
     let typed = std::env::args_os().collect::<Vec<OsString>>();
     let behind = typed.iter().position(|word| word == "--").map(|at| typed.len() - at - 1);
     if behind != Some(args.words.len() - 1) {
@@ -67,7 +69,7 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
     }
 }
 
-/// Starts a guard with these words, and stays with it until it has ended. Returns its status.
+/// Spawns a guard with these arguments and waits for it. Returns its status.
 fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     prctl::set_child_subreaper(true).map_err(io::Error::from)?;
     // A shell that has replaced itself by this program may have left children of its own.
@@ -85,14 +87,16 @@ fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
         end_all_but(&others);
         if signal == Signal::SIGKILL {
             let voice = Stderr::new()?;
-            voice.print("The guard was killed, and the command with it. The lease ends by itself.");
+            voice.print(
+                "The guard was killed, and the command with it. The lock is released when its lease expires.",
+            );
             voice.finish(guard::LAST_WORDS);
         }
     }
     Ok(ended)
 }
 
-/// Passes signals on to the guard until that has ended.
+/// Forwards signals to the guard until it exits.
 fn attend(guard: Pid, signals: &Signals, mut pipe: PipeWriter) -> WaitStatus {
     loop {
         while let Some(heard) = signals.next() {
@@ -140,14 +144,16 @@ fn order(args: &LockArgs) -> Result<GuardSpec, &'static str> {
     let priority = i32::try_from(args.priority);
     let times = [args.grace_ns, args.ends_in_ns, args.at_least_ns, args.check_interval_ns - 1];
     if times.iter().any(|time| *time < 0) {
-        return Err("-grace, -ends-in, -at-least and -check-interval are times like 10s.");
+        return Err(
+            "-grace, -ends-in and -at-least cannot be negative, and -check-interval must be positive.",
+        );
     }
     if args.ends_in_ns > LEASE_ENDS_IN.as_nanos() as i64 {
-        return Err("-ends-in is 1h at most.");
+        return Err("-ends-in must be at most 1h.");
     }
     Ok(GuardSpec {
-        at_most: at_most.ok_or("-at-most is a number from 1 to 64.")?,
-        priority: priority.map_err(|_| "-priority is a number between -2147483648 and 2147483647.")?,
+        at_most: at_most.ok_or("-at-most must be between 1 and 64.")?,
+        priority: priority.map_err(|_| "-priority must be between -2147483648 and 2147483647.")?,
         takes_back: args.take_back,
         waits: !args.once,
         is_quiet: args.quiet,

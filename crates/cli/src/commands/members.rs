@@ -16,19 +16,20 @@ use villein_rpc::response::{Listing, Member, incomplete};
 
 use self::screen::Screen;
 use super::{
-    Failure, Format, Outcome, connect, failed, format_named, output_format, print_line, tag_filter, warn,
+    Failure, Format, Outcome, connect_as_serf, failed, format_named, output_format, print_line, tag_filter,
+    warn,
 };
 use crate::args::MembersArgs;
 use crate::output;
 use crate::terminal::Terminal;
 
-/// Remark when the agent has lost the other members.
+/// Warning when the agent has lost the other members.
 const CUT_OFF: &str =
-    "This agent seems to be cut off from its cluster, so what it says of others may be wrong.";
-/// Remark when the agent still shows members as it knew them before its restart.
+    "This agent appears to be partitioned from the cluster, so its member list may be wrong.";
+/// Warning when the agent still shows members as it knew them before its restart.
 const AWAITING: &str = "This agent has just started, and some members have not answered yet.";
-/// Remark when the agent has not yet reached the members that it should join.
-const ALONE: &str = "This agent knows no other member yet, although it is to join some.";
+/// Warning when the agent has not yet reached the members that it should join.
+const ALONE: &str = "This agent has not joined its cluster yet, so it knows no other members.";
 
 /// Statuses of a member.
 const STATUSES: &[&str] = &["none", "alive", "leaving", "left", "failed"];
@@ -54,7 +55,7 @@ pub(crate) fn run(
     }
     let (status, advice) = status(&args.status);
     let filter = MemberFilter { tags, status, name: args.name.clone() };
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     let Listing { mut members, incomplete } =
         client.members_filtered(filter).map_err(failed("Error retrieving members"))?;
     members.sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
@@ -72,7 +73,7 @@ pub(crate) fn run(
     match &incomplete[..] {
         b"" => Ok(()),
         _ if incomplete == incomplete::LEAVING => {
-            Err(Failure::Remark(b"This agent leaves the cluster, so members may be missing.".to_vec()))
+            Err(Failure::Remark(b"This agent is leaving the cluster, so members may be missing.".to_vec()))
         }
         _ if incomplete == incomplete::CUT_OFF => {
             warn(CUT_OFF);
@@ -92,7 +93,7 @@ pub(crate) fn run(
     }
 }
 
-/// Remark for a command that needs all members, if the agent cannot know them for this reason.
+/// Warning for a command that needs all members, if the member list is incomplete.
 pub(super) fn incomplete_warning(incomplete: &[u8]) -> Option<&'static str> {
     match incomplete {
         b"" => None,
@@ -102,7 +103,7 @@ pub(super) fn incomplete_warning(incomplete: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Returns the expression for the status, and a remark if it matches no status. Statuses in capitals, or with white
+/// Returns the expression for the status, and a warning if it matches no status. Statuses in capitals, or with white
 /// space around them, are corrected.
 fn status(typed: &Text) -> (Text, Option<String>) {
     let matches = |expr: &[u8]| {

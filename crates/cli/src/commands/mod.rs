@@ -57,14 +57,14 @@ const SOCKET: &str = "/run/villein/rpc.sock";
 /// Result of a command.
 pub(crate) type Outcome = Result<(), Failure>;
 
-/// Reason why a command did not succeed.
+/// Reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// Message for stdout; a newline is added.
     Message(Vec<u8>),
     /// Everything has been reported already.
     AlreadyReported,
-    /// Everything has been reported already, and the program ends with this status.
+    /// Everything has been reported already, and the process exits with this status.
     Status(u8),
     /// Message for stderr, because stdout already has a result that scripts may parse.
     Remark(Vec<u8>),
@@ -87,20 +87,39 @@ impl From<Vec<u8>> for Failure {
     }
 }
 
-/// Connects to the agent that the flags or the environment name (cli.md 2). If they name none, the socket of the packaged
-/// service comes first, where its agent knows who may do everything.
+/// Connects to the agent named by the flags or the environment (cli.md 2). By default the packaged service's socket is
+/// tried first, because the agent can identify the user there.
 fn connect(rpc: &RpcArgs) -> Result<Client, Failure> {
-    let token = token(rpc);
-    let (addr, client) = reach(rpc, token.as_ref());
-    client.map_err(|error| unconnected(&error, &addr, token.as_ref()))
+    connect_or(rpc, |error| {
+        let is_down = matches!(error, ConnectError::Dial { error, .. }
+            if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound));
+        let remedy = if is_down { ". Start the agent, or set -rpc-addr to its address." } else { "" };
+        format!("Error connecting to the agent: {error}{remedy}")
+    })
 }
 
-/// Does the same without a word if there is no agent.
+/// Like [`connect`], for the commands that Serf has too. Scripts match Serf's error text.
+fn connect_as_serf(rpc: &RpcArgs) -> Result<Client, Failure> {
+    connect_or(rpc, |error| format!("Error connecting to Serf agent: {error}"))
+}
+
+fn connect_or(rpc: &RpcArgs, message: fn(&ConnectError) -> String) -> Result<Client, Failure> {
+    let token = token(rpc);
+    let (addr, client) = reach(rpc, token.as_ref());
+    client.map_err(|error| {
+        if let Some(text) = connection_advice(&error, &addr, token.as_ref()) {
+            warn(&text);
+        }
+        Failure::Message(escape::block(message(&error).as_bytes()).into_bytes())
+    })
+}
+
+/// Like [`connect`], but prints nothing on failure.
 fn connect_quietly(rpc: &RpcArgs) -> Option<Client> {
     reach(rpc, token(rpc).as_ref()).1.ok()
 }
 
-/// Also returns the address that the result is about.
+/// Returns the address that was used, and the result.
 fn reach(rpc: &RpcArgs, token: Option<&Secret>) -> (String, Result<Client, ConnectError>) {
     let environment = |name| std::env::var_os(name).map(OsString::into_encoded_bytes);
     let named = rpc
@@ -115,7 +134,7 @@ fn reach(rpc: &RpcArgs, token: Option<&Secret>) -> (String, Result<Client, Conne
         return at(named.to_string());
     }
     match at(format!("unix:{SOCKET}")) {
-        // Nobody listens there, or this user may not.
+        // Nothing listens on the socket, or this user lacks permission.
         (socket, Err(ConnectError::Dial { addr, error })) => match at(RPC_ADDR.to_owned()) {
             (_, Err(ConnectError::Dial { .. })) if error.kind() == io::ErrorKind::PermissionDenied => {
                 (socket, Err(ConnectError::Dial { addr, error }))
@@ -126,26 +145,22 @@ fn reach(rpc: &RpcArgs, token: Option<&Secret>) -> (String, Result<Client, Conne
     }
 }
 
-/// Says why there is no connection, and what may help.
-fn unconnected(error: &ConnectError, addr: &str, token: Option<&Secret>) -> Failure {
-    let advice = match error {
+/// Hint for a failed connection, if the cause is a typing error or a missing permission.
+fn connection_advice(error: &ConnectError, addr: &str, token: Option<&Secret>) -> Option<String> {
+    match error {
         ConnectError::Address(_) | ConnectError::Lookup { .. } => address_advice(addr),
         ConnectError::Dial { error, .. }
             if error.kind() == io::ErrorKind::PermissionDenied && addr.starts_with("unix:") =>
         {
-            let text = "The socket is for its owner and the group villein: use sudo, or join the group.";
+            let text =
+                "Only the socket's owner and the villein group may use it: use sudo, or join the group.";
             Some(text.to_owned())
         }
         ConnectError::Session(RpcError::Refused(why)) if *why == refusal::INVALID_TOKEN => {
             token.and_then(|token| token_advice(token.reveal()))
         }
         _ => None,
-    };
-    if let Some(text) = &advice {
-        warn(text);
     }
-    let error = escape::block(error.to_string().as_bytes());
-    Failure::Message(format!("Error connecting to Serf agent: {error}").into_bytes())
 }
 
 /// Token from the flags or the environment.
@@ -158,20 +173,22 @@ fn token(rpc: &RpcArgs) -> Option<Secret> {
 /// Suggests a correct address, if the mistake is obvious.
 fn address_advice(addr: &str) -> Option<String> {
     if let Some(remedy) = addr.chars().find_map(character::remedy) {
-        return Some(format!("In the address of the agent, {remedy}."));
+        return Some(format!("In the agent's address, {remedy}."));
     }
     if let Some(odd) = addr.trim().chars().find(|odd| character::is_blank(*odd)) {
-        return Some(format!("The address of the agent holds this character: {}.", character::named(odd)));
+        return Some(format!(
+            "The agent's address contains an invalid character: {}.",
+            character::named(odd)
+        ));
     }
     let meant = address::meant(addr, Purpose::Rpc)?;
     if meant.starts_with('[') && !addr.contains('[') {
-        return Some(format!("An IPv6 address stands in brackets: write {meant}."));
+        return Some(format!("An IPv6 address needs brackets: write {meant}."));
     }
     Some(format!("For the address of the agent, write {}.", escape::line(meant.as_bytes())))
 }
 
-/// Remark about white space or invisible characters at the ends of a token. A file with Windows line endings leaves
-/// such characters.
+/// Warning for white space or invisible characters at either end of a token, as Windows line endings leave them.
 fn token_advice(token: &[u8]) -> Option<String> {
     let text = str::from_utf8(token).ok()?;
     let is_blank = |character: &char| character::is_blank(*character);
@@ -180,7 +197,7 @@ fn token_advice(token: &[u8]) -> Option<String> {
     Some(format!("The token {does} with this character: {}.", character::named(odd)))
 }
 
-/// Prints a remark on stderr, because scripts read stdout. If stderr is closed, the command goes on without the remark.
+/// Prints a warning on stderr, because scripts read stdout. Write errors are ignored.
 pub(crate) fn warn(text: &str) {
     // A whole line at once, because others may write to the same file.
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
@@ -199,14 +216,14 @@ fn error_text(error: &RpcError) -> Vec<u8> {
     }
 }
 
-/// Turns `key=value` words into a map. The last value of a key counts.
+/// Turns `key=value` arguments into a map. The last value of a key wins.
 fn tag_map(words: &[Text]) -> Result<TextMap, Failure> {
     let split = |word: &Text| split_tag(word).map(|(key, value)| (Text::from(key), Text::from(value)));
     Ok(words.iter().map(split).collect::<Result<TextMap, Vec<u8>>>()?)
 }
 
-/// Does the same for expressions. A user who gives several expressions for one key probably wants members that match
-/// any of them, and gets a remark that explains how to write that.
+/// Like [`tag_map`], for expressions. Repeating a key probably means "match any of these", so a warning shows how to
+/// write that.
 fn tag_filter(words: &[Text]) -> Result<TextMap, Failure> {
     let filter = tag_map(words)?;
     for (key, last) in &filter {
@@ -217,7 +234,7 @@ fn tag_filter(words: &[Text]) -> Result<TextMap, Failure> {
         if expressions.iter().any(|expr| *expr != **last) {
             let either = quote(&[key, &b"="[..], &expressions.join(&b'|')].concat());
             warn(&format!(
-                "Only the last -tag for {} counts. To find either, write -tag {either}.",
+                "Only the last -tag for {} is used. To match any of them, write -tag {either}.",
                 quote(key)
             ));
         }
@@ -255,8 +272,8 @@ fn output_format(word: &[u8]) -> Result<Format, Failure> {
     Ok(format_named(word).ok_or_else(unknown)?)
 }
 
-/// Text of others as people may see it: on a terminal it controls nothing, and its further lines are indented, so that none
-/// looks like one of the command. Pipes get it as it is.
+/// Sanitises remote text for a terminal: control characters are escaped and continuation lines are indented, so that
+/// none looks like the command's own output. Pipes get the text unchanged.
 fn shown(text: &[u8], terminal: Option<Terminal>) -> Cow<'_, [u8]> {
     match terminal {
         None => text.into(),
@@ -264,7 +281,7 @@ fn shown(text: &[u8], terminal: Option<Terminal>) -> Cow<'_, [u8]> {
     }
 }
 
-/// Writes a line in one piece, so that the end of the program never cuts it.
+/// Writes a line in one piece, so that an exit never truncates it.
 fn print_line(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
     let mut line = parts.concat();
     line.push(b'\n');
@@ -279,17 +296,33 @@ mod tests {
     #[test]
     fn addresses_of_agents_are_mended() {
         for (addr, expected) in [
-            ("::1:7373", Some("An IPv6 address stands in brackets: write [::1]:7373.")),
-            ("fe80::1", Some("An IPv6 address stands in brackets: write [fe80::1]:7373.")),
-            ("2001:db8::5:1", Some("An IPv6 address stands in brackets: write [2001:db8::5:1]:7373.")),
-            ("127.0.0.1：7373", Some("In the address of the agent, write : instead of ： (U+FF1A).")),
-            ("127.0.0.1\r:7373\r", Some("The address of the agent holds this character: carriage return.")),
+            ("::1:7373", Some("An IPv6 address needs brackets: write [::1]:7373.")),
+            ("fe80::1", Some("An IPv6 address needs brackets: write [fe80::1]:7373.")),
+            ("2001:db8::5:1", Some("An IPv6 address needs brackets: write [2001:db8::5:1]:7373.")),
+            ("127.0.0.1：7373", Some("In the agent's address, write : instead of ： (U+FF1A).")),
+            (
+                "127.0.0.1\r:7373\r",
+                Some("The agent's address contains an invalid character: carriage return."),
+            ),
             ("127.0.0.1", Some("For the address of the agent, write 127.0.0.1:7373.")),
             ("127.0.0.1:7373:1", None),
             ("", None),
         ] {
             assert_eq!(address_advice(addr).as_deref(), expected, "{addr}");
         }
+    }
+
+    #[test]
+    fn only_serfs_commands_mention_serf() {
+        let rpc = RpcArgs { rpc_addr: Some("unix:/nonexistent/rpc.sock".into()), rpc_auth: None };
+        let message = |result| match result {
+            Err(Failure::Message(text)) => String::from_utf8(text).expect("it is text"),
+            other => panic!("{other:?}"),
+        };
+        let cause = "dial tcp /nonexistent/rpc.sock: connect: no such file or directory";
+        assert_eq!(message(connect_as_serf(&rpc)), format!("Error connecting to Serf agent: {cause}"));
+        let remedy = "Start the agent, or set -rpc-addr to its address.";
+        assert_eq!(message(connect(&rpc)), format!("Error connecting to the agent: {cause}. {remedy}"));
     }
 
     #[test]

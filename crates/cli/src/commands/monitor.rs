@@ -8,7 +8,7 @@ use std::io::Write;
 
 use villein_rpc::response::{Member, MemberEvent, QueryEvent, Record, TextMap, UserEvent};
 
-use super::{Failure, Outcome, connect, failed, print_line};
+use super::{Failure, Outcome, connect_as_serf, failed, print_line};
 use crate::args::MonitorArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
@@ -19,7 +19,7 @@ const ENDED: &str =
     "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed.";
 
 pub(crate) fn run(args: &MonitorArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     end_on_interrupt(0, b"")?;
     client.stream("*").map_err(failed("Error starting stream"))?;
     client.monitor(args.log_level.clone()).map_err(failed("Error starting monitor"))?;

@@ -18,8 +18,8 @@ use villein_rpc::response::{Member, QueryAnswer};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{
-    Answer, Failure, Format, Outcome, ask, connect, error_text, failed, format_named, print_line, shown,
-    tag_filter, unknown_member, warn,
+    Answer, Failure, Format, Outcome, ask, connect_as_serf, error_text, failed, format_named, print_line,
+    shown, tag_filter, unknown_member, warn,
 };
 use crate::args::QueryArgs;
 use crate::interrupt::end_on_interrupt;
@@ -28,7 +28,7 @@ use crate::terminal::Terminal;
 pub(crate) fn run(args: &QueryArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let query = request(args)?;
     let name = query.name.clone();
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     let unknown = || [&b"Invalid format: "[..], &args.format].concat();
     let format = format_named(&args.format).ok_or_else(unknown)?;
     end_on_interrupt(1, b"")?;
@@ -104,7 +104,7 @@ fn expected_responders(query: &Query, members: Vec<Member>) -> BTreeSet<Text> {
     members.into_iter().filter(is_asked).map(|member| member.name).collect()
 }
 
-/// Remarks about expressions that no node can parse. Nodes ignore such a query, and only their own logs say why. An
+/// Warnings about expressions that no node can parse. Nodes ignore such a query, and only their own logs say why. An
 /// expression that is too costly is not reported, because each node decides that for itself.
 fn expressions_in_vain(query: &Query) -> Vec<String> {
     let refused = |(tag, expr): (&Text, &Text)| {
@@ -125,11 +125,11 @@ fn expressions_in_vain(query: &Query) -> Vec<String> {
 struct Collected {
     /// Error that ended the connection early, if any.
     lost: Option<RpcError>,
-    /// Names of the nodes whose answers were cut off.
+    /// Names of the nodes whose responses were truncated.
     cut: Vec<Text>,
     /// Members whose handler failed, with the reason.
     failed: BTreeMap<Text, Text>,
-    /// Names of the members that were asked and have not said anything.
+    /// Names of the members that were queried and have not replied.
     silent: BTreeSet<Text>,
 }
 
@@ -145,9 +145,9 @@ impl Collected {
         let mut remarks = Vec::new();
         if !self.cut.is_empty() {
             let names = names(&self.cut);
-            remarks.push(format!("Too long, so that only the beginning is shown: the answer of {names}."));
+            remarks.push(format!("Responses from {names} were too long and are truncated."));
         }
-        // Equal failures stand in one line: a command that is missing is missing everywhere.
+        // Identical failures share a line, because a missing command is usually missing everywhere.
         let mut failed: BTreeMap<&Text, Vec<&Text>> = BTreeMap::new();
         for (name, why) in &self.failed {
             failed.entry(why).or_default().push(name);
@@ -157,7 +157,7 @@ impl Collected {
             remarks.push(format!("No answer, because the handler failed ({why}): {}.", names(failed)));
         }
         if !self.silent.is_empty() && self.lost.is_none() {
-            remarks.push(format!("Not heard from in time: {}.", names(&self.silent)));
+            remarks.push(format!("No reply before the timeout from: {}.", names(&self.silent)));
         }
         remarks
     }
@@ -248,13 +248,13 @@ fn print_json(
 struct Totals<'a> {
     acks: Option<Vec<Lossy<'a>>>,
     responses: Texts<'a, Vec<u8>>,
-    /// Names of the nodes whose answers were cut off.
+    /// Names of the nodes whose responses were truncated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     truncated: Vec<Lossy<'a>>,
     /// Members whose handler failed, with the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed: Option<Texts<'a, Text>>,
-    /// Names of the members that were asked and have not said anything.
+    /// Names of the members that were queried and have not replied.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     silent: Vec<Lossy<'a>>,
 }
@@ -330,7 +330,7 @@ mod tests {
         let mut out = Vec::new();
         let of_text = print_text((b"load", None), false, BTreeSet::new(), &mut answers(), &mut out)
             .expect("a vector takes everything");
-        let expected = "Too long, so that only the beginning is shown: the answer of \"b\", \"c\\n\".";
+        let expected = "Responses from \"b\", \"c\\n\" were too long and are truncated.";
         assert_eq!(of_text.warnings(), [expected]);
         let text = "Query 'load' dispatched\nResponse from 'a': 1\nResponse from 'b': 2\nResponse from 'c\n': 3\nTotal Responses: 3\n";
         assert_eq!(String::from_utf8_lossy(&out), text);

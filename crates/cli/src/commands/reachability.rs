@@ -12,7 +12,7 @@ use villein_rpc::Text;
 use villein_rpc::request::Query;
 use villein_rpc::response::{Member, QueryAnswer};
 
-use super::{Failure, Outcome, ask, connect, failed, print_line, shown};
+use super::{Failure, Outcome, ask, connect_as_serf, failed, print_line, shown};
 use crate::args::ReachabilityArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::Terminal;
@@ -34,7 +34,7 @@ Troubleshooting tips:
 * Check cables, switches and routes";
 
 pub(crate) fn run(args: &ReachabilityArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     let members = client.members().map_err(failed("Error getting members"))?;
     let is_live = |member: &&Member| member.status == "alive";
     let live: BTreeSet<&Text> = members.iter().filter(is_live).map(|member| &member.name).collect();

@@ -1,5 +1,5 @@
-//! `render`: prints a file that follows the cluster, made of the members that an agent knows, or writes it as an agent
-//! does: it is checked, replaced and read by a service, or stays as it was.
+//! `render`: generates a file from the agent's member list. Prints it, or installs it as the agent does: check,
+//! replace, reload, and roll back on failure.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -26,7 +26,7 @@ use crate::args::RenderArgs;
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     if target(args).is_some_and(|path| path.as_os_str().is_empty()) {
         return Err(refused(
-            "-out= has an empty value; is a variable not set? For standard output, leave -out out."
+            "-out= has an empty value; is a variable not set? To write to standard output, omit -out."
                 .to_owned(),
         ));
     }
@@ -48,7 +48,8 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let Listing { mut members, incomplete: doubt } =
         client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
-        let why = b"This agent cannot know its members now: it has not reached its cluster yet, is cut off, or leaves.";
+        let why =
+            b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
         return Err(Failure::Remark(why.to_vec()));
     }
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -68,27 +69,27 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;
         for why in &contents.left_out {
-            warn(&format!("left out: {why}"));
+            warn(&format!("skipped: {why}"));
         }
         contents.remarks.iter().for_each(|text| warn(text));
         let least = usize::try_from(args.at_least).unwrap_or(0);
         if contents.members < least {
-            return Err(format!("{} members match, and at least {least} are wanted", contents.members));
+            return Err(format!("{} members match, but -at-least requires {least}", contents.members));
         }
         Ok(contents.bytes)
     };
     let Some(path) = target(args) else {
         if args.check.is_some() || args.reload.is_some() {
-            warn("-check and -reload are not run for standard output: write -out=FILE");
+            warn("-check and -reload are ignored when writing to standard output: add -out=FILE");
         }
         out.write_all(&make(None).map_err(refused)?)?;
         return Ok(());
     };
-    // Who names a file here wants it to be replaced, whoever has written it.
+    // A file named on the command line is replaced even if Villein did not write it.
     let plan = Plan { path: path.to_owned(), mode: MODE, check: args.check.clone(), is_strange: false };
     match see_through(Round::new([plan], args.reload.clone()), make).map_err(refused)? {
         Change::Written => writeln!(out, "{} written", path.display())?,
-        Change::None => writeln!(out, "{} is right already", path.display())?,
+        Change::None => writeln!(out, "{} is up to date", path.display())?,
     }
     Ok(())
 }
@@ -115,7 +116,7 @@ fn form(args: &RenderArgs) -> Result<Form, Failure> {
         }
         ([], false) => file::form(&args.format.to_string(), args.port, args.domain.as_ref())
             .map_err(|(key, why)| refused(format!("-{key}: {why}"))),
-        _ => Err(Failure::Misuse(Some("One template or a -format must be specified"))),
+        _ => Err(Failure::Misuse(Some("Either one template or -format must be specified."))),
     }
 }
 
@@ -130,7 +131,7 @@ fn target(args: &RenderArgs) -> Option<&Path> {
     args.out.as_deref().filter(|path| !names.contains(path))
 }
 
-/// Does all that a round wants.
+/// Runs a round to completion.
 fn see_through(
     mut round: Round,
     mut make: impl FnMut(Option<&[u8]>) -> Result<Vec<u8>, String>,

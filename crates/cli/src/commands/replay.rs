@@ -30,7 +30,7 @@ use crate::args::ReplayArgs;
 
 pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     let [path] = &args.files[..] else {
-        return Err(Failure::Misuse(Some("One recording must be specified, behind the flags.")));
+        return Err(Failure::Misuse(Some("One recording must be specified, after the flags.")));
     };
     let failed = |why: String| format!("{}: {why}", path.display()).into_bytes();
     let bytes = fs::read(path).map_err(|error| failed(os_words(&error)))?;
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     let level = level.map_err(String::into_bytes)?;
     let (recorded_by, start) = (header.build.clone(), header.clock);
     let mut replay = Replay::new(header, reader.clone())
-        .map_err(|why| failed(format!("{why}; it was made by {recorded_by}")))?;
+        .map_err(|why| failed(format!("{why}; it was recorded by {recorded_by}")))?;
     writeln!(out, "==> Recording of an agent")?;
     out.write_all(replay.agent().banner().as_bytes())?;
     let outline = Outline::of(reader);
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     print_line(out, &[b"==> ", difference.as_bytes()])?;
     match recorder::build() {
         Ok(build) if build == recorded_by => {
-            writeln!(out, "    The builds are the same: this is a mistake of villein's, please report it.")?;
+            writeln!(out, "    The builds are identical, so this is a bug in Villein. Please report it.")?;
         }
         Ok(build) => writeln!(out, "    The builds differ: this is {build}, recorded by {recorded_by}.")?,
         Err(_) => {}
@@ -101,7 +101,7 @@ fn live(
             }
         }
         if step.diverges && difference.is_none() {
-            difference = Some(format!("The agent did something else first at input {}.", step.number));
+            difference = Some(format!("The replay first diverged at input {}.", step.number));
             report(&step, replay, out)?;
         }
         if args.until.is_some_and(|until| u64::try_from(until).is_ok_and(|until| until <= step.number)) {
@@ -112,16 +112,16 @@ fn live(
     }
     let count = number.load(Ordering::Relaxed);
     let took = begin.elapsed().as_secs_f64();
-    let outcome = if difference.is_none() { ": the agent did the same" } else { "" };
+    let outcome = if difference.is_none() { ": no divergence" } else { "" };
     writeln!(out, "==> Replayed {count} inputs in {took:.1} s{outcome}")?;
     Ok(difference)
 }
 
 /// Prints the input and the actions of the first difference.
 fn report(step: &AnyStep<'_>, replay: &Replay<'_>, out: &mut impl Write) -> Outcome {
-    writeln!(out, "==> Input {} of {} had another effect then:", step.number, time_text(step.clock))?;
+    writeln!(out, "==> Input {} at {} diverges from the recording:", step.number, time_text(step.clock))?;
     writeln!(out, "    {}", without_bytes(&format!("{:?}", step.input)))?;
-    writeln!(out, "    This is what the agent did now:")?;
+    writeln!(out, "    Actions in this replay:")?;
     for action in all_actions(replay.outbox()) {
         writeln!(out, "      {}", without_bytes(&format!("{action:?}")))?;
     }
@@ -168,10 +168,10 @@ impl Outline {
 
 fn describe(ending: &Ending) -> String {
     match ending {
-        Ending::Proper(End::Exit) => "with the agent".to_owned(),
-        Ending::Proper(End::Full) => "at the limit of the recording; the agent went on".to_owned(),
-        Ending::Proper(End::Behind) => "the disk was too slow; the agent went on".to_owned(),
-        Ending::Cut => "cut: the agent was killed, or still runs".to_owned(),
+        Ending::Proper(End::Exit) => "the agent exited".to_owned(),
+        Ending::Proper(End::Full) => "size limit reached; the agent kept running".to_owned(),
+        Ending::Proper(End::Behind) => "the disk was too slow; the agent kept running".to_owned(),
+        Ending::Cut => "truncated: the agent was killed or is still running".to_owned(),
         Ending::Damaged(at, why) => format!("damaged at byte {at}: {why}"),
     }
 }
@@ -194,10 +194,10 @@ fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outco
             written += 1;
         }
     }
-    writeln!(out, "Wrote {written} packets to {}, named by the number of their input.", folder.display())?;
+    writeln!(out, "Wrote {written} packets to {}, named by input number.", folder.display())?;
     writeln!(
         out,
-        "They hold what the network carried, encrypted if it was: names, addresses, tags, payloads."
+        "They contain names, addresses, tags and payloads as sent: encrypted only if the traffic was."
     )?;
     Ok(())
 }

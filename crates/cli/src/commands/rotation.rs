@@ -1,9 +1,9 @@
 //! `keys -rotate`: replaces the encryption key of the cluster, step by step.
 //!
-//! Every member accepts the new key before one encrypts with it, and all encrypt with it before the old keys are
-//! removed. The keys themselves say how far the change has come: a new key has a mark of the one that it replaces
-//! ([`Key::replaces`]). So this command goes on where another one was interrupted, and two of them at the same time end
-//! with one key. All steps can be repeated. Members of any release, and of Serf, take part.
+//! Every member installs the new key before any encrypts with it, and all encrypt with it before the old keys are
+//! removed. The keys themselves record the progress: a new key carries a mark of the one that it replaces
+//! ([`Key::replaces`]). An interrupted rotation can therefore be resumed, and two concurrent ones converge on one key.
+//! All steps are idempotent, and work with members of any release and of Serf.
 //!
 //! Invariant: a key is removed only after all live members have confirmed that they use the new one.
 
@@ -57,7 +57,7 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
     let keys = rotation.list()?;
     let mut key = match newest(&keys, &rotation.seen) {
         Some(begun) => {
-            writeln!(rotation.out, "==> Going on with a change that was not finished...")?;
+            writeln!(rotation.out, "==> Resuming an unfinished key rotation...")?;
             begun.clone()
         }
         None => successor(&keys)?,
@@ -67,11 +67,11 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
         match rotation.change_to(&mut key, ignores_failed)? {
             Done::By(answer) => {
                 let count = answer.report.num_nodes;
-                writeln!(rotation.out, "==> Done: the only key of all {count} live members is the new one.")?;
+                writeln!(rotation.out, "==> Done: all {count} live members have only the new key.")?;
                 writeln!(
                     rotation.out,
-                    "Hosts without a keyring file need it in their configuration before they start again: \
-                     'villein keys -list' shows it."
+                    "On hosts without a keyring file, put the new key in the configuration before the next restart. \
+                     Run 'villein keys -list' to see it."
                 )?;
                 return Ok(());
             }
@@ -94,13 +94,13 @@ impl<W: Write> Rotation<'_, W> {
                 break;
             }
         }
-        writeln!(self.out, "==> Changing to the new key on all members...")?;
+        writeln!(self.out, "==> Switching to the new key on all members...")?;
         let used = self.step(USE, key)?;
         if matches!(used, Done::Refused(_)) {
             return Ok(used);
         }
         if self.has_newer(key)? {
-            return Ok(Done::Refused("another change of the key runs at the same time".to_owned()));
+            return Ok(Done::Refused("another key rotation is in progress".to_owned()));
         }
         let mut old = self.list()?;
         old.retain(|other| other != key);
@@ -111,7 +111,7 @@ impl<W: Write> Rotation<'_, W> {
             self.check_failed()?;
         }
         writeln!(self.out, "==> Removing the old key from all members...")?;
-        // The key that the new one replaces goes last, because it tells that the change is not finished.
+        // The key that the new one replaces goes last, because its presence marks the rotation as unfinished.
         old.sort_by_key(|old| key.replaces(old));
         for old in &old {
             let removed = self.step(REMOVE, old)?;
@@ -131,7 +131,7 @@ impl<W: Write> Rotation<'_, W> {
         let keys = self.list()?;
         let newer = newest(&keys, &self.seen).filter(|newest| *newest != key);
         if let Some(newer) = newer {
-            writeln!(self.out, "==> Another change runs at the same time, going on with its key...")?;
+            writeln!(self.out, "==> Another rotation is in progress; continuing with its key...")?;
             key.clone_from(newer);
         }
         Ok(newer.is_some())
@@ -190,8 +190,8 @@ impl<W: Write> Rotation<'_, W> {
             return Ok(());
         }
         let text = format!(
-            "\nAll live members use the new key. The old one stays installed, because these have failed and may come \
-             back with it: {}\nWhen they are back, or forgotten, finish with: villein keys -rotate\nTo shut them out \
+            "\nAll live members use the new key. The old one stays installed, because these failed members need it \
+             to rejoin: {}\nOnce they have rejoined or been removed, finish with: villein keys -rotate\nTo lock them out \
              now: villein keys -rotate -ignore-failed",
             gone.join(", ")
         );
@@ -202,7 +202,7 @@ impl<W: Write> Rotation<'_, W> {
 /// Makes a key that replaces one of these.
 fn successor(keys: &[Key]) -> Result<Key, Failure> {
     let Some(old) = keys.first() else {
-        return Err(unfinished("no member has a key that this release knows"));
+        return Err(unfinished("no member has a key that this release supports"));
     };
     let mut random = [0; RANDOM];
     File::open("/dev/urandom")?.read_exact(&mut random)?;
@@ -214,9 +214,7 @@ fn unfinished(why: &str) -> Failure {
 }
 
 fn unfinished_as(why: &[u8]) -> Failure {
-    let text = format!(
-        "\nThe change of the key is not finished: {}\nGo on with: villein keys -rotate",
-        escape::line(why)
-    );
+    let text =
+        format!("\nKey rotation is incomplete: {}\nTo resume, run: villein keys -rotate", escape::line(why));
     Failure::Message(text.into_bytes())
 }

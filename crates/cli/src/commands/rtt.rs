@@ -5,13 +5,13 @@ use std::io::Write;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 
-use super::{Failure, Outcome, connect, failed, print_line, suggest};
+use super::{Failure, Outcome, connect_as_serf, failed, print_line, suggest};
 use crate::args::RttArgs;
 use villein_core::gotext::quote;
 
 pub(crate) fn run(args: &RttArgs, out: &mut impl Write) -> Outcome {
     // The connection comes before the check of the arguments, because scripts rely on this order.
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     let (first, second) = match &args.words[..] {
         [first] => (first.clone(), own_name(&mut client)?),
         [first, second] => (first.clone(), second.clone()),

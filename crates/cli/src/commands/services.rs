@@ -13,7 +13,7 @@ use super::{Failure, Format, Outcome, connect, failed, members, output_format, w
 use crate::args::ServicesArgs;
 use crate::terminal::{Colour, Terminal};
 
-/// Most hosts of one port that are named, unless the service was asked for.
+/// Maximum hosts listed by name per port, unless the service is named on the command line.
 const NAMED: usize = 4;
 
 pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
@@ -37,7 +37,7 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     }
     members::incomplete_warning(&incomplete).into_iter().for_each(warn);
     if all.is_empty() && args.words.is_empty() {
-        warn("No host offers a service. 'services' in the configuration of a host names them.");
+        warn("No services are registered. Define them under 'services' in a host's configuration.");
     }
     let mut outcome = Ok(());
     for name in args
@@ -51,7 +51,7 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     outcome
 }
 
-/// Tells an outage from a name that no host has.
+/// Distinguishes an outage from an unknown service.
 fn unavailable(name: &str, offered: &[String]) -> String {
     let offered: Vec<&str> = offered.iter().map(String::as_str).collect();
     if offered.contains(&name) {
@@ -59,7 +59,7 @@ fn unavailable(name: &str, offered: &[String]) -> String {
     }
     match nearest(name, &offered) {
         Some(meant) => format!("No host has the service '{name}'. Did you mean '{meant}'?"),
-        None => format!("No host has the service '{name}': 'villein services' lists them."),
+        None => format!("No host has the service '{name}'. Run 'villein services' to list services."),
     }
 }
 
@@ -77,7 +77,8 @@ fn add_reasons(all: &mut [Instance], client: &mut Client) {
     }
 }
 
-/// For each service the hosts that get work in one row, and a row for each other one, or for many with the same reason.
+/// For each service, one row of healthy instances, then one row for each other instance or for many with the same
+/// reason.
 fn rows(all: &[Instance], is_whole: bool) -> Vec<Vec<(String, Option<Colour>)>> {
     let place = |one: &Instance| format!("{}:{}", one.host, one.addr.port());
     let mut rows = Vec::new();
@@ -135,6 +136,6 @@ mod tests {
         let offered = ["web".to_owned()];
         assert_eq!(unavailable("web", &offered), "The service 'web' has no healthy instance.");
         assert_eq!(unavailable("Web", &offered), "No host has the service 'Web'. Did you mean 'web'?");
-        assert!(unavailable("list", &offered).ends_with("lists them."));
+        assert!(unavailable("list", &offered).ends_with("to list services."));
     }
 }

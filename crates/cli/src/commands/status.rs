@@ -1,4 +1,4 @@
-//! `status`: says whether the cluster is well, or one member.
+//! `status`: shows the health of the cluster or of one member.
 
 use std::io::Write;
 
@@ -15,7 +15,7 @@ use super::{Failure, Format, Outcome, connect, failed, output_format, suggest, w
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
-/// Exit status if nothing can be said: no agent answers, it cannot know its cluster, or the command line is wrong.
+/// Exit status if health is unknown: no agent responds, its view of the cluster is unreliable, or the usage is wrong.
 pub(crate) const UNKNOWN: u8 = 2;
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
@@ -34,20 +34,20 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
 fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Result<u8, Failure> {
     let format = output_format(&args.format)?;
     if args.words.iter().any(|word| word.is_empty()) {
-        return Err(b"The name of a member is empty; is a variable not set?".to_vec().into());
+        return Err(b"The member name is empty; is a variable not set?".to_vec().into());
     }
     let mut client = connect(&args.rpc)?;
     let (mut worst, whole) = (0, [Text::default()]);
     for (number, node) in if args.words.is_empty() { &whole[..] } else { &args.words }.iter().enumerate() {
         let status = match client.status(node.clone()) {
             Err(RpcError::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
-                return Err(b"This agent is one of Serf or of an older release, which has no status: try 'villein members'.".to_vec().into());
+                return Err(b"This agent does not support 'status' (it is Serf or an older release). Use 'villein members'.".to_vec().into());
             }
             Err(error @ RpcError::Refused(_)) if !node.is_empty() => {
                 suggest::propose(&mut client, std::slice::from_ref(node));
-                return Err(failed("Error asking the agent")(error));
+                return Err(failed("Error querying the agent")(error));
             }
-            answer => answer.map_err(failed("Error asking the agent"))?,
+            answer => answer.map_err(failed("Error querying the agent"))?,
         };
         let text = match format {
             Format::Json => status::json(&status),
@@ -81,7 +81,7 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     if is_member {
         return status.lists.iter().fold(text, |text, list| text + &block(list, status, terminal));
     }
-    // The changes of a day are for the page, and for the view of a member.
+    // Recent changes appear only in the web UI and in the view of one member.
     let lists = status.lists.iter().filter(|list| list.title != title::CHANGES);
     lists
         .enumerate()
@@ -113,7 +113,7 @@ fn block(list: &StatusList, status: &Status, terminal: Terminal) -> String {
     )
 }
 
-/// Hour and minute of an item with a space behind them; with the date if that is not today.
+/// Hour and minute of an item followed by a space; with the date if that is not today.
 fn time(item: &StatusItem, status: &Status) -> String {
     let [then, now] = [item.at, status.time].map(|at| time_text(clock(at, status)));
     match then.rsplit_once(':').and_then(|(minute, _)| minute.split_once(' ')) {

@@ -1,4 +1,4 @@
-//! Finds the members that were meant by a name that none has: another case, a domain, an address, a list, a pattern.
+//! Suggests members for an unknown name: a different case, a domain, an address, a list or a pattern.
 //!
 //! Invariant: members are only proposed. No command acts on them.
 
@@ -12,7 +12,7 @@ use villein_rpc::{Client, Text};
 
 use super::warn;
 
-/// Remark about a name that no member has.
+/// Warning for an unknown member name.
 pub(super) fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> {
     if members.iter().any(|member| *member.name == *name) {
         return None;
@@ -21,7 +21,7 @@ pub(super) fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> 
     Some(format!("This agent knows no member named {}.{proposal}", quote(name)))
 }
 
-/// Prints a remark for each of these names that no member has and some resemble.
+/// Prints a suggestion for each unknown name that resembles a member's.
 pub(super) fn propose(client: &mut Client, names: &[Text]) {
     // The command has its result already, and reports its own errors.
     let members = client.members().unwrap_or_default();
@@ -49,7 +49,7 @@ pub(super) fn proposal(members: &[Member], typed: &[u8]) -> Option<String> {
     Some(match &meant[..] {
         [] => return None,
         [one] => format!("Did you mean {one}?"),
-        several => format!("Did you mean {}{more}? Give each name on its own.", several.join(", ")),
+        several => format!("Did you mean {}{more}? Pass each name separately.", several.join(", ")),
     })
 }
 

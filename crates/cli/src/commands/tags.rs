@@ -10,7 +10,7 @@ use villein_rpc::Text;
 use villein_rpc::request::TagChange;
 use villein_rpc::response::TextMap;
 
-use super::{Failure, Outcome, connect, failed, tag_map, warn};
+use super::{Failure, Outcome, connect_as_serf, failed, tag_map, warn};
 use crate::args::TagsArgs;
 
 pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
@@ -18,7 +18,7 @@ pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
         return Err(Failure::Misuse(None));
     }
     let change = TagChange { tags: tag_map(&args.set)?, delete_tags: args.delete.clone() };
-    let mut client = connect(&args.rpc)?;
+    let mut client = connect_as_serf(&args.rpc)?;
     let mut remarks: Vec<String> =
         change.tags.iter().filter_map(|(key, value)| lint_pair(key, value)).collect();
     if !args.delete.is_empty() {
@@ -34,7 +34,7 @@ pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
     Ok(())
 }
 
-/// Remark about a tag that holds further ones, or has white space at an end.
+/// Warning about a tag that holds further ones, or has white space at an end.
 fn lint_pair(key: &Text, value: &Text) -> Option<String> {
     let typed = format!("{key}={value}");
     let pair =
@@ -51,7 +51,7 @@ fn lint_pair(key: &Text, value: &Text) -> Option<String> {
     ))
 }
 
-/// Remark about a key that is not there but resembles some that are. Scripts delete other missing tags on purpose.
+/// Warning about a key that is not there but resembles some that are. Scripts delete other missing tags on purpose.
 fn lint_key(key: &Text, known: &TextMap) -> Option<String> {
     let folded = |text: &str| trimmed(text.split('=').next().unwrap_or(text)).to_lowercase();
     let parts: Vec<String> = key.to_string().split([',', ' ']).map(folded).collect();

@@ -170,7 +170,7 @@ impl Source {
         for error in key_errors(&alone, &extension).into_iter().filter(is_single) {
             if !self.diagnostics.iter().any(|known| known.key == error.key && known.reason == error.reason) {
                 let line = self.decoded.line(&error.key);
-                let remedy = "it does not count, because another file has the key too".to_owned();
+                let remedy = "this has no effect, because another file overrides the key".to_owned();
                 self.diagnostics.push(Diagnostic { severity: Severity::Info, line, remedy, ..error });
             }
         }
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn a_mistake_that_another_file_makes_good_does_not_count() {
         let found = told(&[("a", "{\"profile\": \"x\"}"), ("b", "{\"profile\": \"wan\"}")]);
-        let why = "it does not count, because another file has the key too";
+        let why = "this has no effect, because another file overrides the key";
         assert_eq!(found, [vec![format!("(a:1: 'profile': Unknown profile: x: {why})")], vec![]]);
     }
 

@@ -1,4 +1,4 @@
-//! `wait`: returns as soon as so many members match, for scripts that must not begin earlier.
+//! `wait`: blocks until enough members match, for scripts that depend on them.
 //!
 //! An agent that does not run yet has no members, so the command also waits for the agent.
 
@@ -15,7 +15,7 @@ use villein_rpc::{Client, RpcError};
 use super::{Failure, Outcome, connect, failed, tag_filter};
 use crate::args::WaitArgs;
 
-/// Pause between two looks.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Beginning of the error for an expression that the agent cannot read.
@@ -23,7 +23,9 @@ const NO_EXPRESSION: &[u8] = b"Error retrieving members: Failed to compile";
 
 pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     if !args.words.is_empty() {
-        return Err(Failure::Misuse(Some("wait takes no words: -name, -tag and -status choose members")));
+        return Err(Failure::Misuse(Some(
+            "wait takes no arguments: select members with -name, -tag and -status.",
+        )));
     }
     // Only the healthy instances of a service count anyway.
     let status = match &*args.status {
@@ -57,13 +59,13 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
             writeln!(out, "{count}")?;
             return Ok(());
         }
-        // No time makes a wrong expression right.
+        // Waiting does not help with an invalid expression.
         let is_in_vain = matches!(&counted, Err(Failure::Message(why)) if why.starts_with(NO_EXPRESSION));
         if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;
             return Err(Failure::Remark(
-                format!("{count} members match after this time, {wanted} were wanted.").into(),
+                format!("Timed out: {count} of the required {wanted} members match.").into(),
             ));
         }
         thread::sleep(PAUSE);
@@ -79,7 +81,7 @@ fn fewest_healthy(choices: &[Choice], members: &[Member]) -> usize {
     choices.iter().map(healthy).min().unwrap_or(0)
 }
 
-/// Asks for the members that match. A connection that is lost is made anew the next time.
+/// Fetches the matching members. After a lost connection, the next call reconnects.
 fn ask(client: &mut Option<Client>, args: &WaitArgs, filter: &MemberFilter) -> Result<Vec<Member>, Failure> {
     let connected = match client {
         Some(connected) => connected,

@@ -1,4 +1,4 @@
-//! `why`: says who accused a member, by what, and when it was called failed.
+//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed.
 
 use std::io::Write;
 
@@ -17,12 +17,12 @@ use crate::terminal::{Colour, Terminal};
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     let mut client = connect(&args.rpc)?;
-    let asking = "Error asking the agent";
+    let asking = "Error querying the agent";
     if args.words.is_empty() {
         let mut found = client.standouts().map_err(failed(asking))?;
         if found.is_empty() {
             return Err(unknown(
-                "No member was called failed in the last day, and none was accused by many.",
+                "No member was marked as failed or suspected by many others in the last day.",
             ));
         }
         // People need the same hint only once.
@@ -31,8 +31,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             .iter_mut()
             .filter(|finding| format == Format::Text && finding.remedy.starts_with(HINT.as_bytes()))
         {
-            (finding.remedy, hint) =
-                (villein_rpc::Text::default(), "'villein why NAME' says what was seen.\n");
+            (finding.remedy, hint) = (villein_rpc::Text::default(), "Run 'villein why NAME' for details.\n");
         }
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
@@ -41,9 +40,12 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         if account.traces.is_empty() {
             suggest::propose(&mut client, std::slice::from_ref(node));
             let name = escape::line(node);
-            let known =
-                if account.status.is_empty() { " knows no member of that name" } else { " has just met it" };
-            return Err(unknown(&format!("Nothing is known of {name}: this agent{known}.")));
+            let known = if account.status.is_empty() {
+                " knows no member of that name"
+            } else {
+                " has only just discovered it"
+            };
+            return Err(unknown(&format!("No history for {name}: this agent{known}.")));
         }
         let text = match format {
             Format::Text => text(&account, terminal),
@@ -54,7 +56,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     Ok(())
 }
 
-/// Sentence for a person; a program sees the status and no result.
+/// Message for stderr. A script sees the exit status and no output.
 fn unknown(text: &str) -> Failure {
     Failure::Remark(text.as_bytes().to_vec())
 }
@@ -66,14 +68,14 @@ fn clock(trace: &Trace) -> Clock {
 fn text(account: &Account, terminal: Option<Terminal>) -> String {
     let Account { failures, node, status, traces } = account;
     let colour = (*status == "failed").then_some(Colour::Bad);
-    let status = if status.is_empty() { "no member" } else { &escape::line(status) };
+    let status = if status.is_empty() { "not a member" } else { &escape::line(status) };
     let status = terminal.map_or_else(|| status.to_owned(), |terminal| terminal.paint(status, colour));
     let times = match failures {
-        0 => "never".to_owned(),
-        1 => "once".to_owned(),
-        _ => format!("{failures} times"),
+        0 => "not marked as failed".to_owned(),
+        1 => "marked as failed once".to_owned(),
+        _ => format!("marked as failed {failures} times"),
     };
-    let mut text = format!("{} is {status}; called failed {times} in the last day.\n", escape::line(node));
+    let mut text = format!("{} is {status}; {times} in the last day.\n", escape::line(node));
     for trace in traces {
         let [by, what] = [&trace.by, &trace.what].map(|text| escape::line(text));
         text.push_str(&[&time_text(clock(trace)), "  ", &by, " ", &what, "\n"].concat());
@@ -122,15 +124,15 @@ mod tests {
             by: "a\nb".into(),
             kind: "silent".into(),
             offset: 3600,
-            what: "accused it".into(),
+            what: "suspected it".into(),
         };
         let account =
             Account { failures: 2, node: "web3".into(), status: "failed".into(), traces: vec![trace] };
-        let expected = "web3 is failed; called failed 2 times in the last day.\n\
-                        2023/11/14 23:13:20  a\\nb accused it\n";
+        let expected = "web3 is failed; marked as failed 2 times in the last day.\n\
+                        2023/11/14 23:13:20  a\\nb suspected it\n";
         assert_eq!(text(&account, None), expected);
         let expected = "{\"node\":\"web3\",\"status\":\"failed\",\"failures\":2,\"history\":[{\"time\":\
-                        \"2023-11-14T23:13:20+01:00\",\"by\":\"a\\nb\",\"kind\":\"silent\",\"what\":\"accused it\"}]}\n";
+                        \"2023-11-14T23:13:20+01:00\",\"by\":\"a\\nb\",\"kind\":\"silent\",\"what\":\"suspected it\"}]}\n";
         assert_eq!(json(&account), expected);
     }
 }

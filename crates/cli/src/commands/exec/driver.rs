@@ -92,7 +92,7 @@ impl Driver {
                 }
                 Action::Stop(node) => {
                     if let Some(seq) = self.seq_of(&node) {
-                        self.client.end_exec(seq).map_err(failed("Error ending the command"))?;
+                        self.client.end_exec(seq).map_err(failed("Error stopping the command"))?;
                     }
                 }
                 Action::Wait(why) => {

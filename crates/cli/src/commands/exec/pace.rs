@@ -7,22 +7,21 @@ use villein_agent::internal::client::exec::Pace;
 use super::super::Failure;
 use crate::args::ExecArgs;
 
-/// The pace for so many hosts, of which `most` can run the command at once.
+/// The pace for this many hosts, of which `most` can run the command at once.
 pub(super) fn of(args: &ExecArgs, timeout_ns: u64, hosts: usize, most: usize) -> Result<Pace, Failure> {
     let misuse = |text| Failure::Misuse(Some(text));
     let at_once = match &args.at_once {
         None => hosts,
         Some(given) => at_once(given, hosts)
-            .ok_or(misuse("-at-once takes a number of hosts or a part of them, such as 2 or 10%"))?,
+            .ok_or(misuse("-at-once takes a number of hosts or a percentage, such as 2 or 10%"))?,
     };
     let pause = u64::try_from(args.pause_ns).map_err(|_| misuse("-pause cannot be negative"))?;
     if pause > 0 && args.at_once.is_none() {
-        return Err(misuse("-pause has a meaning only with -at-once"));
+        return Err(misuse("-pause requires -at-once"));
     }
     let positive = |count| usize::try_from(count).ok().filter(|count| *count > 0);
-    let stop_after = args
-        .stop_after
-        .map(|count| positive(count).ok_or(misuse("-stop-after takes a number of failures, at least 1")));
+    let stop_after =
+        args.stop_after.map(|count| positive(count).ok_or(misuse("-stop-after must be at least 1")));
     Ok(Pace {
         at_once: at_once.min(most),
         pause: Duration::from_nanos(pause),
@@ -32,7 +31,7 @@ pub(super) fn of(args: &ExecArgs, timeout_ns: u64, hosts: usize, most: usize) ->
     })
 }
 
-/// Number of hosts that a word means: `2`, or `10%` of them, which is at least one.
+/// Parses a host count such as `2` or `10%`. A percentage yields at least one host.
 fn at_once(word: &[u8], hosts: usize) -> Option<usize> {
     let word = str::from_utf8(word).ok()?.trim();
     let count = match word.strip_suffix('%') {

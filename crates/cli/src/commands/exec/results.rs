@@ -1,7 +1,7 @@
-//! Results of a command on each host: equal ones together, one by one, or as lines of JSON.
+//! Prints each host's result: grouped, one by one, or as JSON lines.
 //!
-//! In text, one line of output stands behind the names, more lines stand below them. Lines of standard error begin with
-//! `!`. Invariant: nothing that a host prints can control the terminal or look like a heading.
+//! In text format, a single line of output follows the host names, and longer output goes below them. Lines from
+//! standard error start with `!`. Invariant: a host's output can neither control the terminal nor pass for a heading.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl Printed {
             if !text.ends_with(b"\n") {
                 text.push(b'\n');
             }
-            text.extend(format!("[{skipped} bytes are left out here]\n").bytes());
+            text.extend(format!("[{skipped} bytes omitted]\n").bytes());
             self.left_out += skipped;
         }
         text.extend_from_slice(bytes);
@@ -69,7 +69,7 @@ pub(super) struct Printer {
     format: Format,
     is_folded: bool,
     terminal: Option<Terminal>,
-    /// Whether somebody watches the progress.
+    /// Whether progress is shown, which needs a terminal.
     is_watched: bool,
     groups: Vec<Group>,
     asked: usize,
@@ -141,7 +141,7 @@ impl Printer {
         self.done == 0
     }
 
-    /// Prints everything that is still to be said. Returns the exit status.
+    /// Prints the remaining results. Returns the exit status.
     pub(super) fn finish(
         &mut self,
         who: &Targets,
@@ -188,7 +188,7 @@ impl Printer {
         })
     }
 
-    /// Shows how far the command is, if somebody watches.
+    /// Updates the progress line, on a terminal.
     pub(super) fn progress<'a>(
         &mut self,
         running: impl ExactSizeIterator<Item = &'a Text>,
@@ -199,7 +199,7 @@ impl Printer {
         }
         let count = running.len();
         let names: Vec<String> = running.take(SHOWN).map(|name| escape::line(name).into_owned()).collect();
-        let doing = if is_interrupted { "ending (Ctrl-C again leaves at once)" } else { "running" };
+        let doing = if is_interrupted { "stopping (Ctrl-C again to quit)" } else { "running" };
         let more = if count > SHOWN { " ..." } else { "" };
         let failed = if self.failures > 0 { format!(", {} failed", self.failures) } else { String::new() };
         let text = format!(
@@ -210,7 +210,7 @@ impl Printer {
         );
         let text: String = text.chars().take(Terminal::columns().saturating_sub(1)).collect();
         if text != self.progress {
-            // A progress that cannot be shown is no reason to end.
+            // Failing to show progress is not an error.
             let _ = write!(io::stderr(), "\r\x1b[K{text}");
             self.progress = text;
         }
@@ -404,6 +404,6 @@ mod tests {
         let mut printed = Printed::default();
         printed.push(false, 0, b"one");
         printed.push(false, 7, b"two\n");
-        assert_eq!(printed.lines(), ["one", "[7 bytes are left out here]", "two"]);
+        assert_eq!(printed.lines(), ["one", "[7 bytes omitted]", "two"]);
     }
 }

@@ -14,7 +14,7 @@ use super::super::suggest::proposal;
 use super::super::{Failure, tag_map, unknown_member};
 use crate::args::ExecArgs;
 
-/// Finds the members that are meant. A mistake ends the command, because others would run it.
+/// Selects the target members. Any error in a filter aborts, because the wrong hosts would run the command.
 pub(super) fn select(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, Failure> {
     for name in &args.nodes {
         if let Some(text) = unknown_member(&members, name) {
@@ -25,11 +25,11 @@ pub(super) fn select(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, F
     }
     let tags = tag_map(&args.tags)?;
     if tags.len() < args.tags.len() {
-        let text = "A tag stands there twice. To find either value, write -tag 'KEY=ONE|OTHER'.";
+        let text = "-tag is given twice for the same key. To match either value, write -tag 'KEY=ONE|OTHER'.";
         return Err(Failure::Message(text.into()));
     }
-    let mut allowance =
-        Allowance::new(tags.len() + 1, QUERY_EXPRESSIONS_TEXT).ok_or_else(|| b"Too many -tag".to_vec())?;
+    let mut allowance = Allowance::new(tags.len() + 1, QUERY_EXPRESSIONS_TEXT)
+        .ok_or_else(|| b"Too many -tag flags".to_vec())?;
     let mut compile = |expr: &Text| {
         let wrong = |why| format!("Invalid expression {}: {why}", quote(expr)).into_bytes();
         allowance.compile(expr, Extent::Whole).map_err(|why| Failure::from(wrong(why)))
@@ -43,7 +43,7 @@ pub(super) fn select(args: &ExecArgs, members: Vec<Member>) -> Result<Targets, F
             && tags.iter().all(|(tag, expr)| expr.is_match(member.tags.get(*tag).map_or(&[], |tag| tag)))
     };
     if !members.iter().any(matches) {
-        // A pattern or a list has had its remark.
+        // A glob or a list has already caused a warning.
         let is_unknown =
             name.as_ref().is_some_and(|name| !members.iter().any(|member| name.is_match(&member.name)))
                 && meant(&args.name.to_string()).is_none();
@@ -68,7 +68,8 @@ pub(super) fn with_service(members: Vec<Member>, args: &ExecArgs) -> Result<Vec<
     let is_unknown = |service: &&Text| members.iter().all(|member| host_of(member, service).is_none());
     match args.services.iter().find(is_unknown) {
         Some(service) => Err(Failure::Message(
-            format!("No host has the service {}: 'villein services' lists them.", quote(service)).into(),
+            format!("No host has the service {}. Run 'villein services' to list services.", quote(service))
+                .into(),
         )),
         None => Ok(hosts_of(members, &args.services)),
     }

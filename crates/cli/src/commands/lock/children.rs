@@ -24,20 +24,20 @@ use villein_host::internal::os::process::{self, Stat, stat};
 pub(super) const NAME: &str = "VILLEIN_LEASE_NAME";
 pub(super) const NUMBER: &str = "VILLEIN_LEASE_NUMBER";
 
-/// Result of a look for children that have ended.
+/// Result of reaping a child.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reaped {
     /// A job has ended, with this status as a shell shows it.
     Job(Job, u8),
-    /// Somebody else has ended.
+    /// A child that is not a job has exited.
     Other,
-    /// Nobody else has ended.
+    /// No further child has exited.
     Nobody,
     /// There are no children.
     Alone,
 }
 
-/// Jobs that run, by the number of their process.
+/// Running jobs, by PID.
 #[derive(Debug, Default)]
 pub(super) struct Children(BTreeMap<Pid, Job>);
 
@@ -52,7 +52,7 @@ impl Children {
         Ok(())
     }
 
-    /// Looks for a child that has ended.
+    /// Reaps one child that has exited.
     pub(super) fn reap(&mut self) -> Reaped {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::StillAlive) => Reaped::Nobody,
@@ -68,7 +68,7 @@ impl Children {
     /// Kills a job with its process group.
     pub(super) fn kill(&self, job: Job) {
         for (pid, _) in self.0.iter().filter(|(_, running)| **running == job) {
-            // It is not reaped yet, so its number is still its own.
+            // It is not reaped yet, so its PID cannot have been reused.
             let _ = killpg(*pid, Signal::SIGKILL).or_else(|_| kill(*pid, Signal::SIGKILL));
         }
     }
@@ -96,7 +96,7 @@ pub(super) fn shell(line: &OsStr) -> Command {
     command
 }
 
-/// Has a command die with the guard, and begin with no signal blocked.
+/// Makes a command die with the guard and start with no signal blocked.
 #[expect(unsafe_code, reason = "only the child itself can ask for the signal, between fork and exec")]
 fn bind(command: &mut Command) {
     let guard = getpid();
@@ -113,20 +113,20 @@ fn bind(command: &mut Command) {
     }
 }
 
-/// A process, with the time of its start, because numbers are used again.
+/// A process with its start time, because PIDs are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Found {
     pid: i32,
     started: u64,
 }
 
-/// Numbers in this folder of `/proc`, which are those of processes or threads.
+/// The process or thread IDs in this directory of `/proc`.
 fn numbers(folder: &str) -> impl Iterator<Item = i32> {
     let entries = fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// All processes that have this lease in their environment, but for this one and those that have started it.
+/// All processes that have this lease in their environment, except this one and its ancestors.
 pub(super) fn under_lease(name: &OsStr, number: &str) -> Vec<Found> {
     let wanted =
         [[NAME.as_bytes(), b"=", name.as_bytes()].concat(), format!("{NUMBER}={number}").into_bytes()];
@@ -150,7 +150,7 @@ pub(super) fn under_lease(name: &OsStr, number: &str) -> Vec<Found> {
     found.map(|Stat { pid, started, .. }| Found { pid, started }).collect()
 }
 
-/// All descendants of this process that have not ended, but for `others` and theirs.
+/// All descendants of this process that are still running, except `others` and their descendants.
 pub(super) fn descendants(others: &[Found]) -> Vec<Found> {
     let mut children: BTreeMap<i32, Vec<(Found, bool)>> = BTreeMap::new();
     for Stat { pid, parent, started, has_ended, .. } in process::all() {
@@ -167,10 +167,10 @@ pub(super) fn descendants(others: &[Found]) -> Vec<Found> {
     found
 }
 
-/// Sends a signal to these processes. Those that are stopped go on, because a stopped one cannot end.
+/// Sends a signal to these processes. Also sends SIGCONT, because a stopped process cannot exit.
 pub(super) fn send_signal(processes: &[Found], signal: Signal) {
     for process in processes {
-        // The descriptor stays with this process, whoever gets its number later.
+        // A pidfd keeps referring to this process even if its PID is reused.
         let pid = rustix::process::Pid::from_raw(process.pid);
         let held = pid.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
         if stat(process.pid).is_none_or(|stat| stat.started != process.started) {

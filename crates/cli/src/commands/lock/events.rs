@@ -1,4 +1,4 @@
-//! News from the threads of a guard for its one loop.
+//! Events from a guard's threads to its main loop.
 
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -13,18 +13,18 @@ pub(super) enum GuardEvent {
     Input(Input),
     /// There is a connection to an agent again.
     Connected(Box<Client>),
-    /// The guard has a file that tells others that it lives.
+    /// The guard has locked its state file, which shows others that it is alive.
     Kept,
 }
 
-/// Receives the news. Its descriptor can be read when there are some.
+/// Receives events. Its descriptor is readable when some are pending.
 #[derive(Debug)]
 pub(super) struct Inbox {
     news: Receiver<GuardEvent>,
     bell: PipeReader,
 }
 
-/// Sends news.
+/// Sends events.
 #[derive(Debug)]
 pub(super) struct EventSender {
     news: Sender<GuardEvent>,
@@ -43,7 +43,7 @@ impl EventSender {
     }
 
     pub(super) fn send(&self, news: GuardEvent) {
-        // A guard that has ended needs no news.
+        // Sending fails only if the guard is exiting.
         if self.news.send(news).is_ok() {
             let _ = (&self.bell).write_all(b"!");
         }

@@ -1,10 +1,9 @@
-//! The guard: asks for a lease, runs the command while this host holds it, and ends it in time.
+//! The guard: requests a lease, runs the command while this host holds it, and stops the command before it expires.
 //!
-//! One thread waits for everything at once: the agent, the front, signals, children, and the clock of leases, which also
-//! runs while the machine sleeps. `course` decides; this file only performs it. Invariant: nothing here waits for
-//! something whose time is not bounded.
+//! One thread polls the agent, the front, signals, children and the lease clock, which keeps running during suspend.
+//! `GuardState` decides; this file only performs its actions. Invariant: nothing here blocks for an unbounded time.
 //!
-//! An agent starts guards too, for its duties. Those that hold a lease go on with the next agent.
+//! An agent also starts guards, for its duties. A guard that holds a lease survives a restart of the agent.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -42,29 +41,29 @@ use super::stderr::Stderr;
 use crate::args::RpcArgs;
 use crate::commands::{Failure, connect, connect_quietly, warn};
 
-/// Time for last words that nobody reads, and last notes on a disk that hangs.
+/// Time limit at exit for flushing to a blocked stderr or a hung disk.
 pub(super) const LAST_WORDS: Duration = Duration::from_millis(500);
 
-/// Pause between two looks for the next agent.
+/// Interval between attempts to reconnect to the agent.
 const SEEK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Pause between two farewells, and how many there are: packets can be lost.
+/// Number and interval of release packets. They are repeated because packets can be lost.
 const FAREWELLS: (u32, Duration) = (3, Duration::from_millis(100));
 
 /// Exit statuses of a shell for a program that is not there, and for one that cannot be run.
 const NOT_FOUND: u8 = 127;
 const NOT_RUN: u8 = 126;
 
-/// Runs a guard. Returns its exit status. One that no front has started gets one first, which ends what is left if the
-/// guard is killed.
+/// Runs a guard and returns its exit status. A guard started without a front becomes one first, so that something
+/// cleans up if the guard is killed.
 pub(crate) fn run(words: &[OsString]) -> u8 {
-    // Otherwise lists of processes call it "exe". With a name of its own it lives on after `killall -9 villein`, and ends what
-    // it runs in order.
+    // Process lists would otherwise show "exe". With its own name the guard also survives `killall -9 villein` and
+    // stops its command cleanly.
     let _ = prctl::set_name(c"lock-guard");
     let order = std::env::var_os(ORDER).and_then(|order| GuardSpec::decode(order.as_bytes()));
     let order = order
         .filter(|_| !words.is_empty())
-        .ok_or("Only an agent or 'villein lock' starts a guard.".to_owned());
+        .ok_or("This is an internal command. Use 'villein lock' instead.".to_owned());
     let ended = order.and_then(|order| match order.front {
         Some(_) => Guard::new(order, words)?.watch(),
         None => super::lead(words, order)
@@ -97,9 +96,9 @@ struct Guard {
     traces: StateFile,
     news: Inbox,
     teller: EventSender,
-    /// Whether others can tell that this guard lives, so that it may outlive its agent.
+    /// Whether the guard has locked its state file, which allows it to outlive its agent.
     is_kept: bool,
-    /// Whether somebody is looking for the next agent.
+    /// Whether a thread is reconnecting to the agent.
     is_seeking: bool,
     /// Whether an agent has closed the connection because it does not know `lock-state`.
     is_mute: bool,
@@ -170,7 +169,7 @@ impl Guard {
         })
     }
 
-    /// Does what the course says, until that is over.
+    /// Runs the main loop until the state machine exits.
     fn watch(mut self) -> Result<u8, String> {
         loop {
             self.take_in();
@@ -183,7 +182,7 @@ impl Guard {
         }
     }
 
-    /// Nothing runs any more, so there is time for last words, though not for ever.
+    /// Flushes pending output, with a time limit. All jobs have exited by now.
     fn finish(self, status: u8) -> u8 {
         if let Some(farewell) = self.farewell {
             let _ = farewell.join();
@@ -193,7 +192,7 @@ impl Guard {
         status
     }
 
-    /// Takes in all that has happened, in the order that the course wants.
+    /// Feeds all pending inputs to the state machine, in the order that it requires.
     fn take_in(&mut self) {
         // The guard may stand still anywhere below, and would then miss what the agent says meanwhile.
         let heard = now();
@@ -249,7 +248,7 @@ impl Guard {
         self.drive(Input::Gone(why, self.is_kept));
     }
 
-    /// Has a thread look for the next agent, because connecting can take long.
+    /// Reconnects in a thread, because connecting can block.
     fn seek_agent(&mut self) {
         if self.is_seeking || !self.course.wants_agent() {
             return;
@@ -338,7 +337,7 @@ impl Guard {
         }
     }
 
-    /// All that was run and has not ended, but for `-stop`.
+    /// All running descendants, except those of `-stop`.
     fn others(&self) -> Vec<Found> {
         children::descendants(&self.children.found(Job::Stop))
     }

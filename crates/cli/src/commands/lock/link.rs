@@ -1,4 +1,4 @@
-//! The guard's connection to the agent. Nothing here waits, because a guard that waits ends nothing in time.
+//! The guard's connection to the agent. Nothing here blocks, because a blocked guard cannot stop its command in time.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Takes over the connection of a client. `Err` tells a person why it is of no use.
+    /// Takes over the connection of a client. `Err` is the message for the user.
     pub(super) fn new(client: Client) -> Result<Link, String> {
         let (socket, session) = client.into_session();
         // A Unix socket has no such addresses, and always leads to this host.
@@ -24,7 +24,7 @@ impl Link {
             && !there.ip().to_canonical().is_loopback()
         {
             return Err(format!(
-                "The agent at {there} is on another host. A lease needs the agent of this host, whose clock it is measured with."
+                "The agent at {there} is on another host. Use the local agent: a lease is measured with this host's clock."
             ));
         }
         socket.set_nonblocking(true).map_err(|error| villein_host::internal::os_words(&error))?;
@@ -44,7 +44,7 @@ impl Link {
         let mut heard = Vec::new();
         let end = loop {
             match self.socket.read(&mut chunk) {
-                Ok(0) => break Err(lost("it has closed the connection")),
+                Ok(0) => break Err(lost("it closed the connection")),
                 Ok(length) => self.conversation.push(&chunk[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -65,5 +65,5 @@ impl AsFd for Link {
 }
 
 fn lost(why: &str) -> String {
-    format!("The agent of this host is gone: {why}.")
+    format!("Lost the connection to the local agent: {why}.")
 }

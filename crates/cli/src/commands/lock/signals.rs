@@ -1,4 +1,4 @@
-//! Signals as values that a process waits for together with other things.
+//! Signals as a pollable descriptor.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 pub(super) enum Heard {
     /// A child may have ended.
     Child,
-    /// Somebody asks this process to end.
+    /// A request to terminate.
     Told(Signal),
-    /// The terminal has sent it to all processes in front of it, because of a key like Ctrl-C.
+    /// Sent by the terminal to its foreground process group, for a key such as Ctrl-C.
     Typed(Signal),
 }
 
-/// Signals that ask a process to end.
+/// Signals that request termination.
 const REQUESTS: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGQUIT];
 /// Signals that would stop a process in the background of a terminal.
 const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
@@ -67,7 +67,7 @@ impl AsFd for Signals {
     }
 }
 
-/// Has all signals do again what they usually do.
+/// Unblocks all signals.
 pub(super) fn reset() -> io::Result<()> {
     Ok(SigSet::empty().thread_set_mask()?)
 }

@@ -1,10 +1,10 @@
-//! What a guard notes about itself, so that a later one can end what it has left.
+//! A guard's state on disk, which lets a later guard clean up after it.
 //!
-//! - A file in the run folder, which it keeps locked while it lives. It names the lease under which something runs. Whoever
-//!   finds one without a lock has found a dead guard, and ends the processes that have this lease in their environment. It
-//!   has the last times of the lease too, so that the finder can keep it until then.
-//! - The mark of a duty, on the disk: a file that is there while nothing runs. It outlives the boot, as what `-stop` ends may
-//!   do: an address of a cloud, for instance.
+//! - The state file, in the run directory, is locked while the guard is alive. It records the current lease and its
+//!   deadlines. A guard that finds it unlocked kills the processes that have this lease in their environment, and may keep
+//!   the lease until those deadlines.
+//! - A duty's mark exists while nothing of the duty runs. It survives a reboot, because what `-stop` undoes may survive one
+//!   too, such as a cloud IP address.
 //!
 //! All of this happens in a thread, because disks can hang. Invariant: a file is locked, or its guard is dead.
 
@@ -29,7 +29,7 @@ use villein_rpc::{Objects, Record};
 use super::children;
 use super::events::{EventSender, GuardEvent};
 
-/// Shortest and longest pause between two looks whether killed processes are gone.
+/// Minimum and maximum interval for polling whether killed processes have exited.
 const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 /// End of the names of files of guards that belong to no duty. Several may want the same lease.
@@ -56,10 +56,10 @@ enum Task {
 pub(super) struct About {
     pub(super) name: Vec<u8>,
     pub(super) is_duty: bool,
-    /// File of the front, which gets the same notes as the one in the run folder.
+    /// File of the front, which gets the same notes as the one in the run directory.
     pub(super) notes: Option<File>,
     pub(super) mark: Option<PathBuf>,
-    /// Beginning of the paths in the run folder, if it is known from the start.
+    /// Beginning of the paths in the run directory, if it is known from the start.
     pub(super) folder: Option<PathBuf>,
 }
 
@@ -100,7 +100,7 @@ impl StateFile {
         let _ = self.tasks.send(task);
     }
 
-    /// Gives the disk so much time for the last notes.
+    /// Waits up to `patience` for pending writes.
     pub(super) fn finish(self, patience: Duration) {
         drop(self.tasks);
         let begin = std::time::Instant::now();
@@ -113,7 +113,7 @@ impl StateFile {
 struct StateWriter {
     about: About,
     teller: EventSender,
-    /// The own file in the run folder, which is locked.
+    /// The own file in the run directory, which is locked.
     file: Option<(PathBuf, File)>,
     /// Whether the notes say that something runs.
     is_noted: bool,
@@ -152,7 +152,7 @@ impl StateWriter {
         }
         if let Some(folder) = &self.about.folder {
             let path = guard_file(folder.as_os_str().as_bytes(), &self.about.name);
-            // Without a run folder there is nothing to find, and `-stop` does its work.
+            // Without a run directory there is nothing to find, and `-stop` does its work.
             if let Ok(file) = lock(&path, true) {
                 self.is_noted = self.inherit(&file);
                 self.hold(path, file);
@@ -188,7 +188,7 @@ impl StateWriter {
             Record::Lease(LeaseRecord::Held(Held { farewell: Vec::new(), boot, ..held })).encode(&mut bytes);
         }
         for file in self.file.iter().map(|(_, file)| file).chain(&self.about.notes) {
-            // The guard may be killed at any time, so the old note stays until the new one is there. If the run folder is
+            // The guard may be killed at any time, so the old note stays until the new one is there. If the run directory is
             // full, a later guard finds less.
             let _ = file.write_all_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64));
         }
@@ -235,7 +235,7 @@ impl StateWriter {
     }
 }
 
-/// Has the disk know that a file came or went.
+/// Syncs the parent directory, so that a creation or removal is durable.
 fn sync(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }

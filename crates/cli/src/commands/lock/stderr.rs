@@ -1,4 +1,4 @@
-//! Tells the user something without waiting for whoever reads it: a terminal that was stopped with Ctrl-S, a full pipe.
+//! Non-blocking output to stderr, which may be a full pipe or a terminal stopped with Ctrl-S.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-/// Lines that wait for a reader. What comes when there are so many is not said.
+/// Maximum queued lines. Further lines are dropped.
 const LINES: usize = 100;
 
 /// Writes lines to standard error, in a thread of its own.
@@ -40,7 +40,7 @@ impl Stderr {
         let _ = self.lines.try_send(format!("{text}\n"));
     }
 
-    /// Gives readers so much time for the last lines.
+    /// Waits up to `patience` for queued lines to be written.
     pub(super) fn finish(self, patience: Duration) {
         drop(self.lines);
         let _ = self.silence.recv_timeout(patience);

@@ -1,4 +1,4 @@
-//! The members as a terminal shows them: a header, those that need a look first, and since when.
+//! The member table for a terminal: with a header, unhealthy members first, and the time since they failed or left.
 //!
 //! Invariant: name, address and state are the first three columns, in Serf's words, and are never cut.
 
@@ -38,14 +38,15 @@ impl Screen {
         Screen { terminal, is_classic: is_classic || is_detailed || Terminal::is_dumb(), is_detailed }
     }
 
-    /// Asks since when members are gone, if that is shown. It takes a connection of its own, because an older agent closes it.
+    /// Fetches when members failed or left, if that is shown. Uses a separate connection, because an older agent closes
+    /// it.
     pub(super) fn gone(self, members: &[Member], rpc: &RpcArgs) -> Gone {
         let is_wanted = !self.is_classic && members.iter().any(|member| member.status != "alive");
         let client = is_wanted.then(|| connect_quietly(rpc)).flatten();
         client.and_then(|mut client| client.gone().ok()).unwrap_or_default()
     }
 
-    /// The table of members that are sorted by name. With `room` for so many lines, those come first that need a look.
+    /// The table of members that are sorted by name. If `room` limits the lines, unhealthy members come first.
     pub(super) fn table(self, members: &[Member], gone: &Gone, room: Option<usize>) -> String {
         let mut members: Vec<&Member> = members.iter().collect();
         if !self.is_classic || room.is_some() {
@@ -99,7 +100,7 @@ impl Screen {
     }
 }
 
-/// Cuts the cells behind the state, so that no line is longer than the terminal is wide.
+/// Truncates the cells after the state, so that each line fits the terminal.
 fn fit(rows: &mut [Row], width: usize) {
     let mut used = 0;
     for column in 0..rows.first().map_or(0, Vec::len) {

@@ -1,6 +1,6 @@
-//! `members -watch`: shows the table whenever it has changed, until the user ends it.
+//! `members -watch`: shows the table whenever it changes, until interrupted.
 //!
-//! Invariant: a terminal never shows an old table as if it were of the moment.
+//! Invariant: a terminal never shows a stale table as current.
 
 use std::io::Write;
 use std::thread;
@@ -14,23 +14,25 @@ use villein_rpc::response::Listing;
 use super::screen::Screen;
 use crate::args::MembersArgs;
 use crate::commands::{
-    Failure, Format, Outcome, connect, connect_quietly, output_format, print_line, tag_filter,
+    Failure, Format, Outcome, connect_as_serf, connect_quietly, output_format, print_line, tag_filter,
 };
 use crate::terminal::Terminal;
 
-/// Pause between two looks.
+/// Polling interval.
 const GLANCE: Duration = Duration::from_millis(300);
 
-/// Time after which an agent that says nothing counts as gone.
+/// Time after which the agent counts as unresponsive.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Write) -> Outcome {
     if output_format(&args.format)? != Format::Text {
-        return Err(Failure::Misuse(Some("-watch shows a table: for programs there is 'monitor'")));
+        return Err(Failure::Misuse(Some(
+            "-watch supports only text format. To follow changes in a script, use 'monitor'.",
+        )));
     }
     let filter =
         MemberFilter { tags: tag_filter(&args.tags)?, status: args.status.clone(), name: args.name.clone() };
-    let mut client = Some(connect(&args.rpc)?);
+    let mut client = Some(connect_as_serf(&args.rpc)?);
     let (mut last, mut table, mut heard) = (String::new(), String::new(), now());
     loop {
         let ask = |client: &mut Client| {
@@ -44,7 +46,7 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
                 count(listing),
                 String::from_utf8_lossy(&super::table(&sorted(listing), args.detailed))
             ),
-            (None, None) => "the agent does not answer\n".to_owned(),
+            (None, None) => "the agent is not responding\n".to_owned(),
             (Some(listing), Some(screen)) => {
                 let room = Terminal::rows().saturating_sub(5).max(1);
                 (table, heard) = (
@@ -61,7 +63,7 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
                 )
             }
             (None, Some(_)) => {
-                on_screen(&format!("The agent has not answered since {heard}. This is from then:"), &table)
+                on_screen(&format!("The agent has not responded since {heard}. Last known state:"), &table)
             }
         };
         if text != last {
@@ -95,7 +97,7 @@ fn on_screen(head: &str, table: &str) -> String {
     format!("\x1b[H\x1b[J{head}\n\n{table}")
 }
 
-/// Time of day, which moves as a sign of life.
+/// Time of day, which shows that the display is live.
 fn now() -> String {
     let text = time_text(villein_host::internal::os::clock::Clock::new().read());
     text.split_once(' ').map(|(_, time)| time.to_owned()).unwrap_or_default()
