@@ -130,7 +130,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Gives up the client, for a caller that must never wait.
+    /// Converts the client into its socket and session, for a caller that must never block.
     pub fn into_session(self) -> (TcpStream, Session) {
         (self.socket, self.session)
     }
@@ -186,18 +186,18 @@ impl Client {
         Ok(QueryAnswers { client: self, seq, over: false })
     }
 
-    /// Has another host run a command. Returns the `Seq` of the records about it; the last one is
+    /// Runs a command on another host. Returns the `Seq` of the records about it; the last one is
     /// [`ExecRecord::Ended`](crate::response::ExecRecord::Ended).
     pub fn exec(&mut self, exec: Exec) -> Result<u64, RpcError> {
         self.subscribe(&Request::Exec(exec))
     }
 
-    /// Ends a command that another host runs. Its last records still come.
+    /// Stops a command on another host. Its remaining records still arrive.
     pub fn end_exec(&mut self, exec: u64) -> Result<(), RpcError> {
         self.call_with_timeout(&Request::Stop(Stop { stop: exec }))
     }
 
-    /// Asks for a lease. Returns the `Seq` of the records about it.
+    /// Requests a lease. Returns the `Seq` of the records about it.
     ///
     /// Each [`Taken`](LeaseRecord::Taken) is followed by `Waiting` or `Refused` with the same reason, for
     /// programs that know only those. The follow-up is dropped if the caller acts on `Taken` first, by requesting a lease
@@ -208,18 +208,18 @@ impl Client {
         self.subscribe(&Request::Lock(lock))
     }
 
-    /// Says that nothing is done any more under a lease, or that it is not wanted any more.
+    /// Releases a lease whose work has stopped, or cancels the request for it.
     pub fn give_back(&mut self, lease: u64) -> Result<(), RpcError> {
         self.follow_up.take_if(|(seq, _)| *seq == lease);
         self.call_with_timeout(&Request::Stop(Stop { stop: lease }))
     }
 
-    /// Says that nothing runs any more under leases of this name on the agent's host.
+    /// Confirms that all work under leases of this name has stopped on the agent's host.
     pub fn ended(&mut self, name: Text) -> Result<(), RpcError> {
         self.call_with_timeout(&Request::Ended(Ended { name }))
     }
 
-    /// Knowledge of the voters about leases.
+    /// The leases, as the voters report them.
     pub fn duties(&mut self) -> Result<Duties, RpcError> {
         self.call_with_timeout(&Request::Duties)
     }
@@ -229,22 +229,22 @@ impl Client {
         self.call_with_timeout(&Request::Respond(respond))
     }
 
-    /// Has the agent look for what is wrong, which takes some seconds.
+    /// Runs the agent's diagnostics, which takes a few seconds.
     pub fn doctor(&mut self, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
         self.call_with_timeout(&Request::Doctor(Doctor { nodes }))
     }
 
-    /// Knowledge of the agents about the failures of a member.
+    /// A member's failure history, collected from several agents.
     pub fn why(&mut self, node: Text) -> Result<Account, RpcError> {
         self.call_with_timeout(&Request::Why(Why { node }))
     }
 
-    /// Members that accuse many others, and those that failed or are accused by many.
+    /// Members that suspect many others, and those that failed or are suspected by many.
     pub fn standouts(&mut self) -> Result<Vec<Finding>, RpcError> {
         self.call_with_timeout(&Request::Why(Why::default()))
     }
 
-    /// Whether the cluster is well, or the member with this name.
+    /// Health of the member with this name, or of the cluster if the name is empty.
     pub fn status(&mut self, node: Text) -> Result<Status, RpcError> {
         self.call_with_timeout(&Request::Status(StatusOf { node, gone: false }))
     }
@@ -257,7 +257,7 @@ impl Client {
         Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
-    /// Facts and counters of the agent.
+    /// The agent's statistics.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
         self.call_with_timeout(&Request::Stats)
     }

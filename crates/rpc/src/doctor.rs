@@ -1,4 +1,4 @@
-//! The findings of `doctor`. Agents of Serf do not know it.
+//! The reply to `doctor`. Serf agents do not support it.
 
 use crate::decode;
 use crate::response::{DecodeError, FromReply};
@@ -8,13 +8,13 @@ use crate::text::Text;
 records! {
     derive(Debug, Eq);
 
-    /// Something that was found.
+    /// A problem or an informational note.
     pub struct Finding {
-        /// `bad`, `odd`, or `note` if nothing is wrong.
+        /// Severity: `bad` (critical), `odd` (warning) or `note` (info).
         pub weight: Text = "Weight",
         /// Name of the node that it is about.
         pub node: Text = "Node",
-        /// The fault.
+        /// Description of the problem.
         pub what: Text = "What",
         /// The remedy; may be empty.
         pub remedy: Text = "Remedy",

@@ -1,4 +1,4 @@
-//! Records of commands that run on other hosts. Agents of Serf do not know them.
+//! Records of commands that run on other hosts. Serf agents do not support them.
 
 use crate::encode::record;
 use crate::text::Text;
@@ -10,7 +10,7 @@ pub enum ExecRecord {
     Output {
         /// Whether the command wrote it to standard error.
         is_error: bool,
-        /// Bytes before these that were left out, because there were too many.
+        /// Number of bytes omitted before this part, because the output was too long.
         skipped: u64,
         /// The bytes.
         bytes: Vec<u8>,
@@ -19,7 +19,7 @@ pub enum ExecRecord {
     Ended(ExecEnd),
 }
 
-/// End of a command that was to run on another host.
+/// Outcome of a remote command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecEnd {
     /// It exited with this status.
@@ -28,7 +28,7 @@ pub enum ExecEnd {
     Signaled(i32),
     /// It was not run, for this reason.
     Refused(Text),
-    /// Nothing is known of it, for this reason. It may run on.
+    /// Its outcome is unknown, for this reason. It may still be running.
     Lost(Text),
 }
 

@@ -224,7 +224,7 @@ pub enum Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Violation::Reserved => "the byte c1 begins no MessagePack object",
+            Violation::Reserved => "invalid MessagePack marker c1",
             Violation::TooLarge => "the object is too large",
             Violation::TooDeep => "the object is nested too deeply",
             Violation::TooMany => "a list or map has too many elements",

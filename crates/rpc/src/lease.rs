@@ -1,4 +1,4 @@
-//! Records about leases, and what `duties` lists. Agents of Serf do not know them.
+//! Records about leases, and what `duties` lists. Serf agents do not support them.
 
 use crate::decode::Plain;
 use crate::encode::{Fields, Put, record};
@@ -9,9 +9,9 @@ use serde::Deserialize;
 /// A record about a lease that a client wants. Times are nanoseconds of `CLOCK_BOOTTIME` on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseRecord {
-    /// The lease cannot be had yet, for this reason.
+    /// The lease is not available yet, for this reason.
     Waiting(Text),
-    /// The same because another host has the lease or comes first, so that somebody does what it is for.
+    /// The lease is not available because another host holds it or is next in line.
     /// [`Client`](crate::Client) follows it with `Waiting` or `Refused`: see [`Client::lock`](crate::Client::lock).
     Taken {
         /// Whether the lease is still wanted. If not, the agent sends nothing more.
@@ -21,15 +21,15 @@ pub enum LeaseRecord {
     },
     /// This host holds the lease. The record comes again whenever the time is extended.
     Held(Held),
-    /// The client must end what it does under the lease, for this reason, and then say so with `stop`. The times of the
-    /// last [`Held`](LeaseRecord::Held) still count, and may still be extended.
+    /// The client must stop its work, for this reason, and then send `stop`. The deadlines of the last
+    /// [`Held`](LeaseRecord::Held) still apply, and may still be extended.
     End(Text),
-    /// The lease cannot be had, for this reason, and is not wanted any more. Nothing more comes.
+    /// The lease was refused, for this reason. This is the last record.
     Refused(Text),
-    /// The client must end what it does, give the lease back, and then end itself, for this reason. Earlier releases take
-    /// this for [`End`](LeaseRecord::End).
+    /// The client must stop its work, release the lease and exit, for this reason. Earlier releases read this as
+    /// [`End`](LeaseRecord::End).
     Quit(Text),
-    /// An operator says that nothing runs any more of what the client could not end.
+    /// An operator confirms that the work which the client could not stop has stopped.
     Ended,
 }
 
@@ -38,23 +38,23 @@ records! {
 
     /// A lease that this host holds.
     pub struct Held {
-        /// Number of the lease. Later leases of the same name have higher ones.
+        /// Fencing token. It increases with each lease of the same name.
         pub number: u64 = "Number",
-        /// Time at which the client begins to end what it does, if it hears nothing more.
+        /// Time at which the client starts to stop its work, unless the lease is extended.
         pub stop: u64 = "Stop",
-        /// End of the lease. Everything has stopped by then.
+        /// Expiry of the lease. All work must have stopped by then.
         pub until: u64 = "Until",
-        /// Packets that give the lease back. A client whose agent is gone sends them itself.
+        /// Packets that release the lease. A client whose agent is gone sends them itself.
         pub farewell: Vec<Parting> = "Farewell",
-        /// Random number of the agent's life that got the lease.
+        /// Random ID of the agent run that acquired the lease.
         pub life: u64 = "Life",
-        /// Place among the holders.
+        /// Slot among the concurrent holders.
         pub place: u8 = "Place",
         /// Ballot with which the lease was last extended.
         pub ballot: u64 = "Ballot",
         /// The voters that have granted it.
         pub voters: Vec<Voter> = "Voters",
-        /// `/proc/sys/kernel/random/boot_id` on the agent's host; empty for earlier releases, which tell nothing of what follows.
+        /// `/proc/sys/kernel/random/boot_id` on the agent's host; empty for earlier releases, which omit the following fields.
         pub boot: Text = "Boot",
         /// Time of the agent's `CLOCK_BOOTTIME` when it sent this.
         pub clock: u64 = "Clock",
@@ -78,14 +78,13 @@ records! {
         pub to: Text = "To",
     }
 
-    /// A lease that an agent has got before the one that is asked to go on with it. All of it comes from the last record
-    /// [`Held`].
+    /// A lease that an earlier run of the agent acquired, to be resumed. All fields come from the last [`Held`] record.
     pub struct Resume {
-        /// Number of the lease.
+        /// Fencing token of the lease.
         pub number: u64 = "Number",
-        /// Random number of the agent's life that got it.
+        /// Random ID of the agent run that acquired it.
         pub life: u64 = "Life",
-        /// Place among the holders.
+        /// Slot among the concurrent holders.
         pub place: u8 = "Place",
         /// Ballot with which it was last extended.
         pub ballot: u64 = "Ballot",
@@ -95,9 +94,9 @@ records! {
         pub voters: Vec<Voter> = "Voters",
     }
 
-    /// Body of `lock-state`: a guard tells what it can do. Records that concern the guard and no lease carry the `Seq` of the
-    /// last one. Agents of release 0.2.0 close the connection, so it is for an agent that has told its `Boot`, or has started
-    /// the guard.
+    /// Body of `lock-state`: a guard reports its state. Records about the guard rather than a lease carry the `Seq` of
+    /// the last such request. Agents of release 0.2.0 close the connection, so send it only to an agent that has
+    /// reported its `Boot` or has started the guard.
     pub struct LockState {
         /// Name of the lease.
         pub name: Text = "Name",
@@ -111,13 +110,13 @@ records! {
         pub why: Text = "Why",
     }
 
-    /// Body of `ended`: an operator says that nothing runs any more under leases of this name on this host.
+    /// Body of `ended`: an operator confirms that all work under leases of this name has stopped on this host.
     pub struct Ended {
         /// Name of the lease.
         pub name: Text = "Name",
     }
 
-    /// Knowledge of the voters about leases, as far as they answer.
+    /// The leases, as reported by the voters that respond.
     pub struct Duties {
         /// Leases that somebody holds, waits for or has as a duty, by name.
         pub leases: Vec<Duty> = "Leases",
@@ -133,13 +132,13 @@ records! {
         pub holders: Vec<Holder> = "Holders",
         /// Hosts that wait, the next one first.
         pub waiting: Vec<Text> = "Waiting",
-        /// Why nobody holds it; empty if somebody does.
+        /// Why it has no holder; empty if it has one.
         pub why: Text = "Why",
         /// Hosts on which its work may run until an operator helps.
         pub stuck: Vec<Stuck> = "Stuck",
     }
 
-    /// A host that cannot end the work under a lease.
+    /// A host that cannot stop the work under a lease.
     pub struct Stuck {
         /// Name of the host.
         pub node: Text = "Node",
@@ -151,7 +150,7 @@ records! {
     pub struct Holder {
         /// Name of the host.
         pub node: Text = "Node",
-        /// Number of its lease.
+        /// Fencing token of its lease.
         pub number: u64 = "Number",
         /// Seconds for which it has held the lease.
         pub seconds: u64 = "Seconds",
@@ -205,19 +204,19 @@ impl LeaseRecord {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(from = "Text")]
 pub enum Ability {
-    /// It does what the lease is for, or asks for the lease.
+    /// It is running the work, or is requesting the lease.
     #[default]
     Able,
-    /// It cannot do what the lease is for, or could not when it last tried. It may wait for the lease.
+    /// It cannot run the work, or failed at its last attempt. It may wait for the lease.
     Unable,
     /// It has the lease and keeps it, and nothing runs: the command has probably started something and ended.
     Idle,
-    /// Something may still run that it cannot end. It keeps the lease if it has it.
+    /// It cannot stop work that may still be running. It keeps the lease if it has it.
     Stuck,
 }
 
 impl Ability {
-    /// Its word in the protocol.
+    /// Its name on the wire.
     pub fn word(self) -> &'static str {
         match self {
             Ability::Able => "able",
@@ -237,7 +236,7 @@ impl Put for Ability {
 }
 
 impl From<Text> for Ability {
-    /// Whatever a later release says beside these words is a reason why a host cannot do something.
+    /// An unknown value from a later release counts as [`Ability::Unable`].
     fn from(word: Text) -> Ability {
         let all = [Ability::Able, Ability::Idle, Ability::Stuck];
         all.into_iter().find(|state| state.word().as_bytes() == &word[..]).unwrap_or(Ability::Unable)

@@ -17,7 +17,7 @@ use std::fmt;
 /// The only version of the protocol (rpc.md 6.1).
 pub const VERSION: i32 = 1;
 
-/// The part of an answer behind its header.
+/// What follows the header of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyShape {
     /// Nothing.
@@ -136,29 +136,29 @@ requests! {
         Leave = "leave" => Header,
         /// `tags`: change the agent's own tags.
         Tags(TagChange) = "tags" => Header,
-        /// `drain`: whether the agent's host takes work. Agents of Serf do not know it.
+        /// `drain`: drain the agent's host, or end its drain. Not supported by Serf.
         Drain(Drain) = "drain" => Header,
-        /// `drain-service`: the same for one service. It is no field of `drain`, which older agents would take for the whole host.
+        /// `drain-service`: the same for one service. Older agents would ignore a new field of `drain` and drain the whole host.
         DrainService(DrainService) = "drain-service" => Header,
-        /// `heed`: wait until all members have followed whether the agent's host takes work. Agents of Serf do not know it.
+        /// `heed`: wait until all members have applied the host's drain state. Not supported by Serf.
         Heed(Heed) = "heed" => Body,
-        /// `retire`: the machine shuts down, so its host takes no work until the next boot. Agents of Serf do not know it.
+        /// `retire`: drain the host until its next boot, because it is shutting down. Not supported by Serf.
         Retire = "retire" => Header,
-        /// `exec`: run a command on another host. Agents of Serf do not know it.
+        /// `exec`: run a command on another host. Not supported by Serf.
         Exec(Exec) = "exec" => Header,
-        /// `doctor`: look for what is wrong. Agents of Serf do not know it.
+        /// `doctor`: run diagnostics. Not supported by Serf.
         Doctor(Doctor) = "doctor" => Body,
-        /// `lock`: get a lease. Agents of Serf do not know it.
+        /// `lock`: acquire a lease. Not supported by Serf.
         Lock(Lock) = "lock" => Header,
-        /// `lock-state`: tell what a guard can do. Agents of Serf do not know it.
+        /// `lock-state`: report a guard's state. Not supported by Serf.
         LockState(LockState) = "lock-state" => Header,
-        /// `ended`: say that nothing runs any more under a lease. Agents of Serf do not know it.
+        /// `ended`: confirm that the work under a lease has stopped. Not supported by Serf.
         Ended(Ended) = "ended" => Header,
-        /// `duties`: list the leases. Agents of Serf do not know it.
+        /// `duties`: list the leases. Not supported by Serf.
         Duties = "duties" => Body,
-        /// `why`: say why a member was called failed. Agents of Serf do not know it.
+        /// `why`: explain why a member was marked as failed. Not supported by Serf.
         Why(Why) = "why" => Body,
-        /// `status`: say whether the cluster is well. Agents of Serf do not know it.
+        /// `status`: report cluster health. Not supported by Serf.
         Status(StatusOf) = "status" => Body,
         /// `stream`: subscribe to events.
         Stream(Stream) = "stream" => Header,
@@ -178,7 +178,7 @@ requests! {
         Query(Query) = "query" => Header,
         /// `respond`: answer a query that arrived on a stream.
         Respond(Respond) = "respond" => Header,
-        /// `stats`: facts and counters of the agent.
+        /// `stats`: the agent's statistics.
         Stats = "stats" => Body,
         /// `get-coordinate`: the network coordinate of a member.
         GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
@@ -251,9 +251,9 @@ records! {
     /// Body of `drain`.
     #[derive(Copy)]
     pub struct Drain {
-        /// Whether the host takes work again.
+        /// Whether to end the drain.
         pub off: bool = "Off",
-        /// Time after which the host takes work again by itself; 0 for never.
+        /// Time after which the drain ends automatically; 0 for never.
         pub seconds: u64 = "Seconds",
     }
 
@@ -261,21 +261,21 @@ records! {
     pub struct DrainService {
         /// Name of the service.
         pub name: Text = "Name",
-        /// Whether it takes work again.
+        /// Whether to end the drain.
         pub off: bool = "Off",
-        /// Time after which it takes work again by itself; 0 for never.
+        /// Time after which the drain ends automatically; 0 for never.
         pub seconds: u64 = "Seconds",
     }
 
-    /// Body of `heed`. The answer names what is still waited for when the time is over.
+    /// Body of `heed`. The reply lists what is still blocking at the timeout.
     pub struct Heed {
-        /// Name of the service that is meant; empty for the host.
+        /// Name of the service; empty for the host.
         pub service: Text = "Service",
-        /// Whether to wait until the host takes work, or until it takes none.
+        /// True to wait until the host is in service, false to wait until it is drained.
         pub work: bool = "Work",
         /// Whether to wait for the end of its duties as well.
         pub duties: bool = "Duties",
-        /// Time in nanoseconds after which the agent answers all the same.
+        /// Timeout in nanoseconds.
         pub timeout: u64 = "Timeout",
     }
 
@@ -288,7 +288,7 @@ records! {
         pub command: Vec<Text> = "Command",
         /// Standard input of the command.
         pub input: Option<Vec<u8>> = "Input",
-        /// Name of the user who asks, for the log of the other host.
+        /// Name of the requesting user, for the log of the other host.
         pub user: Text = "User",
     }
 
@@ -298,8 +298,8 @@ records! {
         pub nodes: Vec<Text> = "Nodes",
     }
 
-    /// Body of `lock`. Records with the `Seq` of the request tell what has become of the lease; `stop` gives it back. If the
-    /// connection ends before that, the lease runs out.
+    /// Body of `lock`. Records with the `Seq` of the request report the state of the lease, and `stop` releases it. If
+    /// the connection closes first, the lease expires.
     pub struct Lock {
         /// Name of the lease.
         pub name: Text = "Name",
@@ -307,11 +307,11 @@ records! {
         pub at_most: u8 = "AtMost",
         /// Of the hosts that wait, those with the highest priority come first.
         pub priority: i32 = "Priority",
-        /// Whether a holder of lower priority shall give way.
+        /// Whether to preempt a holder with a lower priority.
         pub take_back: bool = "TakeBack",
-        /// Whether to wait until the lease can be had.
+        /// Whether to wait until the lease is available.
         pub wait: bool = "Wait",
-        /// Nanoseconds by which the lease is longer, because what runs under it needs them to end.
+        /// Nanoseconds that the work needs to stop. The lease is longer by this much.
         pub ends_in: u64 = "EndsIn",
         /// Fingerprint of the duty as configured; 0 if the lease is for no duty of the configuration.
         pub duty: u64 = "Duty",

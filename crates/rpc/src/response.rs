@@ -201,13 +201,13 @@ pub enum Reply {
 pub mod incomplete {
     /// The agent is leaving the cluster, or has left it.
     pub const LEAVING: &str = "leaving";
-    /// The agent is to join others, and has not found any yet.
+    /// The agent is configured to join a cluster, and has not joined yet.
     pub const ALONE: &str = "alone";
-    /// The agent has just started, and some members of before have not answered yet.
+    /// The agent has just started, and some previously known members have not responded yet.
     pub const AWAITING: &str = "awaiting";
-    /// The agent is to join others, and seems to be the first of its cluster.
+    /// The agent is configured to join a cluster, and appears to be its first member.
     pub const FIRST: &str = "first";
-    /// The agent seems to be cut off from its cluster, so it may take others for failed that are not.
+    /// The agent appears to be partitioned, so it may list live members as failed.
     pub const CUT_OFF: &str = "cut off";
 }
 
@@ -226,7 +226,7 @@ pub enum Record {
     Answer(QueryRecord),
     /// From `exec`: a part of what the command prints, or its end.
     Exec(ExecRecord),
-    /// From `lock`: what has become of the lease.
+    /// From `lock`: the state of the lease.
     Lease(LeaseRecord),
 }
 
@@ -253,7 +253,7 @@ pub enum QueryAnswer {
         from: Text,
         /// Payload of the answer.
         payload: Option<Vec<u8>>,
-        /// Whether the payload was cut, so that this is only its beginning.
+        /// Whether the payload was truncated.
         is_cut: bool,
     },
     /// There is no answer, because the member's handler failed. Only clients that ask for it get this.

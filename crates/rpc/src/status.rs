@@ -1,15 +1,15 @@
-//! The answer of `status`: whether the cluster, or one member, is well. Agents of Serf do not know it.
+//! The answer of `status`: the health of the cluster or of one member. Serf agents do not support it.
 
 use crate::table::records;
 use crate::text::Text;
 
 /// Values of [`Status::verdict`].
 pub mod verdict {
-    /// There is no fault.
+    /// Healthy: there are no problems.
     pub const WELL: &str = "well";
-    /// There are faults.
+    /// There is at least one problem.
     pub const FAULTS: &str = "faults";
-    /// The agent is cut off, or has not met its cluster, so it cannot tell.
+    /// Unknown: the agent is partitioned or has not joined yet.
     pub const UNSURE: &str = "unsure";
 }
 
@@ -34,7 +34,7 @@ records! {
         pub alive: u64 = "Alive",
         /// Those, and the hosts that have failed or are expected back.
         pub hosts: u64 = "Hosts",
-        /// The faults, the worst first.
+        /// The problems, most severe first.
         pub faults: Vec<StatusFault> = "Faults",
         /// Everything else that is worth knowing.
         pub lists: Vec<StatusList> = "Lists",
@@ -44,11 +44,11 @@ records! {
         pub offset: i32 = "Offset",
     }
 
-    /// One fault, which several hosts may have.
+    /// One problem, which several hosts may have.
     pub struct StatusFault {
-        /// `bad` if something does not work, `odd` if somebody should look.
+        /// Severity: `bad` (critical) or `odd` (warning).
         pub weight: Text = "Weight",
-        /// Word for programs, such as `failed` or `file`.
+        /// Machine-readable kind, such as `failed` or `file`.
         pub kind: Text = "Kind",
         /// The host, file, check or duty, or what failed hosts have in common.
         pub subject: Text = "Subject",

@@ -19,8 +19,8 @@ pub type Resolver = fn(&str, u16) -> Result<Vec<SocketAddr>, String>;
 
 static RESOLVER: std::sync::OnceLock<Resolver> = std::sync::OnceLock::new();
 
-/// Has all clients of this process look up hosts with this function, and not with the C library, as a static program
-/// must. Only the first call counts.
+/// Makes all clients in this process resolve hosts with this function instead of the C library, as a static binary
+/// must. Only the first call has an effect.
 pub fn resolve_with(resolver: Resolver) {
     RESOLVER.get_or_init(|| resolver);
 }

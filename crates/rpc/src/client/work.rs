@@ -6,7 +6,7 @@ use crate::response::Finding;
 use std::time::Duration;
 
 impl Client {
-    /// Says whether the agent's host takes work. Returns when the agent has told the cluster.
+    /// Drains the agent's host or ends its drain. Returns once the agent has announced the change.
     pub fn drain(&mut self, drain: Drain) -> Result<(), RpcError> {
         self.call(&Request::Drain(drain), None)
     }
@@ -16,14 +16,13 @@ impl Client {
         self.call(&Request::DrainService(drain), None)
     }
 
-    /// Waits until all members have followed whether the agent's host takes work. Returns what still hinders that when the
-    /// time is over.
+    /// Waits until all members have applied the host's drain state. Returns what is still blocking at the timeout.
     pub fn heed(&mut self, heed: Heed) -> Result<Vec<Finding>, RpcError> {
         let more = Duration::from_nanos(heed.timeout);
         self.call(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
     }
 
-    /// Says that the machine shuts down: its host takes no work until the next boot.
+    /// Drains the host until its next boot, because the machine is shutting down.
     pub fn retire(&mut self) -> Result<(), RpcError> {
         self.call(&Request::Retire, None)
     }
