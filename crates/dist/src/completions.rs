@@ -1,8 +1,8 @@
-//! Completions for bash, zsh and fish: clap's generators, and what they do not know of Go's flags.
+//! Shell completions for bash, zsh and fish: clap's generated scripts, adapted to Go's flag syntax.
 //!
-//! The generators write `--flag`; people type `-flag`. Each script is patched in a few places that are named
-//! here: single dashes, `-flag=VALUE` in bash, which takes that for three words, and flags that must be written with
-//! `=`. Invariant: a patch that finds nothing to do is an error, so that a change of the generators is noticed.
+//! The generators write `--flag`, but people type `-flag`. Each script is patched for single dashes, for `-flag=VALUE`
+//! in bash, which splits it into three words, and for flags that require `=`. Invariant: a patch that matches nothing
+//! is an error, so that a change in the generators is noticed.
 
 use crate::surface::{self, Help};
 use clap::Command;
@@ -11,14 +11,15 @@ use clap_complete::Shell;
 /// The name and the text of each script.
 ///
 /// # Errors
-/// Names the script that its generator writes differently from what is expected here.
+/// Names the script whose generated text a patch no longer matches.
 pub(crate) fn all(program: &Command) -> Result<[(&'static str, String); 3], String> {
     let surface = surface::of(program, Help::Short);
     let script = |shell, patch: fn(&str) -> Result<String, String>| {
         let mut text = Vec::new();
         clap_complete::generate(shell, &mut surface.clone(), program.get_name(), &mut text);
         let text = String::from_utf8(text).map_err(|error| format!("{shell}: {error}"))?;
-        patch(&text).map_err(|missing| format!("the generator for {shell} writes no {missing:?} any more"))
+        patch(&text)
+            .map_err(|missing| format!("the {shell} completion generator no longer emits {missing:?}"))
     };
     Ok([
         ("villein.bash", script(Shell::Bash, bash)?),
@@ -70,7 +71,7 @@ fn bash(text: &str) -> Result<String, String> {
     replaced(&text, "            if [[ ${cur} == -* ||", BASH_DASHES)
 }
 
-/// Flags that are on unless `=false` is said are offered with it: alone they change nothing.
+/// Flags that default to true are offered with `=false`, because they have no effect without it.
 fn with_values(flags: &str) -> String {
     let mut text = flags.to_owned();
     for flag in ["-coalesce", "-gossip-verify-incoming", "-gossip-verify-outgoing"] {
@@ -89,21 +90,21 @@ fn zsh(text: &str) -> Result<String, String> {
             Some(rest) => format!("'-{rest}"),
             None => line.replacen("'*--", "'*-", 1),
         };
-        // The value of a boolean stands behind "=" or nowhere.
+        // A boolean takes a value only after "=".
         lines.push(if line.contains(":BOOL:") { line.replacen("=[", "=-[", 1) } else { line });
     }
     let text = lines.join("\n") + "\n";
     replaced(&text, "=-[", "=-[")
 }
 
-/// Text that the generator writes behind a flag that is `false` or `true`.
+/// Text that the generator writes after a boolean flag.
 const FISH_BOOLEAN: &str = " -r -f -a \"false\\t''\ntrue\\t''\"";
-/// Its text for folders, which repeats the flag in `-flag=FOLDER`.
+/// Its text for directories, which repeats the flag in `-flag=DIRECTORY`.
 const FISH_FOLDERS: &str = " -f -a \"(__fish_complete_directories)\"";
 
 fn fish(text: &str) -> Result<String, String> {
     let text = replaced(text, FISH_FOLDERS, " -F")?;
-    // The value of a boolean stands behind "=" or nowhere, so that flag and value are one word.
+    // A boolean takes a value only after "=", so flag and value are one word.
     let text = replaced(&text, FISH_BOOLEAN, " -f -a BOOLEAN")?;
     let mut lines = Vec::new();
     for line in text.lines() {

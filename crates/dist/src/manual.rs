@@ -1,21 +1,23 @@
-//! Manual pages: one for the program and one for each command.
+//! Manual pages: one for the binary and one for each command.
 //!
-//! Titles, synopses and flags come from the definition of the command line, through clap's generator; everything else
-//! is written by hand in the folder `man`, one snippet per page, in which what stands before the first heading after
-//! DESCRIPTION comes before the flags. Invariant: a page says what the help of its command says, in more words: a
-//! test looks for every key of configuration files.
+//! Titles, synopses and flags are generated from the command-line definition. Everything else comes from one snippet
+//! per page in the `man` directory; the flags are inserted after its DESCRIPTION section. Invariant: a page covers
+//! everything in its command's help. Tests check this for flags and configuration keys.
 
 use crate::surface::{self, Help};
 use clap::Command;
 use clap_mangen::Man;
 
-/// Section that all commands have which talk to an agent.
+/// ENVIRONMENT and default EXIT STATUS of the commands that connect to an agent.
 const CLIENT: &str = "client.roff";
-/// End of each page but the first: other pages to see, one in a line.
+/// SEE ALSO section of the command pages, with one page per line.
 const END: &str = "end.roff";
+/// Last paragraph of every page.
+const MANUAL: &str =
+    ".PP\nThe full manual is in\n.IR /usr/share/doc/villein/ ;\nstart with\n.IR README.md .\n";
 /// Where the first page lists the commands.
 const COMMANDS: &str = ".\\\" COMMANDS\n";
-/// Makes apostrophes that are apostrophes on paper too; each generated part brings it along.
+/// Defines a portable apostrophe. The generator repeats it in every part.
 const PREAMBLE: &str = ".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n";
 
 /// File name and text of each page; `date` is like 2026-01-31.
@@ -24,9 +26,9 @@ const PREAMBLE: &str = ".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n";
 /// Names the snippet that is missing.
 pub(crate) fn all(program: &Command, version: &str, date: &str) -> Result<Vec<(String, String)>, String> {
     let read = |name: &str| crate::snippet(&format!("man/{name}"));
-    let usage = "villein COMMAND [flags] [words]\nvillein COMMAND -help\nvillein -help\nvillein -v";
+    let usage = "villein COMMAND [flags] [arguments]\nvillein COMMAND -help\nvillein -help\nvillein -v";
     let mut surface = surface::of(program, Help::Full)
-        .about("cluster agent with failure detection, events and queries")
+        .about("service discovery, health checks and failover for Linux hosts")
         .override_usage(usage);
     surface.build();
     let (client, end) = (read(CLIENT)?, read(END)?);
@@ -40,13 +42,13 @@ pub(crate) fn all(program: &Command, version: &str, date: &str) -> Result<Vec<(S
         format!(".TP\n.BR villein\\-{} (1)\n{about}\n", command.get_name().replace('-', "\\-"))
     });
     let text = read("villein.roff")?.replace(COMMANDS, &commands.collect::<String>());
-    // Its few flags stand in the text.
+    // The synopsis shows its few flags.
     let mut pages = vec![("villein.1".to_owned(), page(&surface, &text, false)?)];
     for command in surface.get_subcommands() {
         let name = command.get_name();
         let mut text = read(&format!("{name}.roff"))?;
         if command.get_arguments().any(|flag| flag.get_long() == Some("rpc-auth")) {
-            text.push_str(&client);
+            text = with_client(&text, &client);
         }
         text.push_str(&others(&end, name));
         let has_flags = command.get_arguments().any(|flag| flag.get_long().is_some());
@@ -55,7 +57,21 @@ pub(crate) fn all(program: &Command, version: &str, date: &str) -> Result<Vec<(S
     Ok(pages)
 }
 
-/// The `end` of the page of this command, which does not name itself.
+/// Merges the shared `client` sections into a page. A page's own EXIT STATUS replaces the default, and its own
+/// ENVIRONMENT is extended.
+fn with_client(text: &str, client: &str) -> String {
+    const ENVIRONMENT: &str = ".SH ENVIRONMENT\n";
+    const EXIT_STATUS: &str = ".SH \"EXIT STATUS\"\n";
+    let (variables, statuses) = client.split_at(client.find(EXIT_STATUS).unwrap_or(client.len()));
+    let at = text.find(EXIT_STATUS).or_else(|| text.find(".SH EXAMPLES\n")).unwrap_or(text.len());
+    let (before, after) = text.split_at(at);
+    let variables =
+        if before.contains(ENVIRONMENT) { variables.trim_start_matches(ENVIRONMENT) } else { variables };
+    let statuses = if after.starts_with(EXIT_STATUS) { "" } else { statuses };
+    [before, variables, statuses, after].concat()
+}
+
+/// The SEE ALSO section `end` without this command's own page.
 fn others(end: &str, command: &str) -> String {
     let own = format!(".BR villein\\-{} (1)", command.replace('-', "\\-"));
     let mut lines = end.lines().map(|line| line.trim_end_matches(',')).filter(|line| *line != own);
@@ -63,7 +79,7 @@ fn others(end: &str, command: &str) -> String {
     format!("{heading}\n{}\n", lines.collect::<Vec<_>>().join(",\n"))
 }
 
-/// A page of what is generated and the `text` that is written by hand.
+/// Combines the generated sections with the snippet `text`.
 fn written(man: &Man, text: &str, has_flags: bool) -> Result<String, String> {
     let (mut head, mut flags) = (Vec::new(), Vec::new());
     man.render_title(&mut head)
@@ -75,10 +91,10 @@ fn written(man: &Man, text: &str, has_flags: bool) -> Result<String, String> {
     let second = text.match_indices("\n.SH ").next().map_or(text.len(), |(at, _)| at + 1);
     let (before, after) = text.split_at(second);
     let generated = [head.replace(PREAMBLE, ""), before.to_owned(), go_flags(&flags.replace(PREAMBLE, ""))];
-    Ok(format!("{PREAMBLE}{}{after}", generated.concat()))
+    Ok(format!("{PREAMBLE}{}{after}{MANUAL}", generated.concat()))
 }
 
-/// Flags as they are typed: one dash, the value behind `=`; their groups as parts of one section.
+/// Rewrites flags as they are typed (`-flag=VALUE`), and turns flag groups into subsections.
 fn go_flags(section: &str) -> String {
     let mut text = String::new();
     for line in section.lines() {
@@ -120,6 +136,49 @@ mod tests {
             assert_eq!(text.matches(PREAMBLE).count(), 1, "{name}");
             assert!(!text.contains("\\fB\\-\\-"), "{name} shows two dashes");
         }
+    }
+
+    #[test]
+    fn no_page_has_a_section_twice() {
+        for (name, text) in pages() {
+            let mut seen = std::collections::BTreeSet::new();
+            for heading in text.lines().filter_map(|line| line.strip_prefix(".SH ")) {
+                assert!(seen.insert(heading.trim_matches('"')), "{name} has {heading} twice");
+            }
+        }
+    }
+
+    #[test]
+    fn shared_sections_are_merged_into_a_page() {
+        let client = ".SH ENVIRONMENT\nshared\n.SH \"EXIT STATUS\"\ndefault\n";
+        assert_eq!(with_client("a\n.SH EXAMPLES\nb\n", client), format!("a\n{client}.SH EXAMPLES\nb\n"));
+        assert_eq!(
+            with_client(".SH ENVIRONMENT\nown\n.SH \"EXIT STATUS\"\nown\n", client),
+            ".SH ENVIRONMENT\nown\nshared\n.SH \"EXIT STATUS\"\nown\n"
+        );
+    }
+
+    #[test]
+    fn every_page_points_to_the_manual() {
+        for (name, text) in pages() {
+            let (_, end) = text.split_once("\n.SH \"SEE ALSO\"\n").expect("each page names others");
+            assert!(end.contains("/usr/share/doc/villein/"), "{name}");
+        }
+    }
+
+    #[test]
+    fn sighup_lists_every_reloadable_key() {
+        let program = program();
+        let agent = program.find_subcommand("agent").expect("it is a command");
+        let notes = agent.get_after_help().expect("it has notes").to_string();
+        let (_, keys) = notes.split_once("restart:").expect("the help lists the reloadable keys");
+        let (keys, _) = keys.split_once(".\n").expect("the list is one sentence");
+        let page = crate::snippet("man/agent.roff").expect("it has a page");
+        let (_, entry) = page.split_once(".B SIGHUP\n").expect("the page describes SIGHUP");
+        let (entry, _) = entry.split_once(".TP\n").expect("another signal follows");
+        let listed: Vec<&str> =
+            entry.lines().filter_map(|line| line.strip_prefix(".BR ")?.split(' ').next()).collect();
+        assert_eq!(listed, keys.split(',').map(str::trim).collect::<Vec<_>>());
     }
 
     #[test]
