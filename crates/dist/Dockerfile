@@ -1,10 +1,10 @@
-# The image that `cargo xtask image` builds without a registry: villein, the C library, busybox and bash, and no more.
-# src/image.rs stages the context. With a registry, the Dockerfile in the workspace's folder does as well.
+# The image that `cargo xtask image` builds without a registry: villein, glibc, busybox and bash.
+# src/image.rs stages the build context. If you can pull base images, the Dockerfile in the repository root works too.
 FROM scratch
 COPY root /
 
-# A shell with its tools for handlers, a user without privileges (villein needs none: its ports are above 1024), and
-# the places that it may write to.
+# Shell utilities for handlers, an unprivileged user (all of the agent's ports are above 1024), and the directories that
+# this user may write to.
 RUN ["/bin/busybox", "sh", "-ec", "\
     busybox --install -s /bin; \
     mkdir -m 1777 /tmp; \
@@ -15,19 +15,19 @@ RUN ["/bin/busybox", "sh", "-ec", "\
     echo 'villein:x:10001:' >> /etc/group; \
     echo 'hosts: files dns' > /etc/nsswitch.conf; \
     chown villein:villein /var/lib/villein"]
-# By number, because Kubernetes checks with it that this is not root.
+# Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 10001:10001
 WORKDIR /var/lib/villein
 
-# Gossip, and multicast discovery. RPC is for commands inside of the container.
+# Gossip and multicast discovery. RPC is only for commands inside the container.
 EXPOSE 7946/tcp 7946/udp 5353/udp
 
-# `docker stop` is a leave: SIGINT leaves the cluster, SIGTERM ends the agent at once.
+# Makes `docker stop` leave the cluster. On SIGTERM the agent would exit without leaving.
 STOPSIGNAL SIGINT
 
-# An agent with another -rpc-addr or with -rpc-auth tells it to all commands in SERF_RPC_ADDR and SERF_RPC_AUTH.
+# If you change -rpc-addr or set an RPC token, set SERF_RPC_ADDR or SERF_RPC_AUTH for this check.
 HEALTHCHECK CMD ["villein", "info"]
 
 ENTRYPOINT ["villein"]
-# A demonstration: whoever reaches the network has a shell. Name handlers of your own.
+# For demonstration only: this handler gives a shell to anyone on the network. Pass your own arguments.
 CMD ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"]

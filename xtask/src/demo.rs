@@ -26,7 +26,7 @@ pub(crate) fn run() -> bool {
         eprintln!("SIGINT cannot be handled: {error}");
         return false;
     }
-    let program = super::target().join("debug/villein");
+    let program = super::target_dir().join("debug/villein");
     let mut agents = Vec::new();
     for index in 0..NODES.len() {
         match start(&program, index) {

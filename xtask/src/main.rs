@@ -1,44 +1,56 @@
-//! What a developer runs: `cargo xtask <command>`.
+//! Development tasks: `cargo xtask <command>`.
 
 mod ci;
 mod citations;
 mod demo;
 mod features;
 mod layers;
+mod release;
 mod tidy;
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 const USAGE: &str = "\
 Usage: cargo xtask <command>
 
-    api     check that the public Rust interface still fits every release [record VERSION]
-    bench   measure villein beside serf on this machine [SCENARIO ...] [--quick] [--help]
-    demo    build villein and run a small cluster on this host until Ctrl-C
-    dist    build villein for every Linux, its manual, completions, unit and packages in target/dist
-    image   build a container image of target/dist/villein, busybox and bash [NAME:TAG ...]
-    fuzz    try what nobody thought of, on all targets or some [TARGET ...] [--seconds N]
-    sim     run thousands of nodes on a simulated network [WHAT ...]; alone it tells what there is
-    test    build and run every test
-    tidy    check what the compiler does not: lengths, layers, left-overs
-    ci      everything that a change must pass";
+Try it:
+    demo [--villein PATH]     Run a three-node cluster on this machine until Ctrl-C
+
+Package it, into target/dist:
+    deb                       Build the Debian package
+    dist                      Build the package, the archive, the static binary, man pages and completions
+    image [NAME:TAG ...]      Build a container image from the output of `dist`
+
+Check it:
+    test                      Build and run all tests
+    tidy                      Check file and function lengths, layering, leftovers and links
+    api [record VERSION]      Check that the public Rust API is compatible with every release
+    ci                        Run all checks that a change must pass
+    sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
+    bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
+    fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let (command, arguments) = words.split_first().unwrap_or((&"", &[]));
-    let passed = match *command {
-        "api" => run(&[], "villein-api", arguments),
-        "bench" => run(FAST, "villein-bench", arguments),
-        "demo" => demo::run(),
-        "dist" => run(&[], "villein-dist", arguments),
-        "fuzz" => run(&[], "villein-sim", &words),
-        "image" => run(&[], "villein-dist", &words),
-        "sim" => run(FAST, "villein-sim", arguments),
-        "test" => test(),
-        "tidy" => tidy::run(),
-        "ci" => ci::run(),
+    let line: Vec<String> = std::env::args().skip(1).collect();
+    let line: Vec<&str> = line.iter().map(String::as_str).collect();
+    let passed = match line[..] {
+        ["api", ref arguments @ ..] => run(&[], "villein-api", arguments),
+        ["bench", ref arguments @ ..] => run(OPTIMISED, "villein-bench", arguments),
+        ["ci"] => ci::run(),
+        ["deb"] => report(release::deb()),
+        ["demo"] => demo::run(),
+        ["dist"] => report(release::dist()),
+        ["fuzz", ..] => run(&[], "villein-sim", &line),
+        ["image", ref tags @ ..] => report(release::image(tags)),
+        ["sim", ref arguments @ ..] => run(OPTIMISED, "villein-sim", arguments),
+        ["test"] => test(),
+        ["tidy"] => tidy::run(),
+        ["help" | "--help" | "-h"] => {
+            println!("{USAGE}");
+            true
+        }
         _ => {
             eprintln!("{USAGE}");
             false
@@ -47,44 +59,53 @@ fn main() -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The folder of the workspace. Cargo says at each start where it is: it does not build anew what was moved.
+/// Prints the error, if any, and returns whether the task succeeded.
+fn report(result: Result<(), String>) -> bool {
+    result.inspect_err(|error| eprintln!("error: {error}")).is_ok()
+}
+
+/// The workspace root. It is read at run time, because cargo does not rebuild a checkout that was moved.
 fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    Path::new(&here).parent().expect("xtask lies in the workspace").to_owned()
+    Path::new(&here).parent().expect("xtask is inside the workspace").to_owned()
 }
 
-/// The folder of the build.
-fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
+/// Cargo's target directory, as an absolute path.
+fn target_dir() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-/// Runs cargo, shows what is run, and says whether it went well.
+fn cargo_path() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+/// Prints a cargo command, runs it, and returns whether it succeeded.
 fn cargo(arguments: &[&str], env: &[(&str, &str)]) -> bool {
     let shown: Vec<String> = env.iter().map(|(name, value)| format!("{name}={value:?} ")).collect();
     eprintln!("\n$ {}cargo {}", shown.concat(), arguments.join(" "));
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = Command::new(cargo_path());
     command.args(arguments).current_dir(root()).envs(env.iter().copied());
     match command.status() {
         Ok(status) => status.success(),
         Err(error) => {
-            eprintln!("cargo cannot be run: {error}");
+            eprintln!("cannot run cargo: {error}");
             false
         }
     }
 }
 
 /// Flags for the simulator and the benchmark, which need an optimised build.
-const FAST: &[&str] = &["--profile=sim"];
+const OPTIMISED: &[&str] = &["--profile=sim"];
 
-/// Builds the program of another package with these flags, and runs it with these arguments.
+/// Builds the binary of another package with `flags`, and runs it with `arguments`.
 fn run(flags: &[&str], package: &str, arguments: &[&str]) -> bool {
     cargo(&[&["run", "--package", package][..], flags, &["--"], arguments].concat(), &[])
 }
 
-/// Ends a program of tests that hangs; it has named the tests that still run by then. The slowest one takes five minutes on
-/// two cores. `--foreground` lets Ctrl-C reach the tests.
-const LIMIT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
+/// Kills a test binary that hangs; by then it has printed which tests are still running. The slowest binary takes five
+/// minutes on two cores. `--foreground` lets Ctrl-C reach the tests.
+const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
 
 fn test() -> bool {
-    cargo(&["test", "--workspace", LIMIT], &[])
+    cargo(&["test", "--workspace", TIMEOUT], &[])
 }

@@ -1,57 +1,72 @@
-//! `cargo xtask dist`: the program for every Linux and everything around it, in `target/dist`.
+//! The contents of `target/dist`, and the checks that they must pass.
 //!
-//! Decides what is in a distribution and what it must hold to. The program needs a glibc of release [`GLIBC`] or newer
-//! and no other library. It is not linked statically, because looking up a name loads what `nsswitch.conf` names, and
-//! that fits only the host's own glibc. A second, static program is for hosts without one, and looks names up itself.
-//! Completions and manual pages come from the
-//! program's definition of the command line; the unit, the default configuration and the package's scripts are files
-//! of this crate. Invariants: two runs on the same sources make the same bytes; `SHA256SUMS` is there only if
-//! everything before it went well.
+//! The main binary needs glibc [`GLIBC`] or newer and no other library. It is linked dynamically, because name lookups
+//! load the modules listed in `nsswitch.conf`, and those only work with the host's own glibc. A second, static binary is
+//! for hosts without glibc, and resolves names itself. Completions and man pages are generated from the command-line
+//! definition. Invariants: the same sources produce the same bytes; `SHA256SUMS` exists only after a complete run.
 
+use crate::platform::Platform;
 use crate::tools::{self, Epoch, Tree};
 use crate::{completions, elf, licences, manual, package, snippet, zig};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The oldest glibc that the program runs with: that of RHEL 8.
+/// The oldest supported glibc, that of RHEL 8 and Debian 10.
 const GLIBC: (u32, u32) = (2, 28);
 
-/// Hosts that the program runs on.
-const TARGET: &str = "x86_64-unknown-linux-gnu";
-
-/// Files that are made before anything is packed.
-pub(crate) struct Made {
+/// What the package and the archive have in common.
+pub(crate) struct Contents {
     pub(crate) version: &'static str,
-    pub(crate) program: Vec<u8>,
+    pub(crate) platform: Platform,
+    pub(crate) binary: Vec<u8>,
     pub(crate) completions: [(&'static str, String); 3],
     pub(crate) pages: Vec<(String, String)>,
     pub(crate) unit: String,
     pub(crate) licences: String,
-    /// Pages to read, by their paths in the repository.
-    pub(crate) documents: Vec<(String, String)>,
+    /// The manual and its pictures, by their paths in the repository.
+    pub(crate) documents: Vec<(String, Vec<u8>)>,
 }
 
-/// Makes the distribution, and prints what it made.
+/// Builds only the Debian package, and prints its path.
 ///
 /// # Errors
-/// Says what went wrong first.
-pub(crate) fn make() -> Result<(), String> {
-    let target = crate::target()?;
-    let epoch = Epoch::find()?;
-    let program = build(&target, epoch)?;
-    let made = gather(program, &target, epoch)?;
-    let dist = Tree::new(target.join("dist"))?;
-    write(&made, &dist)?;
-    check(&dist, &target)?;
-    dist.put("villein-static", build_static(&target, epoch)?, 0o755)?;
+/// The first step that fails.
+pub(crate) fn make_package(platform: Platform) -> Result<(), String> {
+    let (target, epoch) = (crate::target(), Epoch::find()?);
+    let contents = gather(platform, &target, epoch)?;
+    let (dist, work) = (target.join("dist"), target.join("dist-work"));
+    check(&contents, &work)?;
+    fs::create_dir_all(&dist).map_err(|error| format!("{}: {error}", dist.display()))?;
+    // The checksums of an earlier `dist` would not match the new package.
+    let sums = dist.join("SHA256SUMS");
+    if sums.exists() {
+        fs::remove_file(&sums).map_err(|error| format!("{}: {error}", sums.display()))?;
+    }
+    let file = dist.join(platform.package_name(contents.version));
+    package::build(&contents, &work.join("package"), &file, epoch)?;
+    fs::remove_dir_all(&work).map_err(|error| format!("{}: {error}", work.display()))?;
+    println!("\nBuilt {}", file.display());
+    Ok(())
+}
 
-    let room = target.join("dist-work");
-    let name = format!("villein-{}-x86_64-linux", made.version);
-    archive(&made, &room.join(&name), &dist.path().join(format!("{name}.tar.gz")), epoch)?;
-    let package = dist.path().join(format!("villein_{}_amd64.deb", made.version));
-    package::build(&made, &room.join("package"), &package, epoch)?;
-    fs::remove_dir_all(&room).map_err(|error| format!("{}: {error}", room.display()))?;
+/// Builds all artefacts, and lists them.
+///
+/// # Errors
+/// The first step that fails.
+pub(crate) fn make_all(platform: Platform) -> Result<(), String> {
+    let (target, epoch) = (crate::target(), Epoch::find()?);
+    let contents = gather(platform, &target, epoch)?;
+    let (dist, work) = (Tree::new(target.join("dist"))?, target.join("dist-work"));
+    check(&contents, &work)?;
+    write(&contents, &dist)?;
+    dist.put("villein-static", elf::stripped(&platform.compiled("villein-static"))?, 0o755)?;
+
+    let name = platform.archive_name(contents.version);
+    archive(&contents, &work.join(&name), &dist.path().join(format!("{name}.tar.gz")), epoch)?;
+    let package = dist.path().join(platform.package_name(contents.version));
+    package::build(&contents, &work.join("package"), &package, epoch)?;
+    fs::remove_dir_all(&work).map_err(|error| format!("{}: {error}", work.display()))?;
 
     let files = dist.files()?;
     dist.put("SHA256SUMS", dist.sums("sha256sum", &files)?, 0o644)?;
@@ -63,175 +78,158 @@ pub(crate) fn make() -> Result<(), String> {
     Ok(())
 }
 
-/// Command that builds the program with this subcommand of cargo, and with more flags for the compiler.
-fn compiler(subcommand: &str, more: &[String], epoch: Epoch) -> Command {
-    // Where it was built is nobody's business, and would make it differ from place to place.
-    let mut flags = vec![format!("--remap-path-prefix={}=villein", crate::root().display())];
-    let cargo_home =
-        std::env::var("CARGO_HOME").or_else(|_| std::env::var("HOME").map(|home| home + "/.cargo"));
-    flags.extend(cargo_home.ok().map(|home| format!("--remap-path-prefix={home}=cargo")));
-    flags.extend_from_slice(more);
-    let mut cargo = tools::cargo();
-    cargo.args([subcommand, "--package=villein-cli", "--release", "--locked"]);
-    cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
-    cargo.env("SOURCE_DATE_EPOCH", epoch.0.to_string());
-    cargo
-}
-
-/// Builds the program that needs no library. It has a folder of its own, or each build would undo the other.
-fn build_static(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
-    let folder = target.join("static");
-    let mut cargo = compiler("build", &["-Ctarget-feature=+crt-static".to_owned()], epoch);
-    tools::show(cargo.arg(format!("--target={TARGET}")).arg("--target-dir").arg(&folder))?;
-    let path = folder.join(TARGET).join("release/villein");
-    fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-/// Builds the program, and holds it to what is promised.
-fn build(target: &Path, epoch: Epoch) -> Result<Vec<u8>, String> {
-    // Zig strips all symbols when it is asked to strip debug information, so that is done afterwards.
-    let mut cargo = compiler("zigbuild", &["-Cstrip=none".to_owned()], epoch);
-    cargo.arg(format!("--target={TARGET}.{}.{}", GLIBC.0, GLIBC.1));
-    tools::show(cargo.env("PATH", zig::path(target)?))?;
-    let linked = target.join(TARGET).join("release/villein");
-    let path = linked.with_extension("stripped");
-    elf::strip(&linked, &path)?;
-    let program = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    if let Some(missing) = elf::beyond(&path, GLIBC)? {
+/// The dynamically linked binary, if it runs on the oldest supported glibc.
+fn binary(platform: Platform) -> Result<Vec<u8>, String> {
+    let path = platform.compiled("villein");
+    if let Some(missing) = elf::unmet_requirement(&path, platform, GLIBC)? {
         let (major, minor) = GLIBC;
-        return Err(format!(
-            "{} needs {missing}, which hosts with glibc {major}.{minor} lack",
-            path.display()
-        ));
+        return Err(format!("{} needs {missing}, which glibc {major}.{minor} lacks", path.display()));
     }
-    Ok(program)
+    elf::stripped(&path)
 }
 
-fn gather(program: Vec<u8>, target: &Path, epoch: Epoch) -> Result<Made, String> {
+fn gather(platform: Platform, target: &Path, epoch: Epoch) -> Result<Contents, String> {
     let version = env!("CARGO_PKG_VERSION");
     let definition = villein_cli::args::program();
     let date = epoch.formatted("+%F")?;
-    Ok(Made {
+    Ok(Contents {
         version,
-        program,
+        platform,
+        binary: binary(platform)?,
         completions: completions::all(&definition)?,
         pages: manual::all(&definition, version, &date)?,
         unit: snippet("villein.service")?,
-        licences: licences::text(TARGET, zig::added(target)?)?,
+        licences: licences::text(&platform.triple(), zig::added(target)?)?,
         documents: documents()?,
     })
 }
 
-/// Pages to read, and everything that they lead to: the pages of the workspace's folder and those below `docs`.
-fn documents() -> Result<Vec<(String, String)>, String> {
+/// The Markdown and licence files in the workspace root, and everything below `docs`.
+fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
     let root = crate::root();
-    let failed = |path: &Path, error: &std::io::Error| format!("{}: {error}", path.display());
-    let mut documents = Vec::new();
-    for folder in ["", "docs", "docs/protocol", "docs/recipes"] {
-        let path = root.join(folder);
-        for entry in fs::read_dir(&path).map_err(|error| failed(&path, &error))? {
-            let path = entry.map_err(|error| failed(&path, &error))?.path();
-            let name = path.strip_prefix(&root).expect("it lies in the workspace").display().to_string();
-            if path.extension().is_some_and(|extension| extension == "md") || name.starts_with("LICENSE-") {
-                let text = fs::read_to_string(&path).map_err(|error| failed(&path, &error))?;
-                documents.push((name, text));
-            }
+    let mut names: Vec<String> =
+        tools::files_below(&root.join("docs"))?.iter().map(|name| format!("docs/{name}")).collect();
+    for entry in fs::read_dir(&root).map_err(|error| format!("{}: {error}", root.display()))? {
+        let entry = entry.map_err(|error| format!("{}: {error}", root.display()))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if is_markdown(&name) || name.starts_with("LICENSE-") {
+            names.push(name);
         }
     }
-    documents.sort();
-    Ok(documents)
+    // Hidden files are those of editors.
+    names.retain(|name| !name.contains("/."));
+    names.sort();
+    let read = |name: String| {
+        let content = tools::read(&root.join(&name))?;
+        // The examples are installed next to the manual.
+        let content = relink(&name, &content, "crates/dist/examples", "examples");
+        Ok((name, content))
+    };
+    names.into_iter().map(read).collect()
 }
 
-/// Files that stand alone in `target/dist`, and in the archive.
-fn write(made: &Made, tree: &Tree) -> Result<(), String> {
-    tree.put("villein", &made.program, 0o755)?;
-    for (name, text) in &made.completions {
+fn is_markdown(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension == "md")
+}
+
+/// Redirects the links of a Markdown file from one path to another, both relative to the workspace root.
+pub(crate) fn relink(name: &str, content: &[u8], from: &str, to: &str) -> Vec<u8> {
+    if !is_markdown(name) {
+        return content.to_vec();
+    }
+    let up = "../".repeat(name.matches('/').count());
+    String::from_utf8_lossy(content).replace(&format!("]({up}{from}"), &format!("]({up}{to}")).into_bytes()
+}
+
+/// Writes the files that are both in `target/dist` and in the archive.
+fn write(contents: &Contents, tree: &Tree) -> Result<(), String> {
+    tree.put("villein", &contents.binary, 0o755)?;
+    for (name, text) in &contents.completions {
         tree.put(&format!("completions/{name}"), text, 0o644)?;
     }
-    for (name, text) in &made.pages {
+    for (name, text) in &contents.pages {
         tree.put(&format!("man/{name}"), text, 0o644)?;
     }
     tree.put("villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
-    tree.put("villein.service", &made.unit, 0o644)
+    tree.put("villein.service", &contents.unit, 0o644)
 }
 
-fn archive(made: &Made, folder: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
-    let tree = Tree::new(folder.to_owned())?;
-    write(made, &tree)?;
-    // Operators put the keys of their cluster into it.
+fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
+    let tree = Tree::new(dir.to_owned())?;
+    write(contents, &tree)?;
+    // Not world-readable, because operators may add their encryption key.
     tree.put("agent.json", snippet("agent.json")?, 0o640)?;
     tree.put("hardening.conf", snippet("hardening.conf")?, 0o644)?;
     package::put_examples(&tree, "")?;
     tree.put("hold-address", snippet("hold-address")?, 0o755)?;
     tree.put("villein.init", snippet("villein.init")?, 0o755)?;
-    tree.put("third-party.txt", &made.licences, 0o644)?;
-    for (name, text) in &made.documents {
-        tree.put(name, text, 0o644)?;
+    tree.put("third-party.txt", &contents.licences, 0o644)?;
+    for (name, content) in &contents.documents {
+        tree.put(name, content, 0o644)?;
     }
     tree.settle(epoch)?;
-    let above = folder.parent().expect("it lies in a folder");
-    let name = folder.file_name().expect("it has a name");
-    let packed = above.join("packed.tar");
+    let parent = dir.parent().expect("it has a parent");
+    let name = dir.file_name().expect("it has a name");
+    let packed = parent.join("packed.tar");
     let mut tar = Command::new("tar");
     tar.args(["--create", "--format=gnu", "--sort=name", "--owner=root:0", "--group=root:0"]);
-    tools::output(tar.arg("--file").arg(&packed).arg("--directory").arg(above).arg(name))?;
+    tools::output(tar.arg("--file").arg(&packed).arg("--directory").arg(parent).arg(name))?;
     tools::output(Command::new("gzip").args(["-9", "--no-name", "--force"]).arg(&packed))?;
-    fs::rename(above.join("packed.tar.gz"), file).map_err(|error| format!("{}: {error}", file.display()))
+    fs::rename(parent.join("packed.tar.gz"), file).map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// Tries what was made, as far as that is possible without installing it.
-fn check(dist: &Tree, target: &Path) -> Result<(), String> {
-    let program = dist.path().join("villein");
-    let said = tools::output(Command::new(&program).arg("version"))?;
-    if said.lines().next() != Some(env!("CARGO_PKG_VERSION")) {
-        return Err(format!("the program says that it is {said:?}"));
+/// Runs the binary and verifies the units, as far as that is possible without installing them.
+fn check(contents: &Contents, work: &Path) -> Result<(), String> {
+    let scratch = Tree::new(work.to_owned())?;
+    scratch.put("villein", &contents.binary, 0o755)?;
+    let binary = scratch.path().join("villein");
+    let version = tools::output(Command::new(&binary).arg("version"))?;
+    if version.lines().next() != Some(contents.version) {
+        return Err(format!("the binary reports version {version:?}, expected {}", contents.version));
     }
-    tools::output(Command::new(&program).args(["agent", "-help"]))?;
-    let room = Tree::new(target.join("dist-work"))?;
+    tools::output(Command::new(&binary).args(["agent", "-help"]))?;
     let configuration = "agent.json";
-    room.put(configuration, snippet(configuration)?, 0o644)?;
+    scratch.put(configuration, snippet(configuration)?, 0o644)?;
     tools::output(
-        Command::new(&program).args(["validate", "-elsewhere"]).arg(room.path().join(configuration)),
+        Command::new(&binary).args(["validate", "-elsewhere"]).arg(scratch.path().join(configuration)),
     )?;
 
-    // The units are checked with the program where it is now, because nothing is installed.
-    let here = |text: String| text.replace("/usr/bin/villein", &program.to_string_lossy());
-    room.put("villein-drain.service", here(snippet("villein-drain.service")?), 0o644)?;
-    room.put("villein.service", here(snippet("villein.service")?), 0o644)?;
-    verify(&room)?;
-    room.put("villein.service.d/hardening.conf", here(snippet("hardening.conf")?), 0o644)?;
-    verify(&room)
+    // Nothing is installed, so the units must point to this copy of the binary.
+    let here = |text: String| text.replace("/usr/bin/villein", &binary.to_string_lossy());
+    scratch.put("villein-drain.service", here(snippet("villein-drain.service")?), 0o644)?;
+    scratch.put("villein.service", here(snippet("villein.service")?), 0o644)?;
+    verify(&scratch)?;
+    scratch.put("villein.service.d/hardening.conf", here(snippet("hardening.conf")?), 0o644)?;
+    verify(&scratch)
 }
 
-/// Has systemd read the units, if it is there. Mistakes that it ignores are mistakes.
-fn verify(room: &Tree) -> Result<(), String> {
+/// Verifies the units with systemd, if it is installed. Its warnings count as errors.
+fn verify(units: &Tree) -> Result<(), String> {
+    if Command::new("systemd-analyze").arg("--version").output().is_err() {
+        println!("SKIPPED: the units are not verified, because systemd-analyze is not installed");
+        return Ok(());
+    }
     let mut analyze = Command::new("systemd-analyze");
     analyze.args(["verify", "--man=no"]);
-    analyze.args(["villein.service", "villein-drain.service"].map(|unit| room.path().join(unit)));
-    match tools::both_outputs(&mut analyze) {
-        Err(why) if why.contains("is not there") => println!("SKIPPED: the unit is not verified: {why}"),
-        Err(why) => return Err(why),
-        // It may also have something to say about other units of this host.
-        Ok((_, said)) => {
-            let ours: Vec<&str> = said.lines().filter(|line| line.contains("villein")).collect();
-            if !ours.is_empty() {
-                return Err(ours.join("\n"));
-            }
-        }
-    }
-    Ok(())
+    analyze.args(["villein.service", "villein-drain.service"].map(|unit| units.path().join(unit)));
+    let (_, warnings) = tools::both_outputs(&mut analyze)?;
+    // It may also warn about other units of this host.
+    let ours: Vec<&str> = warnings.lines().filter(|line| line.contains("villein")).collect();
+    if ours.is_empty() { Ok(()) } else { Err(ours.join("\n")) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::platform::{AARCH64, X86_64};
     use std::path::PathBuf;
 
-    fn made() -> Made {
+    fn contents(platform: Platform) -> Contents {
         let text = |name: &str| (name.to_owned(), name.to_owned());
-        Made {
+        Contents {
             version: "1.2.3",
-            program: b"program".to_vec(),
+            platform,
+            binary: b"binary".to_vec(),
             completions: ["villein.bash", "_villein", "villein.fish"].map(|name| (name, name.to_owned())),
             pages: vec![text("villein.1"), text("villein-agent.1")],
             unit: "[Service]\n".to_owned(),
@@ -240,37 +238,36 @@ mod tests {
         }
     }
 
-    fn room(name: &str) -> Tree {
-        let folder = format!("villein-dist-{}-{name}", std::process::id());
-        Tree::new(std::env::temp_dir().join(folder)).expect("there is room")
+    fn scratch(name: &str) -> Tree {
+        let dir = format!("villein-dist-{}-{name}", std::process::id());
+        Tree::new(std::env::temp_dir().join(dir)).expect("the directory is writable")
     }
 
-    /// Packs twice, and gives the second of two equal results.
+    /// Packs twice, asserts that the results are equal, and returns the second.
     fn packed(name: &str, pack: impl Fn(&Path, &Path) -> Result<(), String>) -> (Tree, PathBuf) {
-        let room = room(name);
+        let scratch = scratch(name);
         let files = ["first", "second"].map(|time| {
-            let file = room.path().join(format!("{time}.packed"));
-            // The folder has the same name each time, because it stands in the archive.
-            pack(&room.path().join(time).join("content"), &file).expect("it can be packed");
+            let file = scratch.path().join(format!("{time}.packed"));
+            // The directory's name is part of the archive, so it is the same both times.
+            pack(&scratch.path().join(time).join("content"), &file).expect("it can be packed");
             file
         });
         let [first, second] = [0, 1].map(|at| fs::read(&files[at]).expect("it was packed"));
         assert!(first == second && !first.is_empty(), "{name}: two runs differ");
         let [_, file] = files;
-        (room, file)
+        (scratch, file)
     }
 
-    /// Every link of the documents in `folder` leads to a file that is there.
-    fn follow_links(folder: &Path) {
-        let tree =
-            tools::output(Command::new("find").arg(folder).args(["-name", "*.md"])).expect("it is there");
+    /// Asserts that every link in the documents below `dir` points to an existing file.
+    fn follow_links(dir: &Path) {
+        let tree = tools::output(Command::new("find").arg(dir).args(["-name", "*.md"])).expect("it is there");
         let mut links = 0;
         for path in tree.lines().map(Path::new) {
             let text = fs::read_to_string(path).expect("it is text");
             let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
             for target in targets.filter(|target| !target.is_empty() && !target.contains("://")) {
-                let there = path.parent().expect("it lies in a folder").join(target);
-                assert!(there.exists(), "{} leads to {target}", path.display());
+                let there = path.parent().expect("it has a parent").join(target);
+                assert!(there.exists(), "{} has a broken link to {target}", path.display());
                 links += 1;
             }
         }
@@ -280,7 +277,7 @@ mod tests {
     #[test]
     fn the_archive_holds_everything_and_is_the_same_each_time() {
         let epoch = Epoch(1_000_000_000);
-        let (room, file) = packed("archive", |folder, file| archive(&made(), folder, file, epoch));
+        let (scratch, file) = packed("archive", |dir, file| archive(&contents(X86_64), dir, file, epoch));
         let mut list = Command::new("tar");
         list.args(["--list", "--verbose", "--numeric-owner", "--full-time", "--file"]).arg(file);
         let list = tools::output(&mut list).expect("tar reads what it wrote");
@@ -291,7 +288,10 @@ mod tests {
             "examples/duties/address.json",
             "man/villein-agent.1",
             "completions/_villein",
-            "docs/compatibility.md",
+            "docs/getting-started/install.md",
+            "docs/reference/serf-compatibility.md",
+            "docs/protocol/rpc.md",
+            "docs/web-ui.png",
         ] {
             assert!(list.lines().any(|line| line.ends_with(&format!(" content/{name}"))), "{name}: {list}");
         }
@@ -299,21 +299,22 @@ mod tests {
             list.lines().any(|line| line.starts_with("-rw-r-----") && line.ends_with("/agent.json")),
             "{list}"
         );
-        follow_links(&room.path().join("second/content"));
+        follow_links(&scratch.path().join("second/content"));
         let is_settled = |line: &str| line.contains(" 0/0 ") && line.contains(" 2001-09-09 01:46:40 ");
         assert!(list.lines().all(is_settled), "{list}");
-        fs::remove_dir_all(room.path()).expect("it is ours");
+        fs::remove_dir_all(scratch.path()).expect("it is ours");
     }
 
     #[test]
     fn the_package_holds_everything_and_is_the_same_each_time() {
         if tools::output(Command::new("dpkg-deb").arg("--version")).is_err() {
-            assert!(std::env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "dpkg-deb is not there");
-            eprintln!("SKIPPED: dpkg-deb is not there");
+            assert!(std::env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "dpkg-deb is not installed");
+            eprintln!("SKIPPED: dpkg-deb is not installed");
             return;
         }
         let epoch = Epoch(1_000_000_000);
-        let (room, file) = packed("package", |folder, file| package::build(&made(), folder, file, epoch));
+        let (scratch, file) =
+            packed("package", |dir, file| package::build(&contents(X86_64), dir, file, epoch));
         let list =
             tools::output(Command::new("dpkg-deb").arg("--contents").arg(&file)).expect("dpkg-deb reads it");
         let modes = [
@@ -330,6 +331,8 @@ mod tests {
             ("-rw-r--r--", "usr/share/fish/vendor_completions.d/villein.fish"),
             ("-rw-r--r--", "usr/share/man/man1/villein-agent.1.gz"),
             ("-rw-r--r--", "usr/share/doc/villein/copyright"),
+            ("-rw-r--r--", "usr/share/doc/villein/docs/getting-started/install.md"),
+            ("-rw-r--r--", "usr/share/doc/villein/docs/web-ui.png"),
         ];
         for (mode, path) in modes {
             let is_it = |line: &str| {
@@ -337,7 +340,7 @@ mod tests {
             };
             assert!(list.lines().any(is_it), "{path}: {list}");
         }
-        follow_links(&room.path().join("second/content/usr/share/doc/villein"));
+        follow_links(&scratch.path().join("second/content/usr/share/doc/villein"));
         let fields =
             tools::output(Command::new("dpkg-deb").arg("--field").arg(&file)).expect("dpkg-deb reads it");
         assert!(
@@ -345,7 +348,22 @@ mod tests {
             "{fields}"
         );
         assert!(["VERSION", "MAINTAINER", "SIZE"].iter().all(|word| !fields.contains(word)), "{fields}");
-        fs::remove_dir_all(room.path()).expect("it is ours");
+
+        let file = scratch.path().join("arm64.deb");
+        package::build(&contents(AARCH64), &scratch.path().join("arm64"), &file, epoch)
+            .expect("it can be packed");
+        let architecture =
+            tools::output(Command::new("dpkg-deb").arg("--field").arg(&file).arg("Architecture"));
+        assert_eq!(architecture.as_deref(), Ok("arm64\n"));
+        fs::remove_dir_all(scratch.path()).expect("it is ours");
+    }
+
+    #[test]
+    fn links_follow_a_file_that_is_installed_elsewhere() {
+        let moved = |name, text: &[u8]| relink(name, text, "CHANGELOG.md", "NEWS.md.gz");
+        assert_eq!(moved("README.md", b"[CHANGELOG.md](CHANGELOG.md)"), b"[CHANGELOG.md](NEWS.md.gz)");
+        assert_eq!(moved("docs/guides/dns.md", b"[a](../../CHANGELOG.md#b)"), b"[a](../../NEWS.md.gz#b)");
+        assert_eq!(moved("a.png", b"\xff](CHANGELOG.md)"), b"\xff](CHANGELOG.md)");
     }
 
     #[test]
@@ -356,7 +374,7 @@ mod tests {
         let configuration = snippet("agent.json").expect("it is there");
         let configuration: serde_json::Value = serde_json::from_str(&configuration).expect("it is JSON");
         assert_eq!(configuration["snapshot_path"], "/var/lib/villein/snapshot");
-        // A stop is a leave, after which the agent would stay away.
+        // Stopping the service leaves the cluster. Without this setting the agent would not rejoin.
         assert_eq!(configuration["rejoin_after_leave"], true);
     }
 }

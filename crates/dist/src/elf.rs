@@ -1,51 +1,52 @@
-//! Demands of a program on the host before it can run: its libraries, and how old they may be. Also its symbols.
+//! Inspects and strips ELF binaries with binutils: which libraries and symbol versions they require.
 //!
-//! `readelf` of binutils reads them; the compiler's linker comes from the same package. Invariant: a file that is no
-//! program is an error, never a program that needs nothing.
+//! Invariant: a file that is not a dynamically linked binary is an error, never a binary without requirements.
 
+use crate::platform::Platform;
 use crate::tools;
 use std::path::Path;
 use std::process::Command;
 
-/// Libraries of glibc itself; since its release 2.34 most of them are empty.
-const GLIBC: [&str; 7] = [
-    "libc.so.6",
-    "libm.so.6",
-    "libpthread.so.0",
-    "libdl.so.2",
-    "librt.so.1",
-    "libutil.so.1",
-    "ld-linux-x86-64.so.2",
-];
+/// The libraries that belong to glibc, apart from the loader. Most of them have been empty since glibc 2.34.
+const GLIBC: [&str; 6] =
+    ["libc.so.6", "libm.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1", "libutil.so.1"];
 
-/// The first library or version, such as `GLIBC_2.34`, that the program needs and a host with only this release of glibc
-/// does not have.
+/// The first library or symbol version, such as `GLIBC_2.34`, that `binary` needs and this release of glibc lacks.
 ///
 /// # Errors
-/// Says why the file cannot be judged.
-pub(crate) fn beyond(program: &Path, glibc: (u32, u32)) -> Result<Option<String>, String> {
-    let shown =
-        tools::output(Command::new("readelf").args(["--wide", "--dynamic", "--version-info"]).arg(program))?;
-    if !shown.contains("Shared library: [libc.so.6]") {
-        return Err(format!("readelf finds no C library in {}", program.display()));
+/// The file is not a binary that is dynamically linked against glibc.
+pub(crate) fn unmet_requirement(
+    binary: &Path,
+    platform: Platform,
+    glibc: (u32, u32),
+) -> Result<Option<String>, String> {
+    let listing =
+        tools::output(Command::new("readelf").args(["--wide", "--dynamic", "--version-info"]).arg(binary))?;
+    if !listing.contains("Shared library: [libc.so.6]") {
+        return Err(format!("{} is not dynamically linked against glibc", binary.display()));
     }
-    Ok(shown.lines().find_map(|line| missing(line, glibc)).map(str::to_owned))
+    Ok(listing.lines().find_map(|line| missing(line, platform, glibc)).map(str::to_owned))
 }
 
-/// Copies a program without its debug information. The names of its functions stay, for the backtrace of a panic.
+/// The binary without its debug information. Function names stay, for the backtrace of a panic.
 ///
 /// # Errors
-/// Says what binutils say, or that the names are gone.
-pub(crate) fn strip(program: &Path, copy: &Path) -> Result<(), String> {
-    tools::output(Command::new("objcopy").arg("--strip-debug").args([program, copy]))?;
-    let sections = tools::output(Command::new("readelf").args(["--wide", "--sections"]).arg(copy))?;
-    let has_names = sections.contains(".symtab");
-    has_names.then_some(()).ok_or_else(|| format!("{} has no symbols: link it with them", program.display()))
+/// binutils fail, or the binary has no symbols.
+pub(crate) fn stripped(binary: &Path) -> Result<Vec<u8>, String> {
+    let copy = binary.with_extension("stripped");
+    tools::output(Command::new("objcopy").arg("--strip-debug").args([binary, &copy]))?;
+    let sections = tools::output(Command::new("readelf").args(["--wide", "--sections"]).arg(&copy))?;
+    if !sections.contains(".symtab") {
+        return Err(format!("{} was linked without symbols", binary.display()));
+    }
+    tools::read(&copy)
 }
 
-fn missing(line: &str, (major, minor): (u32, u32)) -> Option<&str> {
+fn missing(line: &str, platform: Platform, (major, minor): (u32, u32)) -> Option<&str> {
     if let Some((_, library)) = line.split_once("Shared library: [") {
-        return library.strip_suffix(']').filter(|library| !GLIBC.contains(library));
+        let is_glibc =
+            |library: &str| GLIBC.contains(&library) || Path::new(platform.loader).ends_with(library);
+        return library.strip_suffix(']').filter(|library| !is_glibc(library));
     }
     let version = line.split_once("  Name: ")?.1.split(' ').next()?;
     let numbers: Result<Vec<u32>, _> =
@@ -56,13 +57,21 @@ fn missing(line: &str, (major, minor): (u32, u32)) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::platform::{AARCH64, X86_64};
 
     #[test]
-    fn a_program_of_this_host_needs_its_glibc() {
-        let program = std::env::current_exe().expect("it runs");
-        // Programs of Rust that no other linker has made also need libgcc.
-        assert_eq!(beyond(&program, (9, 0)), Ok(Some("libgcc_s.so.1".to_owned())));
-        assert!(beyond(Path::new("/etc/passwd"), (2, 28)).is_err());
+    fn a_binary_from_the_host_linker_needs_more_than_glibc() {
+        let binary = std::env::current_exe().expect("it runs");
+        let host = Platform::host().expect("the host is supported");
+        assert_eq!(unmet_requirement(&binary, host, (9, 0)), Ok(Some("libgcc_s.so.1".to_owned())));
+        assert!(unmet_requirement(Path::new("/etc/passwd"), host, (2, 28)).is_err());
+    }
+
+    #[test]
+    fn only_the_loader_of_the_platform_counts_as_glibc() {
+        let line = " 0x0000000000000001 (NEEDED)  Shared library: [ld-linux-aarch64.so.1]";
+        assert_eq!(missing(line, AARCH64, (2, 28)), None);
+        assert_eq!(missing(line, X86_64, (2, 28)), Some("ld-linux-aarch64.so.1"));
     }
 
     #[test]
@@ -76,7 +85,7 @@ mod tests {
             ("GCC_3.0", false),
         ] {
             let line = format!("  0x0010:   Name: {version}  Flags: none  Version: 5");
-            assert_eq!(missing(&line, (2, 28)), (!is_there).then_some(version));
+            assert_eq!(missing(&line, X86_64, (2, 28)), (!is_there).then_some(version));
         }
     }
 }

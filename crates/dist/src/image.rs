@@ -1,10 +1,11 @@
-//! A container image without a registry: the program of `cargo xtask dist` with the C library, busybox and bash.
+//! Builds a container image without a registry: the binary of `cargo xtask dist`, glibc, busybox and bash.
 //!
-//! All but the program comes from packages of Debian, as they are installed or else downloaded, so that nothing must be
-//! installed for the image. What is copied into it is staged in a folder of its own, so that several builds do not meet.
+//! Everything but the binary comes from Debian packages, which are downloaded if they are not installed. Each build
+//! stages its files in a directory of its own, so builds can run in parallel.
 //!
-//! Invariant: a program that is older than its sources never gets into an image.
+//! Invariant: a binary that is older than its sources never gets into an image.
 
+use crate::platform::Platform;
 use crate::tools;
 use std::fs;
 use std::io;
@@ -13,53 +14,55 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-/// Files of a package that the image gets.
+/// Files that the image takes from one Debian package.
 struct Part {
     package: &'static str,
-    /// Files below the root, and their places in the image.
-    files: &'static [(&'static str, &'static str)],
+    /// Source and destination of each file, relative to the root directory.
+    files: Vec<(String, String)>,
 }
 
-const PARTS: [Part; 3] = [
-    Part { package: "busybox-static", files: &[("bin/busybox", "bin/busybox")] },
-    Part { package: "bash-static", files: &[("bin/bash-static", "bin/bash")] },
-    Part {
-        package: "libc6",
-        files: &[
-            ("lib64/ld-linux-x86-64.so.2", "lib64/ld-linux-x86-64.so.2"),
-            ("lib/x86_64-linux-gnu/libc.so.6", "lib/x86_64-linux-gnu/libc.so.6"),
-            ("lib/x86_64-linux-gnu/libm.so.6", "lib/x86_64-linux-gnu/libm.so.6"),
-            // Parts of the first since its release 2.34, by which programs still call them.
-            ("lib/x86_64-linux-gnu/libpthread.so.0", "lib/x86_64-linux-gnu/libpthread.so.0"),
-            ("lib/x86_64-linux-gnu/libdl.so.2", "lib/x86_64-linux-gnu/libdl.so.2"),
-            ("lib/x86_64-linux-gnu/librt.so.1", "lib/x86_64-linux-gnu/librt.so.1"),
-            ("lib/x86_64-linux-gnu/libutil.so.1", "lib/x86_64-linux-gnu/libutil.so.1"),
-            // The libraries that look up names.
-            ("lib/x86_64-linux-gnu/libresolv.so.2", "lib/x86_64-linux-gnu/libresolv.so.2"),
-            ("lib/x86_64-linux-gnu/libnss_files.so.2", "lib/x86_64-linux-gnu/libnss_files.so.2"),
-            ("lib/x86_64-linux-gnu/libnss_dns.so.2", "lib/x86_64-linux-gnu/libnss_dns.so.2"),
-        ],
-    },
+const LIBRARIES: [&str; 9] = [
+    "libc.so.6",
+    "libm.so.6",
+    // Merged into libc in glibc 2.34, but a binary linked against an older one still requests them.
+    "libpthread.so.0",
+    "libdl.so.2",
+    "librt.so.1",
+    "libutil.so.1",
+    // Name resolution.
+    "libresolv.so.2",
+    "libnss_files.so.2",
+    "libnss_dns.so.2",
 ];
 
-/// Builds the image under these names, or as `villein:VERSION` and `villein:latest`.
+fn parts(platform: Platform) -> [Part; 3] {
+    let libraries = LIBRARIES.map(|name| format!("{}/{name}", platform.library_dir()));
+    let glibc = libraries.into_iter().chain([platform.loader.to_owned()]);
+    [
+        Part { package: "busybox-static", files: vec![("bin/busybox".into(), "bin/busybox".into())] },
+        Part { package: "bash-static", files: vec![("bin/bash-static".into(), "bin/bash".into())] },
+        Part { package: "libc6", files: glibc.map(|path| (path.clone(), path)).collect() },
+    ]
+}
+
+/// Builds the image with these tags, or as `villein:VERSION` and `villein:latest`.
 ///
 /// # Errors
-/// Says what is missing, and how to get it.
-pub(crate) fn make(names: &[String]) -> Result<(), String> {
+/// Names what is missing, and how to get it.
+pub(crate) fn make(platform: Platform, names: &[String]) -> Result<(), String> {
     let version = env!("CARGO_PKG_VERSION");
-    let usual = [format!("villein:{version}"), "villein:latest".to_owned()];
-    let names = if names.is_empty() { &usual } else { names };
-    let target = crate::target()?;
-    let program = target.join("dist/villein");
-    is_of_these_sources(&program, &target)?;
+    let default = [format!("villein:{version}"), "villein:latest".to_owned()];
+    let names = if names.is_empty() { &default } else { names };
+    let target = crate::target();
+    let binary = target.join("dist/villein");
+    check_up_to_date(&binary, platform)?;
     let context = Context::new(target.join(format!("image-{}", std::process::id())))?;
     let root = context.0.join("root");
-    copy(&program, &root.join("bin/villein"))?;
-    for part in &PARTS {
+    copy(&binary, &root.join("bin/villein"))?;
+    for part in parts(platform) {
         let from = if part.is_installed() { PathBuf::from("/") } else { part.download(&context)? };
-        for (file, place) in part.files {
-            copy(&from.join(file), &root.join(place))?;
+        for (source, destination) in &part.files {
+            copy(&from.join(source), &root.join(destination))?;
         }
     }
     copy(&crate::home().join("Dockerfile"), &context.0.join("Dockerfile"))?;
@@ -69,20 +72,20 @@ pub(crate) fn make(names: &[String]) -> Result<(), String> {
     tools::show(&mut docker)
 }
 
-/// Folder for `docker build`, with scratch room. It is removed afterwards.
+/// The context of `docker build`, which also holds downloads. It is removed on drop.
 struct Context(PathBuf);
 
 impl Context {
-    fn new(folder: PathBuf) -> Result<Context, String> {
-        make_folder(&folder)?;
-        Ok(Context(folder))
+    fn new(dir: PathBuf) -> Result<Context, String> {
+        create_dir(&dir)?;
+        Ok(Context(dir))
     }
 }
 
 impl Drop for Context {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("{} cannot be removed: {error}", self.0.display());
+            eprintln!("cannot remove {}: {error}", self.0.display());
         }
     }
 }
@@ -94,49 +97,49 @@ impl Part {
         query.output().is_ok_and(|output| output.stdout == b"installed")
     }
 
-    /// Unpacks the package beside what the image gets; gives the folder.
+    /// Downloads and unpacks the package, and returns the directory with its files.
     fn download(&self, context: &Context) -> Result<PathBuf, String> {
-        let folder = context.0.join(self.package);
-        make_folder(&folder)?;
+        let dir = context.0.join(self.package);
+        create_dir(&dir)?;
         let unpacked = || {
-            tools::show(Command::new("apt-get").args(["download", self.package]).current_dir(&folder))?;
-            let packages = fs::read_dir(&folder).map_err(|error| named(&folder, &error))?;
+            tools::show(Command::new("apt-get").args(["download", self.package]).current_dir(&dir))?;
+            let packages = fs::read_dir(&dir).map_err(|error| named(&dir, &error))?;
             let package = packages.filter_map(Result::ok).map(|file| file.path()).next();
-            let package = package.ok_or_else(|| format!("there is nothing in {}", folder.display()))?;
-            tools::show(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&folder))
+            let package = package.ok_or_else(|| format!("nothing was downloaded to {}", dir.display()))?;
+            tools::show(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&dir))
         };
-        let remedy = "install it, or `apt-get update` and try again";
-        unpacked().map_err(|why| format!("Debian's package {}: {why}: {remedy}", self.package))?;
+        let remedy = "install it, or run `apt-get update` and try again";
+        unpacked().map_err(|error| format!("Debian package {}: {error}: {remedy}", self.package))?;
         for name in ["bin", "lib", "lib64"] {
-            // Newer releases of Debian have it only below `usr`.
-            if !folder.join(name).exists() {
-                symlink(Path::new("usr").join(name), folder.join(name))
-                    .map_err(|error| named(&folder, &error))?;
+            // Newer Debian packages ship these directories only below `usr`.
+            if !dir.join(name).exists() {
+                symlink(Path::new("usr").join(name), dir.join(name)).map_err(|error| named(&dir, &error))?;
             }
         }
-        Ok(folder)
+        Ok(dir)
     }
 }
 
-/// Fails when the program is not there, or is older than what it is made of.
-fn is_of_these_sources(program: &Path, target: &Path) -> Result<(), String> {
+/// Fails if the binary is missing, or older than one of its sources or those of this packager.
+fn check_up_to_date(binary: &Path, platform: Platform) -> Result<(), String> {
     let remedy = "run `cargo xtask dist` first";
     let checked = || {
-        let made = modified(program)?;
-        let list = target.join("x86_64-unknown-linux-gnu/release/villein.d");
-        let list = fs::read_to_string(&list).map_err(|error| named(&list, &error))?;
-        let lock = crate::root().join("Cargo.lock");
-        for source in sources(&list).into_iter().chain([lock]) {
+        let made = modified(binary)?;
+        let mut inputs = vec![crate::root().join("Cargo.lock")];
+        for list in ["villein.d", "villein-dist.d"].map(|name| platform.compiled(name)) {
+            inputs.extend(sources(&fs::read_to_string(&list).map_err(|error| named(&list, &error))?));
+        }
+        for source in inputs {
             if modified(&source)? > made {
-                return Err(format!("{} is newer than {}", source.display(), program.display()));
+                return Err(format!("{} is newer than {}", source.display(), binary.display()));
             }
         }
         Ok(())
     };
-    checked().map_err(|why| format!("{why}: {remedy}"))
+    checked().map_err(|error| format!("{error}: {remedy}"))
 }
 
-/// The files that cargo names in `PROGRAM: FILE FILE …`, where a backslash makes a space part of a name.
+/// Parses cargo's dep-info format, `BINARY: FILE FILE …`, in which a backslash escapes a space.
 fn sources(list: &str) -> Vec<PathBuf> {
     let files = list.lines().next().and_then(|line| line.split_once(": ")).map_or("", |(_, files)| files);
     let marked = files.replace("\\ ", "\0");
@@ -147,13 +150,13 @@ fn modified(file: &Path) -> Result<SystemTime, String> {
     fs::metadata(file).and_then(|found| found.modified()).map_err(|error| named(file, &error))
 }
 
-fn make_folder(folder: &Path) -> Result<(), String> {
-    fs::create_dir_all(folder).map_err(|error| named(folder, &error))
+fn create_dir(dir: &Path) -> Result<(), String> {
+    fs::create_dir_all(dir).map_err(|error| named(dir, &error))
 }
 
-/// Copies a file, and makes the folders above it.
+/// Copies a file, and creates the parent directories.
 fn copy(from: &Path, to: &Path) -> Result<(), String> {
-    make_folder(to.parent().expect("it lies in a folder"))?;
+    create_dir(to.parent().expect("it has a parent"))?;
     fs::copy(from, to).map(drop).map_err(|error| named(from, &error))
 }
 
@@ -165,7 +168,7 @@ fn named(file: &Path, error: &io::Error) -> String {
 mod tests {
     use super::*;
 
-    /// Kubernetes knows no names of users, and so refuses to run an image as anybody but root if it has one.
+    /// Kubernetes cannot enforce `runAsNonRoot` for an image that gives its user by name.
     #[test]
     fn images_name_their_user_by_number() {
         for file in ["Dockerfile", "crates/dist/Dockerfile"] {
@@ -182,7 +185,20 @@ mod tests {
     }
 
     #[test]
-    fn the_sources_of_a_program() {
+    fn an_arm64_image_has_the_libraries_of_arm64() {
+        let files: Vec<String> = parts(crate::platform::AARCH64)
+            .into_iter()
+            .flat_map(|part| part.files)
+            .map(|file| file.1)
+            .collect();
+        for wanted in ["lib/ld-linux-aarch64.so.1", "lib/aarch64-linux-gnu/libc.so.6"] {
+            assert!(files.iter().any(|file| file == wanted), "{wanted}: {files:?}");
+        }
+        assert!(!files.iter().any(|file| file.contains("x86")), "{files:?}");
+    }
+
+    #[test]
+    fn dep_info_is_parsed() {
         let list = "/t/villein: /a/one.rs /a/with\\ space.rs\n\n/a/one.rs:\n";
         assert_eq!(sources(list), [PathBuf::from("/a/one.rs"), PathBuf::from("/a/with space.rs")]);
         assert!(sources("").is_empty());

@@ -1,8 +1,8 @@
-//! The libraries that are linked into the program, and the texts of their licences.
+//! Lists the libraries that are linked into the binary, with the texts of their licences.
 //!
-//! Which they are, and what licence they name, is cargo's knowledge; the texts are the files of the packages. The
-//! compiler and the linker add parts of their own. Most licences ask that their text goes along with the program.
-//! Invariant: each library is listed; the text of two libraries that is the same is printed once.
+//! Most licences require their text to be distributed with the binary. Cargo knows the crates and their licence names,
+//! and the texts are files in those crates. The compiler and the linker add code of their own. Invariant: every library
+//! is listed, and a text that several libraries share is printed once.
 
 use crate::tools;
 use serde_json::Value;
@@ -12,10 +12,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Beginnings of the names of files with licences.
-const BEGINNINGS: [&str; 6] = ["licen", "copying", "copyright", "notice", "unlicense", "authors"];
+/// Name prefixes of licence files.
+const PREFIXES: [&str; 6] = ["licen", "copying", "copyright", "notice", "unlicense", "authors"];
 
-/// Third-party code in the program.
+/// Third-party code in the binary.
 pub(crate) struct Part {
     pub(crate) name: String,
     pub(crate) licence: String,
@@ -25,7 +25,7 @@ pub(crate) struct Part {
 /// Lists all third-party code with its licences, followed by their texts. `added` is what the linker adds.
 ///
 /// # Errors
-/// Says what cargo says, or names the file that cannot be read.
+/// Cargo fails, or a licence file cannot be read.
 pub(crate) fn text(target: &str, added: Vec<Part>) -> Result<String, String> {
     let mut parts = libraries(target)?;
     parts.push(standard_library()?);
@@ -33,20 +33,20 @@ pub(crate) fn text(target: &str, added: Vec<Part>) -> Result<String, String> {
     let mut list = String::new();
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for part in parts {
-        writeln!(list, "    {}: {}", part.name, part.licence).expect("a string takes everything");
+        writeln!(list, "    {}: {}", part.name, part.licence).expect("writing to a string cannot fail");
         for text in part.texts {
             texts.entry(text).or_default().push(part.name.clone());
         }
     }
-    let mut shown = format!("Libraries of others in the program villein, and their licences:\n\n{list}");
+    let mut shown = format!("Third-party libraries in the villein binary, and their licences:\n\n{list}");
     for (text, names) in &texts {
         write!(shown, "\n\n{}\n{}:\n\n{text}", "=".repeat(80), names.join(", "))
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
     Ok(shown)
 }
 
-/// The crates that are linked into the program.
+/// The crates that are linked into the binary.
 fn libraries(target: &str) -> Result<Vec<Part>, String> {
     let linked = linked(target)?;
     let metadata = cargo(&["metadata", "--format-version=1", "--locked", "--filter-platform", target])?;
@@ -64,20 +64,20 @@ fn libraries(target: &str) -> Result<Vec<Part>, String> {
         }
     }
     if parts.is_empty() {
-        return Err("cargo metadata: no library is known".to_owned());
+        return Err("cargo metadata: no libraries found".to_owned());
     }
     Ok(parts)
 }
 
-/// Rust's standard library; its page covers the crates that it contains.
+/// Rust's standard library; its copyright page covers the crates that it contains.
 fn standard_library() -> Result<Part, String> {
     let root = tools::output(Command::new("rustc").args(["--print", "sysroot"]))?;
     let page = read(&Path::new(root.trim_end()).join("share/doc/rust/COPYRIGHT-library.html"))?;
-    let (name, licence) = ("standard library of Rust".to_owned(), "MIT OR Apache-2.0".to_owned());
+    let (name, licence) = ("Rust standard library".to_owned(), "MIT OR Apache-2.0".to_owned());
     Ok(Part { name, licence, texts: vec![without_tags(&page)] })
 }
 
-/// Extracts the text of a page. Runs of empty lines become one.
+/// Extracts the text of an HTML page, and collapses consecutive empty lines.
 fn without_tags(page: &str) -> String {
     let (_, body) = page.split_once("<body>").unwrap_or(("", page));
     let mut text = String::new();
@@ -92,7 +92,7 @@ fn without_tags(page: &str) -> String {
     marks.iter().fold(text, |text, (mark, letter)| text.replace(mark, letter))
 }
 
-/// Name and version of what is linked, rather than run by the compiler.
+/// Name and version of each linked crate. Build dependencies and procedural macros are not linked.
 fn linked(target: &str) -> Result<BTreeSet<String>, String> {
     let tree = cargo(&[
         "tree",
@@ -115,15 +115,15 @@ fn cargo(arguments: &[&str]) -> Result<String, String> {
     tools::output(tools::cargo().args(arguments))
 }
 
-/// The texts beside this manifest, sorted by the names of their files.
+/// The licence texts next to this manifest, sorted by file name.
 fn beside(manifest: &Path) -> Result<Vec<String>, String> {
-    let folder = manifest.parent().unwrap_or(manifest);
-    let failed = |error| format!("{}: {error}", folder.display());
+    let dir = manifest.parent().unwrap_or(manifest);
+    let failed = |error| format!("{}: {error}", dir.display());
     let mut paths = Vec::new();
-    for entry in fs::read_dir(folder).map_err(failed)? {
+    for entry in fs::read_dir(dir).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if path.is_file() && BEGINNINGS.iter().any(|beginning| name.starts_with(beginning)) {
+        if path.is_file() && PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             paths.push(path);
         }
     }
@@ -131,7 +131,7 @@ fn beside(manifest: &Path) -> Result<Vec<String>, String> {
     paths.iter().map(|path| read(path)).collect()
 }
 
-/// Reads a text; its lines end as on Linux.
+/// Reads a text file, and converts its line endings to LF.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     Ok(format!("{}\n", String::from_utf8_lossy(&text).replace("\r\n", "\n").trim_end()))

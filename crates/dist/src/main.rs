@@ -1,7 +1,7 @@
-//! `cargo xtask dist` and `cargo xtask image`: packages, manual pages, completions and container images for users.
+//! The packager behind `cargo xtask deb`, `dist` and `image`: packages, man pages, completions and container images.
 //!
-//! The folder above holds the files that are packed unchanged (the unit, the default configuration) and the templates
-//! (Debian's control files, the handwritten parts of the manual).
+//! xtask compiles the binaries and then runs this one. The crate's directory holds the files that are shipped as they are
+//! (units, default configuration, examples) and the templates (Debian's control files, the prose of the man pages).
 
 mod completions;
 mod distribution;
@@ -10,6 +10,7 @@ mod image;
 mod licences;
 mod manual;
 mod package;
+mod platform;
 mod surface;
 mod tools;
 mod zig;
@@ -18,38 +19,38 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let made = match words.split_first() {
-        None => distribution::make(),
-        Some((word, names)) if word == "image" => image::make(names),
-        Some((word, _)) => Err(format!("there is no '{word}', but `image [NAME:TAG ...]`")),
-    };
-    match made {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let result = platform::Platform::host().and_then(|platform| match arguments.split_first() {
+        Some((command, [])) if command == "deb" => distribution::make_package(platform),
+        Some((command, [])) if command == "dist" => distribution::make_all(platform),
+        Some((command, tags)) if command == "image" => image::make(platform, tags),
+        _ => Err("run this through `cargo xtask deb`, `dist` or `image`".to_owned()),
+    });
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("{why}");
+        Err(error) => {
+            eprintln!("error: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// The folder of this crate. Cargo names it at each start, because it does not rebuild a checkout that was moved.
+/// This crate's directory. It is read at run time, because cargo does not rebuild a checkout that was moved.
 fn home() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
 }
 
-/// The folder of the workspace.
+/// The workspace root.
 fn root() -> PathBuf {
-    home().ancestors().nth(2).expect("the crate lies in the workspace").to_owned()
+    home().ancestors().nth(2).expect("the crate is inside the workspace").to_owned()
 }
 
-/// The folder of the build.
-fn target() -> Result<PathBuf, String> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-    std::path::absolute(target).map_err(|error| format!("the folder of the build: {error}"))
+/// Cargo's target directory, as an absolute path.
+fn target() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-/// Reads a file of this crate.
+/// Reads a text file from this crate's directory.
 fn snippet(name: &str) -> Result<String, String> {
     let path = home().join(name);
     std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))

@@ -1,14 +1,14 @@
-//! The command line as a person types it: the definition of the program, retold for generators.
+//! The command line as users see it, derived from the parser's definition for the man page and completion generators.
 //!
-//! The program's own definition serves its parser, which takes raw bytes, hides positional words and reads booleans in
-//! Go's way. Here each flag has the kind that a shell or a page can show: a switch, a value, one of a few words, a
-//! path. Names, order, groups, defaults and help are the definition's; what values a flag takes is said
-//! here, because to the program they are just text. Invariant: nothing is offered that the program does not take.
+//! The parser's definition takes raw bytes, hides positional arguments and reads booleans as Go does. Here each flag has
+//! a kind that a shell or a man page can show: a switch, a value, one of a few choices, or a path. Names, order, groups,
+//! defaults and help come from the definition. The kinds of values are listed here, because the parser treats them all
+//! as text. Invariant: nothing is offered that the binary does not accept.
 
 use clap::{Arg, ArgAction, Command, ValueHint};
 
-/// Flags that take one of a few words. A flag may take others for another command; its help names them.
-const WORDS: &[(&str, &[&str])] = &[
+/// Flags with a fixed set of values. The set may differ between commands; the help of the flag identifies it.
+const CHOICES: &[(&str, &[&str])] = &[
     ("dialect", &["auto", "serf"]),
     ("format", &["text", "json"]),
     ("format", &["hosts", "prometheus", "ansible", "json"]),
@@ -20,7 +20,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("status", &["alive", "leaving", "left", "failed"]),
 ];
 
-/// Flags that take the path of a file, or begin with one.
+/// Flags whose value is, or starts with, the path of a file.
 const FILES: &[&str] = &[
     "config-file",
     "event-handler",
@@ -32,54 +32,54 @@ const FILES: &[&str] = &[
     "tags-file",
 ];
 
-/// Flags that take the path of a folder.
-const FOLDERS: &[&str] = &["config-dir", "extract"];
+/// Flags that take the path of a directory.
+const DIRECTORIES: &[&str] = &["config-dir", "extract"];
 
-/// How much help flags carry.
+/// How much of a flag's help to include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Help {
-    /// Description that fits beside a flag in a list of candidates.
+    /// As much as fits next to a flag in a completion menu.
     Short,
     /// All of it.
     Full,
 }
 
-/// The whole program, with its commands in the order of their names.
+/// The whole command line, with the commands sorted by name.
 pub(crate) fn of(program: &Command, help: Help) -> Command {
     let mut commands: Vec<&Command> = program.get_subcommands().collect();
     commands.sort_by_key(|command| command.get_name());
     Command::new(program.get_name().to_owned())
         .disable_help_flag(true)
         .disable_help_subcommand(true)
-        .arg(switch("help").long("help").help("Shows the commands"))
-        .arg(switch("version").short('v').help("Prints the version"))
+        .arg(switch("help").long("help").help("List the commands"))
+        .arg(switch("version").short('v').help("Print the version"))
         .subcommands(commands.into_iter().map(|command| subcommand(command, help)))
 }
 
 fn subcommand(command: &Command, help: Help) -> Command {
     let name = command.get_name();
     let mut usage = format!("villein {name}");
-    let mut retold = Command::new(name.to_owned()).disable_help_flag(true);
+    let mut derived = Command::new(name.to_owned()).disable_help_flag(true);
     if let Some(about) = command.get_about() {
-        retold = retold.about(about.to_string());
+        derived = derived.about(about.to_string());
     }
     if command.get_opts().next().is_some() {
         usage.push_str(" [flags]");
-        retold = retold.arg(switch("help").long("help").help("Shows the help").display_order(usize::MAX));
+        derived = derived.arg(switch("help").long("help").help("Show help").display_order(usize::MAX));
     }
     for flag in command.get_opts() {
         for name in flag.get_long_and_visible_aliases().unwrap_or_default() {
-            retold = retold.arg(retell(flag, name, help));
+            derived = derived.arg(derive_flag(flag, name, help));
         }
     }
     let words = command.get_positionals().filter_map(|words| words.get_value_names()?.first());
     for words in words.filter(|words| !words.is_empty()) {
         usage = format!("{usage} {words}");
         if words.contains("PATH") {
-            retold = retold.arg(Arg::new("paths").num_args(0..).value_hint(ValueHint::AnyPath).hide(true));
+            derived = derived.arg(Arg::new("paths").num_args(0..).value_hint(ValueHint::AnyPath).hide(true));
         }
     }
-    retold.override_usage(usage)
+    derived.override_usage(usage)
 }
 
 fn switch(name: &str) -> Arg {
@@ -87,53 +87,53 @@ fn switch(name: &str) -> Arg {
 }
 
 /// One flag under one of its names.
-fn retell(flag: &Arg, name: &str, help: Help) -> Arg {
+fn derive_flag(flag: &Arg, name: &str, help: Help) -> Arg {
     let text = flag.get_help().map(ToString::to_string).unwrap_or_default();
     let text = match help {
         Help::Short => shortened(&text).to_owned(),
         Help::Full => text,
     };
-    let retold = Arg::new(name.to_owned()).long(name.to_owned()).help(text);
-    let retold = match flag.get_help_heading() {
-        Some(heading) => retold.help_heading(heading.to_owned()),
-        None => retold,
+    let derived = Arg::new(name.to_owned()).long(name.to_owned()).help(text);
+    let derived = match flag.get_help_heading() {
+        Some(heading) => derived.help_heading(heading.to_owned()),
+        None => derived,
     };
     let value = flag.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
     if flag.is_require_equals_set() && value != "BOOL" {
-        return retold.action(ArgAction::SetTrue);
+        return derived.action(ArgAction::SetTrue);
     }
     let is_list = matches!(flag.get_action(), ArgAction::Append);
     let action = if is_list { ArgAction::Append } else { ArgAction::Set };
-    // Zsh takes what stands behind a colon for a command.
+    // Zsh would run the text after a colon as a command.
     let shown = match help {
         Help::Short => value.split([':', '[']).find(|part| !part.is_empty()).unwrap_or_default(),
         Help::Full => value,
     };
-    let retold = retold.action(action).value_name(shown.to_owned()).require_equals(true);
+    let derived = derived.action(action).value_name(shown.to_owned()).require_equals(true);
     if value == "BOOL" {
-        return retold.value_parser(["false", "true"]).hide_possible_values(true);
+        return derived.value_parser(["false", "true"]).hide_possible_values(true);
     }
-    if let Some(words) = words(flag, name) {
-        return retold.value_parser(words.to_vec()).hide_possible_values(true);
+    if let Some(words) = choices(flag, name) {
+        return derived.value_parser(words.to_vec()).hide_possible_values(true);
     }
-    retold.value_hint(match name {
+    derived.value_hint(match name {
         name if FILES.contains(&name) => ValueHint::FilePath,
-        name if FOLDERS.contains(&name) => ValueHint::DirPath,
+        name if DIRECTORIES.contains(&name) => ValueHint::DirPath,
         _ => ValueHint::Other,
     })
 }
 
-/// The words that a flag takes, if these are few.
-fn words(flag: &Arg, name: &str) -> Option<&'static [&'static str]> {
+/// The values that a flag accepts, if it has a fixed set.
+fn choices(flag: &Arg, name: &str) -> Option<&'static [&'static str]> {
     let help = flag.get_help()?.to_string();
-    let is_said = |words: &[&str]| help.contains(words[0]) && help.contains(words[words.len() - 1]);
-    WORDS.iter().find(|(flag, words)| *flag == name && is_said(words)).map(|(_, words)| *words)
+    let is_listed = |words: &[&str]| help.contains(words[0]) && help.contains(words[words.len() - 1]);
+    CHOICES.iter().find(|(flag, words)| *flag == name && is_listed(words)).map(|(_, words)| *words)
 }
 
 /// The beginning of a help text, up to its first detail.
 fn shortened(help: &str) -> &str {
     let ends = ["; ", ". ", ": ", " [default"].into_iter().filter_map(|end| help.find(end));
-    // A lead word before a colon says nothing without what follows.
+    // A short label before a colon means nothing on its own.
     &help[..ends.filter(|&end| end > 12).min().unwrap_or(help.len())]
 }
 
@@ -148,16 +148,16 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_of_every_command_is_retold_once() {
+    fn every_flag_of_every_command_appears_once() {
         let (program, mut found) = (program(), 0);
         let surface = of(&program, Help::Short);
         for command in program.get_subcommands() {
-            let retold = surface.find_subcommand(command.get_name()).expect("no command is left out");
-            let mut retold: Vec<String> =
-                retold.get_arguments().filter_map(Arg::get_long).map(ToOwned::to_owned).collect();
-            retold.retain(|name| name != "help");
-            assert_eq!(retold, flags(command), "{}", command.get_name());
-            found += retold.len();
+            let derived = surface.find_subcommand(command.get_name()).expect("no command is left out");
+            let mut derived: Vec<String> =
+                derived.get_arguments().filter_map(Arg::get_long).map(ToOwned::to_owned).collect();
+            derived.retain(|name| name != "help");
+            assert_eq!(derived, flags(command), "{}", command.get_name());
+            found += derived.len();
         }
         assert!(found > 60, "only {found} flags were found");
         surface.clone().debug_assert();
@@ -167,16 +167,16 @@ mod tests {
     fn what_flags_take_is_what_their_help_says() {
         let program = program();
         let commands = || program.get_subcommands();
-        for (name, known) in WORDS {
+        for (name, known) in CHOICES {
             let flags: Vec<&Arg> = commands()
                 .flat_map(Command::get_opts)
                 .filter(|flag| flag.get_long() == Some(name) && flag.get_help().is_some())
                 .collect();
-            assert!(flags.iter().any(|flag| words(flag, name) == Some(known)), "nothing takes {known:?}");
-            let odd = flags.iter().find(|flag| words(flag, name).is_none());
-            assert!(odd.is_none(), "-{name} does not say its words: {odd:?}");
+            assert!(flags.iter().any(|flag| choices(flag, name) == Some(known)), "nothing takes {known:?}");
+            let odd = flags.iter().find(|flag| choices(flag, name).is_none());
+            assert!(odd.is_none(), "-{name} does not list its values in its help: {odd:?}");
         }
-        for name in FILES.iter().chain(FOLDERS) {
+        for name in FILES.iter().chain(DIRECTORIES) {
             assert!(commands().any(|command| flags(command).iter().any(|flag| flag == name)), "-{name}");
         }
     }
