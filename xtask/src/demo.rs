@@ -1,118 +1,149 @@
-//! A cluster to look at: three agents on loopback addresses, a member list, an event and a query.
+//! `cargo xtask demo`: three agents on loopback addresses, with a web service, DNS, a duty and the web UI.
 //!
-//! What the agents print is shown behind their names. Ctrl-C reaches them like this program, and they leave.
+//! Prints things to try, then reports every change of the DNS answer and of the leader. It needs no privileges, and no
+//! tools but a shell. Invariant: every indented line of the output is a command that works when pasted.
 
-use signal_hook::consts::SIGINT;
-use std::io::{BufRead, BufReader};
+mod cluster;
+mod dns;
+mod web;
+
+use cluster::{Cluster, NODES, Ports, address};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
+const SERVICE_NAME: &str = "web.service.cluster.internal";
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn host(index: usize) -> String {
-    format!("127.7.7.{}", index + 1)
+/// Builds the binary, and runs the demo with it.
+pub(crate) fn build_and_run() -> Result<(), String> {
+    // The optional io_uring runtime takes time to build, and its build script needs git.
+    if !crate::cargo(&["build", "--package", "villein-cli", "--no-default-features"], &[]) {
+        return Err("the build failed".to_owned());
+    }
+    run(&crate::target_dir().join("debug/villein"))
 }
 
-/// Runs the cluster until it is interrupted; says whether all went well.
-pub(crate) fn run() -> bool {
-    if !super::cargo(&["build", "--package", "villein-cli"], &[]) {
-        return false;
+/// Runs the demo until it is interrupted.
+pub(crate) fn run(binary: &Path) -> Result<(), String> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] {
+        signal_hook::flag::register(signal, Arc::clone(&interrupted))
+            .map_err(|error| format!("cannot handle signal {signal}: {error}"))?;
     }
-    // Ctrl-C is for the agents: this program stays to show how they leave.
-    if let Err(error) = signal_hook::flag::register(SIGINT, Arc::new(AtomicBool::new(false))) {
-        eprintln!("SIGINT cannot be handled: {error}");
-        return false;
-    }
-    let program = super::target_dir().join("debug/villein");
-    let mut agents = Vec::new();
-    for index in 0..NODES.len() {
-        match start(&program, index) {
-            Ok(agent) => agents.push(agent),
-            Err(error) => {
-                eprintln!("{} cannot be run: {error}", program.display());
-                break;
-            }
+    let keep_going = || {
+        std::thread::sleep(POLL_INTERVAL);
+        !interrupted.load(Ordering::Relaxed)
+    };
+    let mut cluster = Cluster::start(binary)?;
+    println!("\nStarting three agents and electing a leader...");
+    let started = Instant::now();
+    let mut view = View::default();
+    while !view.is_ready() {
+        if !keep_going() {
+            return Ok(());
         }
+        cluster.check_started(started.elapsed() > START_TIMEOUT)?;
+        view = View::of(&cluster, &view);
     }
-    let shown = agents.len() == NODES.len() && show(&program);
-    if shown {
-        println!("\nThe cluster runs. In another terminal, for example:");
-        println!("    {} monitor -rpc-addr={}:7373", program.display(), host(0));
-        println!("or in a browser: http://{}:7380/", host(0));
-        println!("Ctrl-C lets the three agents leave.\n");
-    }
-    let mut passed = shown;
-    for (mut agent, reader) in agents {
-        if !shown {
-            // An agent that has already ended cannot be killed, and need not be.
-            let _ = agent.kill();
+    println!("{}", instructions(cluster.dir(), cluster.ports));
+
+    let (started, mut shown) = (Instant::now(), View::default());
+    while keep_going() {
+        view = View::of(&cluster, &shown);
+        for change in cluster.supervise()?.into_iter().chain(view.changes_since(&shown)) {
+            let seconds = started.elapsed().as_secs();
+            println!("[{:02}:{:02}] {change}", seconds / 60, seconds % 60);
         }
-        passed &= agent.wait().is_ok_and(|status| status.success());
-        reader.join().expect("the reader does not panic");
+        shown = view;
     }
-    passed
+    drop(cluster);
+    println!("\nStopped the agents and removed their files.");
+    Ok(())
 }
 
-fn start(program: &Path, index: usize) -> std::io::Result<(Child, JoinHandle<()>)> {
-    let name = NODES[index];
-    let mut command = Command::new(program);
-    command
-        .arg("agent")
-        .args([format!("-node={name}"), format!("-bind={}", host(index))])
-        .args([format!("-rpc-addr={}:7373", host(index)), format!("-http-addr={}:7380", host(index))])
-        .arg(format!("-tag=number={index}"))
-        .arg("-event-handler=user=echo \"got the event $SERF_USER_EVENT with payload: $(cat)\" 1>&2")
-        .arg("-event-handler=query:shell=/bin/sh")
-        .args(["-log-level=debug", "-retry-interval=1s"])
-        .stdout(Stdio::piped());
-    if index > 0 {
-        command.arg(format!("-retry-join={}", host(0)));
-    }
-    println!("\n$ {}", shown(&command));
-    let mut child = command.spawn()?;
-    let output = child.stdout.take().expect("the output is piped");
-    let reader = std::thread::spawn(move || {
-        for line in BufReader::new(output).lines().map_while(Result::ok) {
-            println!("{name:>6} | {line}");
-        }
-    });
-    Ok((child, reader))
+/// The cluster as its clients see it.
+#[derive(Default)]
+struct View {
+    /// The DNS answer for the web service.
+    instances: Vec<Ipv4Addr>,
+    leader: Option<String>,
 }
 
-fn shown(command: &Command) -> String {
-    let arguments: Vec<String> = command
-        .get_args()
-        .map(|argument| argument.to_string_lossy().into_owned())
-        .map(|argument| if argument.contains([' ', '$']) { format!("'{argument}'") } else { argument })
-        .collect();
-    format!("villein {}", arguments.join(" "))
+impl View {
+    /// Keeps from `previous` what cannot be determined right now.
+    fn of(cluster: &Cluster, previous: &View) -> View {
+        let mut servers = (0..NODES.len()).map(|node| SocketAddr::from((address(node), cluster.ports.dns)));
+        let answer = servers.find_map(|server| dns::lookup(server, SERVICE_NAME));
+        View {
+            instances: answer.unwrap_or_else(|| previous.instances.clone()),
+            leader: cluster.last_leader().or_else(|| previous.leader.clone()),
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.instances.len() == NODES.len() && self.leader.as_deref() == Some(NODES[2])
+    }
+
+    fn changes_since(&self, previous: &View) -> Vec<String> {
+        let mut changes = Vec::new();
+        if self.instances != previous.instances {
+            let listed = (0..NODES.len()).filter(|&node| self.instances.contains(&address(node)));
+            let listed: Vec<String> =
+                listed.map(|node| format!("{} ({})", address(node), NODES[node])).collect();
+            let answer = if listed.is_empty() { "no healthy instance".to_owned() } else { listed.join(", ") };
+            changes.push(format!("DNS: {answer}"));
+        }
+        if let Some(leader) = self.leader.as_ref().filter(|_| self.leader != previous.leader) {
+            changes.push(format!("Leader: the scheduler now runs on {leader}"));
+        }
+        changes
+    }
 }
 
-/// Waits for the cluster to form, then shows what it can do.
-fn show(program: &Path) -> bool {
-    let rpc = format!("-rpc-addr={}:7373", host(0));
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    loop {
-        let output = Command::new(program).args(["members", "-status=alive", &rpc]).output();
-        let alive = output.map(|output| String::from_utf8_lossy(&output.stdout).lines().count());
-        if alive.is_ok_and(|alive| alive == NODES.len()) {
-            break;
-        }
-        if std::time::Instant::now() > deadline {
-            eprintln!("the cluster did not form within 30 s: see what the agents say above");
-            return false;
-        }
-        std::thread::park_timeout(std::time::Duration::from_millis(200));
-    }
-    let steps: [&[&str]; 3] =
-        [&["members", &rpc], &["event", &rpc, "hoge", "1234567890"], &["query", &rpc, "shell", "uptime"]];
-    steps.iter().all(|step| {
-        let mut command = Command::new(program);
-        command.args(*step);
-        println!("\n$ {}", shown(&command));
-        command.status().is_ok_and(|status| status.success())
-    })
+fn instructions(dir: &Path, ports: Ports) -> String {
+    let (dir, downtime) = (cluster::quoted(dir), cluster::DOWNTIME.as_secs());
+    let [web1, web2, web3] = [0, 1, 2].map(address);
+    let Ports { rpc, http, dns, web, .. } = ports;
+    format!(
+        "
+The cluster is running. web1, web2 and web3 each have a web service with a
+health check. One of them, the leader, also runs the duty \"scheduler\": a
+singleton that fails over.
+
+Web UI:       http://{web1}:{http}/
+Web service:  http://{web1}:{web}/, also on {web2} and {web3}
+DNS:          {SERVICE_NAME}, at {web1} port {dns}
+
+Open the web UI. Then run these commands in a second terminal, one at a time,
+and watch what changes:
+
+    cd {dir}
+    ./villein status
+
+1. Fail a health check. web2 drops out of DNS until you remove the file.
+
+    touch web2.unhealthy
+    ./villein services
+    rm web2.unhealthy
+
+2. Kill the leader. Another host takes over the scheduler within seconds.
+   The demo restarts web3 after {downtime} seconds, and the scheduler moves back.
+
+    kill -9 $(cat web3.pid)
+    ./villein duties
+
+3. Drain web2 for maintenance, then put it back into service.
+
+    ./villein drain -rpc-addr={web2}:{rpc}
+    ./villein drain -rpc-addr={web2}:{rpc} -off
+
+That directory also has each agent's configuration and log.
+Changes appear below. Press Ctrl-C to stop the demo and remove its files.
+"
+    )
 }
