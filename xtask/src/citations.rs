@@ -1,4 +1,4 @@
-//! Citations of the protocol, as `gossip.md 13.10`, lead somewhere.
+//! Checks citations of the protocol specification, such as `gossip.md 13.10`.
 //!
 //! The pages are those of `docs/protocol`; a section is a heading that begins with its number.
 
@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// The sections of each page, as `gossip.md 13.10`, and the pages themselves.
-pub(crate) fn sections(folder: &Path) -> BTreeSet<String> {
+/// The name of each page, and of each section in the form `gossip.md 13.10`.
+pub(crate) fn sections(dir: &Path) -> BTreeSet<String> {
     let mut sections = BTreeSet::new();
-    for entry in fs::read_dir(folder).expect("the protocol is described") {
-        let path = entry.expect("the folder can be read").path();
+    for entry in fs::read_dir(dir).expect("the protocol is described") {
+        let path = entry.expect("the dir can be read").path();
         let page = path.file_name().expect("an entry has a name").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("a page is UTF-8 text");
         for heading in text.lines().filter(|line| line.starts_with("##")) {
@@ -22,8 +22,8 @@ pub(crate) fn sections(folder: &Path) -> BTreeSet<String> {
     sections
 }
 
-/// Complains of each citation in a file that leads nowhere.
-pub(crate) fn check(sections: &BTreeSet<String>, name: &str, text: &str, complaints: &mut Vec<String>) {
+/// Reports each citation of a section that does not exist.
+pub(crate) fn check(sections: &BTreeSet<String>, name: &str, text: &str, problems: &mut Vec<String>) {
     let pages = sections.iter().filter(|section| !section.contains(' '));
     for page in pages {
         for (at, _) in text.match_indices(page.as_str()) {
@@ -32,14 +32,14 @@ pub(crate) fn check(sections: &BTreeSet<String>, name: &str, text: &str, complai
                 let cited = format!("{page} {number}");
                 if !sections.contains(&cited) {
                     let line = text[..at].matches('\n').count() + 1;
-                    complaints.push(format!("{name}:{line}: there is no section {cited}"));
+                    problems.push(format!("{name}:{line}: there is no section {cited}"));
                 }
             }
         }
     }
 }
 
-/// The numbers that a text begins with, behind white space, a comment's slashes and commas: `13.10`, or `4.8 to 4.10`.
+/// The comma-separated section numbers at the start of `text`, after white space and comment markers.
 fn numbers(text: &str) -> impl Iterator<Item = &str> {
     let skipped = |character: char| character.is_whitespace() || character == '/' || character == '!';
     let mut words = text.trim_start_matches(skipped).split([' ', '\n', ')', ';', ':', '`']);
@@ -61,17 +61,17 @@ mod tests {
     #[test]
     fn a_citation_that_leads_nowhere_is_found() {
         let sections = ["rpc.md", "rpc.md 2", "rpc.md 2.1", "rpc.md 13.10"].map(str::to_owned).into();
-        let complaints = |text| {
-            let mut complaints = Vec::new();
-            check(&sections, "x.rs", text, &mut complaints);
-            complaints
+        let problems = |text| {
+            let mut problems = Vec::new();
+            check(&sections, "x.rs", text, &mut problems);
+            problems
         };
         for good in
             ["(rpc.md 2.1)", "rpc.md 2, 13.10.", "rpc.md says 4 things", "// rpc.md\n// 2.1 has it", "rpc.md"]
         {
-            assert!(complaints(good).is_empty(), "{good}");
+            assert!(problems(good).is_empty(), "{good}");
         }
-        assert_eq!(complaints("one\n(rpc.md 2.1, 2.3)"), ["x.rs:2: there is no section rpc.md 2.3"]);
-        assert_eq!(complaints("rpc.md 3"), ["x.rs:1: there is no section rpc.md 3"]);
+        assert_eq!(problems("one\n(rpc.md 2.1, 2.3)"), ["x.rs:2: there is no section rpc.md 2.3"]);
+        assert_eq!(problems("rpc.md 3"), ["x.rs:1: there is no section rpc.md 3"]);
     }
 }

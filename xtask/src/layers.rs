@@ -48,7 +48,7 @@ const FACADES: [&str; 3] = ["lib", "compat", "internal"];
 const FEATURES: &str = "features";
 
 /// Checks the imports of one file. `code` is its text before the tests.
-pub(crate) fn check(name: &str, code: &str, complaints: &mut Vec<String>) {
+pub(crate) fn check(name: &str, code: &str, problems: &mut Vec<String>) {
     let Some((file, layers)) =
         LAYERS.iter().find_map(|(root, layers)| Some((name.strip_prefix(root)?, layers)))
     else {
@@ -60,7 +60,7 @@ pub(crate) fn check(name: &str, code: &str, complaints: &mut Vec<String>) {
     }
     let rank = |layer: &str| layers.iter().position(|known| *known == layer);
     let Some(own) = rank(module[0]) else {
-        return complaints
+        return problems
             .push(format!("{name}: belongs to no layer; move it, or add one in xtask/src/layers.rs"));
     };
     for (line, path) in paths(code, &module) {
@@ -74,19 +74,19 @@ pub(crate) fn check(name: &str, code: &str, complaints: &mut Vec<String>) {
             }
             _ => continue,
         };
-        complaints.push(format!("{name}:{line}: imports {}: {why}", path.join("::")));
+        problems.push(format!("{name}:{line}: imports {}: {why}", path.join("::")));
     }
 }
 
-/// Complains of uses of the old paths that `compat`, the text of the file with a crate's old paths, exports.
-pub(crate) fn check_compat(krate: &str, compat: &str, name: &str, text: &str, complaints: &mut Vec<String>) {
+/// Reports uses of the old paths that `compat`, the text of the file with a crate's old paths, exports.
+pub(crate) fn check_compat(krate: &str, compat: &str, name: &str, text: &str, problems: &mut Vec<String>) {
     let modules = compat.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(" {"));
     let old: Vec<&str> = modules.collect();
     let prefix = format!("{krate}::");
     for (at, _) in text.match_indices(&prefix) {
         for path in expand(&mut &text[at + prefix.len()..]).iter().filter(|path| old.contains(&&*path[0])) {
             let line = text[..at].matches('\n').count() + 1;
-            complaints.push(format!("{name}:{line}: {prefix}{} is only for earlier releases", path[0]));
+            problems.push(format!("{name}:{line}: {prefix}{} is only for earlier releases", path[0]));
         }
     }
 }
@@ -140,12 +140,12 @@ fn is_word(character: char) -> bool {
 mod tests {
     use super::*;
 
-    fn complaints(file: &str, code: &str) -> Vec<String> {
-        let mut complaints = Vec::new();
-        check(&format!("crates/{file}"), code, &mut complaints);
-        complaints
+    fn problems(file: &str, code: &str) -> Vec<String> {
+        let mut problems = Vec::new();
+        check(&format!("crates/{file}"), code, &mut problems);
+        problems
             .iter()
-            .map(|complaint| complaint.split_once(".rs").expect("it names a file").1.to_owned())
+            .map(|problem| problem.split_once(".rs").expect("it names a file").1.to_owned())
             .collect()
     }
 
@@ -153,8 +153,8 @@ mod tests {
     fn imports_from_the_same_and_lower_layers_pass() {
         let code =
             "use super::check::Check;\nuse crate::{cx::Cx, features::health::Report};\n// crate::ops::View\n";
-        assert_eq!(complaints("agent/src/features/health/checks.rs", code), [""; 0]);
-        assert_eq!(complaints("agent/src/features/mod.rs", "use crate::features::dns;"), [""; 0]);
+        assert_eq!(problems("agent/src/features/health/checks.rs", code), [""; 0]);
+        assert_eq!(problems("agent/src/features/mod.rs", "use crate::features::dns;"), [""; 0]);
     }
 
     #[test]
@@ -166,12 +166,12 @@ mod tests {
             "\nuse super::super::cx::Cx;",
         ] {
             assert_eq!(
-                complaints("agent/src/model/tags.rs", code),
+                problems("agent/src/model/tags.rs", code),
                 [":2: imports cx::Cx: it is in a higher layer"]
             );
         }
         assert_eq!(
-            complaints("host/src/fs/mod.rs", "use super::net::bind;"),
+            problems("host/src/fs/mod.rs", "use super::net::bind;"),
             [":1: imports net::bind: it is in a higher layer"]
         );
     }
@@ -180,7 +180,7 @@ mod tests {
     fn features_do_not_import_each_other() {
         for code in ["use crate::features::{dns, files};", "use super::files;"] {
             let expected = ":1: imports features::files: features do not import each other";
-            assert_eq!(complaints("agent/src/features/dns/mod.rs", code), [expected]);
+            assert_eq!(problems("agent/src/features/dns/mod.rs", code), [expected]);
         }
     }
 
@@ -189,22 +189,22 @@ mod tests {
         for code in
             ["use crate::Agent;", "use crate::internal::ops::status;", "use crate::compat::paths::guard;"]
         {
-            assert_eq!(complaints("agent/src/io/mod.rs", code).len(), 1, "{code}");
+            assert_eq!(problems("agent/src/io/mod.rs", code).len(), 1, "{code}");
         }
-        assert_eq!(complaints("agent/src/loose.rs", "").len(), 1);
+        assert_eq!(problems("agent/src/loose.rs", "").len(), 1);
     }
 
     #[test]
     fn old_paths_are_found_in_other_crates() {
-        let mut complaints = Vec::new();
+        let mut problems = Vec::new();
         let text = "use villein_agent::{config, follow::rule};\nuse villein_agent::internal::render;";
         check_compat(
             "villein_agent",
             "pub mod follow {\n    pub mod config {\n",
             "a.rs",
             text,
-            &mut complaints,
+            &mut problems,
         );
-        assert_eq!(complaints, ["a.rs:1: villein_agent::follow is only for earlier releases"]);
+        assert_eq!(problems, ["a.rs:1: villein_agent::follow is only for earlier releases"]);
     }
 }

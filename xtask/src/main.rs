@@ -5,6 +5,7 @@ mod citations;
 mod demo;
 mod features;
 mod layers;
+mod links;
 mod release;
 mod tidy;
 

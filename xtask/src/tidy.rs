@@ -1,6 +1,6 @@
-//! The checks that no compiler makes: lengths, layers, forbidden words per crate, left-overs, reasons.
+//! `cargo xtask tidy`: checks that the compiler does not make, such as lengths, layering, purity, leftovers and links.
 
-use crate::{citations, features, layers};
+use crate::{citations, features, layers, links};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 const FILE_LINES: usize = 600;
 /// Lines of one function.
 const FUNCTION_LINES: usize = 70;
-/// Lines of one runtime crate before its tests: more means that something below the line is missing.
+/// Lines of one runtime crate before its tests: more means that shared code belongs in `villein-host`.
 const RUNTIME_LINES: usize = 500;
 
-/// What the pure crates must not name: the outside world, and what makes runs differ.
+/// What the pure crates must not use: I/O, and sources of nondeterminism.
 const IMPURE: &[&str] = &[
     "std::fs",
     "std::thread",
@@ -37,16 +37,16 @@ const IMPURE: &[&str] = &[
     "StdRng",
 ];
 
-const LEFT_OVERS: &[&str] =
+const LEFTOVERS: &[&str] =
     &["todo!(", "unimplemented!(", "dbg!(", "FIXME", "TODO", "XXX", "#[ignore", "#[allow("];
 
-/// Checks the workspace, prints what is wrong, and says whether nothing is.
+/// Checks the workspace, prints the problems, and returns whether there were none.
 pub(crate) fn run() -> bool {
     let root = super::root();
-    let mut complaints = dependencies_without_reason(&root.join("Cargo.toml"));
+    let mut problems = dependencies_without_reason(&root.join("Cargo.toml"));
     let mut sources = Vec::new();
-    for folder in ["crates", "xtask"] {
-        collect(&root.join(folder), &mut sources);
+    for dir in ["crates", "xtask"] {
+        collect(&root.join(dir), &mut sources);
     }
     sources.sort();
     let sections = citations::sections(&root.join("docs/protocol"));
@@ -56,29 +56,30 @@ pub(crate) fn run() -> bool {
     });
     for path in &sources {
         let text = fs::read_to_string(path).expect("a source file is UTF-8 text");
-        let name = path.strip_prefix(&root).expect("sources lie in the workspace").display().to_string();
-        check(&name, &text, &mut complaints);
+        let name = path.strip_prefix(&root).expect("sources are inside the workspace").display().to_string();
+        check(&name, &text, &mut problems);
         // The programs of earlier releases in crates/api must use the old paths.
         for (krate, paths) in
             compat.iter().filter(|_| name.starts_with("crates/") && !name.starts_with("crates/api/"))
         {
-            layers::check_compat(krate, paths, &name, &text, &mut complaints);
+            layers::check_compat(krate, paths, &name, &text, &mut problems);
         }
         if !name.ends_with("citations.rs") {
-            citations::check(&sections, &name, &text, &mut complaints);
+            citations::check(&sections, &name, &text, &mut problems);
         }
     }
-    complaints.extend(runtimes(&sources));
-    features::check(&mut complaints);
-    println!("tidy: {} files, {} complaints", sources.len(), complaints.len());
-    for complaint in &complaints {
-        println!("  {complaint}");
+    problems.extend(runtimes(&sources));
+    features::check(&mut problems);
+    links::check(&root, &mut problems);
+    println!("tidy: {} files, {} problems", sources.len(), problems.len());
+    for problem in &problems {
+        println!("  {problem}");
     }
-    complaints.is_empty()
+    problems.is_empty()
 }
 
-fn collect(folder: &Path, sources: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("the workspace can be read") {
+fn collect(dir: &Path, sources: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).expect("the workspace can be read") {
         let path = entry.expect("the workspace can be read").path();
         if path.is_dir() {
             collect(&path, sources);
@@ -99,52 +100,51 @@ fn is_test(name: &str) -> bool {
     name.contains("/tests/") || name.ends_with("tests.rs") || name.contains("/benches/")
 }
 
-fn check(name: &str, text: &str, complaints: &mut Vec<String>) {
+fn check(name: &str, text: &str, problems: &mut Vec<String>) {
     if !name.ends_with("tidy.rs") {
-        find(LEFT_OVERS, name, text, complaints);
+        find(LEFTOVERS, name, text, problems);
     }
     if is_test(name) {
         return;
     }
     let code = before_tests(text);
-    layers::check(name, code, complaints);
+    layers::check(name, code, problems);
     let lines: Vec<&str> = code.lines().collect();
     if lines.len() > FILE_LINES {
-        complaints.push(format!("{name}: {} lines before the tests, at most {FILE_LINES}", lines.len()));
+        problems.push(format!("{name}: {} lines before the tests, at most {FILE_LINES}", lines.len()));
     }
     if !text.starts_with("//!") {
-        complaints.push(format!("{name}: no module head"));
+        problems.push(format!("{name}: no module documentation (//!)"));
     }
     for (start, function, length) in functions(&lines) {
         if length > FUNCTION_LINES {
-            complaints
-                .push(format!("{name}:{start}: {function} has {length} lines, at most {FUNCTION_LINES}"));
+            problems.push(format!("{name}:{start}: {function} has {length} lines, at most {FUNCTION_LINES}"));
         }
     }
     if name.starts_with("crates/core/src") || name.starts_with("crates/agent/src") {
-        find(IMPURE, name, code, complaints);
+        find(IMPURE, name, code, problems);
     }
     if name.starts_with("crates/template/src") {
-        // The engine shares the lists of a template, which change only while it is filled in.
+        // The engine shares the lists of a template, which change only while it is rendered.
         let words: Vec<&str> = IMPURE.iter().copied().filter(|word| *word != "Mutex").collect();
-        find(&words, name, code, complaints);
+        find(&words, name, code, problems);
     }
 }
 
-/// Complains of each of the words that stands in a line, unless the whole line is a comment that may name it.
-fn find(words: &[&str], name: &str, text: &str, complaints: &mut Vec<String>) {
-    let comments_count = words == LEFT_OVERS;
+/// Reports each occurrence of one of `words`. Comment lines are searched only for leftovers.
+fn find(words: &[&str], name: &str, text: &str, problems: &mut Vec<String>) {
+    let comments_count = words == LEFTOVERS;
     for (number, line) in text.lines().enumerate() {
         if !comments_count && line.trim_start().starts_with("//") {
             continue;
         }
         for word in words.iter().filter(|word| line.contains(**word)) {
-            complaints.push(format!("{name}:{}: {word}", number + 1));
+            problems.push(format!("{name}:{}: {word}", number + 1));
         }
     }
 }
 
-/// Line number, name and length of each function, told apart by indentation (rustfmt has been run).
+/// Line number, name and length of each function, delimited by indentation, which rustfmt guarantees.
 fn functions<'a>(lines: &[&'a str]) -> Vec<(usize, &'a str, usize)> {
     let mut found = Vec::new();
     for (start, line) in lines.iter().enumerate() {
@@ -164,7 +164,7 @@ fn functions<'a>(lines: &[&'a str]) -> Vec<(usize, &'a str, usize)> {
     found
 }
 
-/// Each runtime crate is thin.
+/// Reports runtime crates that have grown too large.
 fn runtimes(sources: &[PathBuf]) -> Vec<String> {
     let mut lines = std::collections::BTreeMap::<String, usize>::new();
     for path in sources {
@@ -182,7 +182,7 @@ fn runtimes(sources: &[PathBuf]) -> Vec<String> {
         .collect()
 }
 
-/// Each third-party dependency of the workspace says why it is there.
+/// Reports third-party dependencies that have no comment with their purpose.
 fn dependencies_without_reason(manifest: &Path) -> Vec<String> {
     let text = fs::read_to_string(manifest).expect("the workspace has a manifest");
     let section = text.split("[workspace.dependencies]").nth(1).unwrap_or_default();
@@ -190,7 +190,7 @@ fn dependencies_without_reason(manifest: &Path) -> Vec<String> {
     section
         .lines()
         .filter(|line| line.contains(" = ") && !line.contains("path = ") && !line.contains('#'))
-        .map(|line| format!("Cargo.toml: no reason beside {line}"))
+        .map(|line| format!("Cargo.toml: no comment explains {line}"))
         .collect()
 }
 
@@ -202,18 +202,18 @@ mod tests {
     fn a_long_function_is_found() {
         let body = "    let x = 1;\n".repeat(FUNCTION_LINES);
         let text = format!("//! Head.\n\npub(crate) fn long() {{\n{body}}}\n\nfn short() {{}}\n");
-        let mut complaints = Vec::new();
-        check("crates/host/src/os/a.rs", &text, &mut complaints);
-        assert_eq!(complaints, ["crates/host/src/os/a.rs:3: long has 72 lines, at most 70"]);
+        let mut problems = Vec::new();
+        check("crates/host/src/os/a.rs", &text, &mut problems);
+        assert_eq!(problems, ["crates/host/src/os/a.rs:3: long has 72 lines, at most 70"]);
     }
 
     #[test]
     fn the_outside_world_is_found_in_pure_crates_only() {
         let text = "//! Head.\nuse std::fs;\n// std::fs in a comment\n";
         let found = |name: &str| {
-            let mut complaints = Vec::new();
-            check(name, text, &mut complaints);
-            complaints
+            let mut problems = Vec::new();
+            check(name, text, &mut problems);
+            problems
         };
         assert_eq!(found("crates/core/src/a.rs"), ["crates/core/src/a.rs:2: std::fs"]);
         assert_eq!(found("crates/host/src/os/a.rs"), Vec::<String>::new());
@@ -223,17 +223,17 @@ mod tests {
     fn left_overs_are_found_in_tests_too() {
         let text = format!("//! Head.\n#[cfg(test)]\nmod tests {{\n    #[ig{}]\n}}\n", "nore]");
         for name in ["crates/core/src/a.rs", "crates/core/tests/a.rs"] {
-            let mut complaints = Vec::new();
-            check(name, &text, &mut complaints);
-            assert_eq!(complaints.len(), 1, "{name}: {complaints:?}");
+            let mut problems = Vec::new();
+            check(name, &text, &mut problems);
+            assert_eq!(problems.len(), 1, "{name}: {problems:?}");
         }
     }
 
     #[test]
     fn tests_may_be_long() {
         let text = format!("//! Head.\n#[cfg(test)]\nmod tests {{\n{}}}\n", "    // a\n".repeat(700));
-        let mut complaints = Vec::new();
-        check("crates/core/src/a.rs", &text, &mut complaints);
-        assert_eq!(complaints, Vec::<String>::new());
+        let mut problems = Vec::new();
+        check("crates/core/src/a.rs", &text, &mut problems);
+        assert_eq!(problems, Vec::<String>::new());
     }
 }
