@@ -163,6 +163,7 @@ fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result
     package::put_examples(&tree, "")?;
     tree.put("hold-address", snippet("hold-address")?, 0o755)?;
     tree.put("villein.init", snippet("villein.init")?, 0o755)?;
+    tree.put("villein.logrotate", snippet("villein.logrotate")?, 0o644)?;
     tree.put("third-party.txt", &contents.licences, 0o644)?;
     for (name, content) in &contents.documents {
         tree.put(name, content, 0o644)?;
@@ -285,6 +286,7 @@ mod tests {
             "villein",
             "agent.json",
             "hold-address",
+            "villein.logrotate",
             "examples/duties/address.json",
             "man/villein-agent.1",
             "completions/_villein",
@@ -324,6 +326,8 @@ mod tests {
             ("-rw-r--r--", "usr/lib/systemd/system/villein-drain.service"),
             ("-rwxr-xr-x", "usr/lib/villein/hold-address"),
             ("-rwxr-xr-x", "etc/init.d/villein"),
+            ("-rw-r--r--", "etc/logrotate.d/villein"),
+            ("-rwxr-xr-x", "usr/share/villein/examples/tutorial/deploy"),
             ("-rw-r--r--", "usr/share/villein/examples/hosts.json"),
             ("-rw-r--r--", "usr/share/doc/villein/examples/hosts.json"),
             ("-rw-r--r--", "usr/share/bash-completion/completions/villein"),

@@ -44,6 +44,7 @@ fn fill(contents: &Contents, tree: &Tree, epoch: Epoch) -> Result<(), String> {
     tree.put("usr/lib/systemd/system/villein.service", &contents.unit, 0o644)?;
     tree.put("usr/lib/systemd/system/villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
     tree.put("etc/init.d/villein", snippet("villein.init")?, 0o755)?;
+    tree.put("etc/logrotate.d/villein", snippet("villein.logrotate")?, 0o644)?;
     tree.put("usr/lib/villein/hold-address", snippet("hold-address")?, 0o755)?;
     for (name, text) in &contents.completions {
         let path = match *name {
@@ -84,7 +85,7 @@ pub(crate) fn put_examples(tree: &Tree, prefix: &str) -> Result<(), String> {
     let examples = home().join("examples");
     for name in tools::files_below(&examples)? {
         let content = tools::read(&examples.join(&name))?;
-        // Decided by content, because the modes in a checkout depend on how it was contents.
+        // Decided by content, because the modes in a checkout depend on how it was created.
         let mode = if content.starts_with(b"#!") { 0o755 } else { 0o644 };
         tree.put(&format!("{prefix}examples/{name}"), content, mode)?;
     }
