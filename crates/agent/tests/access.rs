@@ -24,8 +24,8 @@ const SLOW: u32 = 1004;
 
 /// What an agent says to clients that may not do something.
 const REFUSALS: [&str; 3] = [
-    "run it with sudo, or join the group villein",
-    "needs the token of this agent",
+    "run the command with sudo, or join the group villein",
+    "its token (rpc_auth) is required",
     "Authentication required",
 ];
 
@@ -150,7 +150,7 @@ fn a_user_who_is_not_found_in_time_is_a_stranger() {
     assert_eq!(lab.take(1), b"", "requests are answered in their order");
     lab.pass(Duration::from_secs(11));
     let answers = lab.take(1);
-    assert!(lab::contains(&answers, b"run it with sudo") && lab::contains(&answers, b"alpha"));
+    assert!(lab::contains(&answers, b"run the command with sudo") && lab::contains(&answers, b"alpha"));
     assert_eq!(lab.exit, None);
     // The databases may still answer, and the user may have come into the group.
     let event = ConnEvent::Identified { name: "late", in_group: true };
@@ -201,8 +201,8 @@ fn wrong_tokens_are_told_once_a_minute_and_close_the_connection() {
     lab.pass(Duration::from_secs(61));
     lab.client(100);
     lab.request(100, 1, &wrong);
-    let lines: Vec<&str> = lab.printed.lines().filter(|line| line.contains("wrong token")).collect();
+    let lines: Vec<&str> = lab.printed.lines().filter(|line| line.contains("Invalid token")).collect();
     assert_eq!(lines.len(), 2, "{lines:?}");
-    assert!(lines[0].ends_with("from 10.0.0.9:40000 (1 wrong ones so far)"), "{lines:?}");
-    assert!(lines[1].ends_with("from 127.0.0.1:40100 (102 wrong ones so far)"), "{lines:?}");
+    assert!(lines[0].ends_with("from 10.0.0.9:40000 (1 so far)"), "{lines:?}");
+    assert!(lines[1].ends_with("from 127.0.0.1:40100 (102 so far)"), "{lines:?}");
 }

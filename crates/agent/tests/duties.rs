@@ -95,7 +95,7 @@ fn what_a_guard_cannot_do_is_shown_until_an_operator_says_that_nothing_runs() {
     let ended = Request::Ended(Ended { name: "vip".into() });
     let info = tell(&mut cluster, Ability::Unable, "its check fails");
     assert_eq!(info.expect("it has duties")[&b"vip"[..]].to_string(), "its check fails");
-    assert!(refusal(&mut cluster, 0, &ended).contains("waits for its end"), "nothing has run");
+    assert!(refusal(&mut cluster, 0, &ended).contains("is not stuck on this host"), "nothing has run");
     tell(&mut cluster, Ability::Stuck, "its stop fails");
     cluster.request(0, 0, SEQ + 1, &ended);
     assert_eq!(heard(&mut cluster, 0), [LeaseRecord::Ended]);
@@ -154,7 +154,7 @@ fn every_host_shows_why_nobody_has_a_duty() {
     cluster.request(1, 1, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
     let all = listed(&mut cluster, 1);
     assert_eq!(all[0].stuck, [Stuck { node: "c".into(), why: "its stop fails".into() }]);
-    assert!(all[6].why.starts_with(b"on b: no work is taken"), "{all:?}");
+    assert!(all[6].why.starts_with(b"on b: the host is out of service"), "{all:?}");
     cluster.hosts[1].side = 1;
     assert_eq!(listed(&mut cluster, 400)[6].why.to_string(), "on b: the agent has failed");
 }
@@ -209,7 +209,7 @@ fn a_host_that_is_cut_off_is_told_to_stop_before_another_one_begins() {
     cluster.pass(Duration::from_nanos(last.stop - 6_000_000_000));
     let told = heard(&mut cluster, 0);
     assert!(
-        matches!(&told[..], [LeaseRecord::End(why)] if why.to_string().contains("too few voters")),
+        matches!(&told[..], [LeaseRecord::End(why)] if why.to_string().contains("no quorum")),
         "{told:?}"
     );
     assert_eq!(heard(&mut cluster, 1), [LeaseRecord::Taken { waits: true, why: "a holds it".into() }]);
@@ -312,7 +312,7 @@ fn a_duty_has_one_guard_though_the_agent_is_another_one() {
     cluster.request(at, 0, SEQ, &Request::Lock(lock));
     cluster.pass(Duration::from_secs(1));
     let told = heard(&mut cluster, at);
-    assert!(told.contains(&LeaseRecord::Quit("the duty has changed".into())), "{told:?}");
+    assert!(told.contains(&LeaseRecord::Quit("the duty's configuration has changed".into())), "{told:?}");
     cluster.hosts[at].locked.clear();
     cluster.pass(Duration::from_secs(1));
     assert!(cluster.hosts[at].programs.is_empty(), "it still ends");
@@ -430,7 +430,7 @@ fn an_agent_leaves_when_its_duties_have_ended() {
     answer_of_systemd(&mut cluster, b"KillMode=process\n349 villein.service stop running\n");
     assert_eq!(cluster.hosts[0].killed, [(guard, Kill::Politely)]);
     let told = heard(&mut cluster, 0);
-    assert_eq!(told, [LeaseRecord::End("the agent of this host stops".into())]);
+    assert_eq!(told, [LeaseRecord::End("the local agent is stopping".into())]);
 
     // It goes on as long as that takes, and with it the lease.
     let patience = ServiceState::Patience(Duration::from_secs(30));
@@ -443,7 +443,7 @@ fn an_agent_leaves_when_its_duties_have_ended() {
     cluster.request(0, 0, SEQ + 1, &Request::Stop(Stop { stop: SEQ }));
     cluster.pass(Duration::from_secs(3));
     assert_eq!(cluster.hosts[0].exit, Some(0));
-    assert!(!cluster.hosts[0].printed.contains("may still run"));
+    assert!(!cluster.hosts[0].printed.contains("may still be running"));
 }
 
 #[test]
@@ -458,7 +458,9 @@ fn an_agent_does_not_wait_for_ever() {
     cluster.pass(Duration::from_mins(2));
     assert_eq!(cluster.hosts[0].exit, Some(0));
     assert!(
-        cluster.hosts[0].printed.contains("[ERR] agent: this may still run here: vip; its lease runs out")
+        cluster.hosts[0]
+            .printed
+            .contains("[ERR] agent: may still be running on this host: vip; the lease will expire")
     );
 
     // What cannot be ended gets a minute.

@@ -74,7 +74,7 @@ fn the_next_agent_goes_on_where_the_last_one_ended() {
     }
     assert_eq!(started(&next), ["x b", "y b", "x c", "y c", "x d"]);
     assert_eq!(next.spawned[0].1.stdin, b"p\n"[..].into());
-    assert!(next.printed.contains("for 'user a', which outlived its agent, has ended"), "{}", next.printed);
+    assert!(next.printed.contains("for 'user a', which outlived its agent, has exited"), "{}", next.printed);
     assert_eq!(next.events.len(), events_file::HEADER, "nothing is left");
 }
 
@@ -91,8 +91,11 @@ fn what_cannot_run_is_named() {
     assert_eq!(started(&first), ["busy -"], "it has its turn with the join of this node");
     let mut next = start(&["*=busy", "member-join=new"], &first.events);
     let log = &next.printed;
-    assert!(log.contains("nobody waits any more for the answers to: query load, query load\n"), "{log}");
-    let gone = "Script 'gone' is no event handler any more, dropping its events: user a, user b\n";
+    assert!(
+        log.contains("dropping queries that expired during the restart: query load, query load\n"),
+        "{log}"
+    );
+    let gone = "Script 'gone' is no longer an event handler, dropping its events: user a, user b\n";
     assert!(log.contains(gone), "{log}");
     for place in 0..3 {
         ends(&mut next, place);
@@ -121,7 +124,7 @@ fn an_interrupted_script_runs_again_where_it_may_and_not_for_ever() {
         }
         assert_eq!((count, started(&lab)), (times, vec!["x b".to_owned()]), "{text}");
         let told =
-            "Script 'x' was running for 'user a' when the last agent ended, and may not have come to its end";
+            "Script 'x' was running for 'user a' when the previous agent exited, and may not have finished";
         assert!(lab.printed.contains(told), "{}", lab.printed);
     }
 }
@@ -144,7 +147,7 @@ fn a_time_limit_holds_for_a_script_that_outlived_its_agent() {
 #[test]
 fn a_file_that_cannot_be_written_stops_no_handler_and_is_told_once() {
     let mut lab = start(&["user=x"], b"");
-    let warnings = |lab: &Lab| lab.printed.matches("would not survive a restart: write e: full").count();
+    let warnings = |lab: &Lab| lab.printed.matches("so a restart would lose them: write e: full").count();
     for round in 0..5 {
         fire(&mut lab, &round.to_string(), b"");
         lab.events.clear();

@@ -98,11 +98,11 @@ fn a_command_runs_and_its_output_comes_back() {
 #[test]
 fn what_is_not_allowed_is_not_run() {
     for (has_key, allow, node, command, expected) in [
-        (true, &[][..], "b", &["id"][..], "runs no commands for others"),
-        (true, &["uptime"], "b", &["id"], "does not allow id"),
-        (false, &["id"], "b", &["id"], "without encryption"),
+        (true, &[][..], "b", &["id"][..], "remote execution is disabled on this host"),
+        (true, &["uptime"], "b", &["id"], "does not permit id"),
+        (false, &["id"], "b", &["id"], "was not encrypted"),
         (true, &["id"], "nobody", &["id"], "no such member"),
-        (true, &["id"], "b", &[], "does not allow"),
+        (true, &["id"], "b", &[], "does not permit"),
     ] {
         let mut cluster = pair(has_key, allow);
         ask(&mut cluster, node, command, b"");
@@ -118,9 +118,11 @@ fn what_is_not_allowed_is_not_run() {
 #[test]
 fn a_client_needs_a_user_with_rights_or_the_token() {
     let mut cluster = pair(true, &["id"]);
-    for (caller, expected) in
-        [(Caller::User(1000), "run it with sudo"), (Caller::Unknown, "the token"), (Caller::Owner, "")]
-    {
+    for (caller, expected) in [
+        (Caller::User(1000), "run the command with sudo"),
+        (Caller::Unknown, "its token"),
+        (Caller::Owner, ""),
+    ] {
         cluster.give(0, Input::Conn { conn: Conn::Rpc(CLIENT), event: ConnEvent::Failed("gone") });
         cluster.client_of(0, CLIENT, caller);
         ask(&mut cluster, "b", &["id"], b"");
@@ -177,7 +179,7 @@ fn a_host_that_is_gone_is_told() {
     cluster.pass(Duration::from_secs(21));
     let answer = end(&mut cluster);
     assert!(
-        matches!(&answer, ExecEnd::Lost(why) if why.to_string().contains("says nothing any more")),
+        matches!(&answer, ExecEnd::Lost(why) if why.to_string().contains("stopped responding")),
         "{answer:?}"
     );
     cluster.pass(Duration::from_mins(1));
@@ -195,7 +197,7 @@ fn agents_that_do_not_know_it_are_left_alone() {
     let dialed = cluster.env.dialed.clone();
     ask(&mut cluster, "b", &["id"], b"");
     assert!(
-        matches!(end(&mut cluster), ExecEnd::Refused(why) if why.to_string().contains("does not know 'exec'"))
+        matches!(end(&mut cluster), ExecEnd::Refused(why) if why.to_string().contains("does not support 'exec'"))
     );
     assert_eq!(cluster.env.dialed, dialed);
 }

@@ -248,7 +248,7 @@ fn an_answer_that_is_too_long_to_be_kept_does_not_wait_for_earlier_handlers() {
     }
     let (slow, _) = lab.spawned[0].clone();
     lab.child_exits(slow, ChildStatus::Exited(0), b"");
-    let notice = "Answer to query 'a' is too long: of 4194304 bytes only the first 65536 were sent";
+    let notice = "Response to query 'a' is too long: sent only the first 65536 of 4194304 bytes";
     assert!(lab.log_since(0).contains(notice), "{}", lab.log_since(0));
 }
 
@@ -268,7 +268,7 @@ fn a_slow_handler_is_called_slow_once_and_then_reminded_of_ever_less_often() {
     let slow = "slow, execution exceeding 1s";
     let still = ["1m0s", "10m0s", "1h0m0s", "2h0m0s"].map(|ran| format!("still running after {ran}"));
     assert_eq!(lines("y.sh"), [&[slow.to_owned()][..], &still].concat());
-    let remedy = "; the handler option 'timeout' would end it";
+    let remedy = "; set the handler option 'timeout' to limit it";
     assert_eq!(lines("x.sh")[1], format!("{}{remedy}", still[0]));
     assert_eq!(lines("x.sh").len(), 6, "it was started a second earlier");
 }
@@ -322,8 +322,8 @@ fn a_script_that_cannot_be_ended_holds_up_nobody() {
     assert_eq!(lab.spawned.len(), 3);
     lab.pass(HANDLER_GRACE);
     assert_eq!(commands(&lab), [&b"x.sh"[..], b"other", b"other", b"x.sh"]);
-    let line = "[ERR] agent: Error invoking script 'x.sh': timed out after 500ms and cannot be ended; \
-                nobody waits for it any more";
+    let line = "[ERR] agent: Error invoking script 'x.sh': timed out after 500ms and cannot be killed; \
+                abandoning it";
     assert_eq!(printed_lines(&lab, mark, "x.sh"), [line], "it was never called slow");
     last_exits(&mut lab, b"");
     let mark = lab.printed.len();

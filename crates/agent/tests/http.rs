@@ -153,9 +153,7 @@ fn who_does_not_read_loses_its_stream_and_nobody_else_anything() {
         );
     }
     assert!(cluster.hosts[0].closed.contains(&1));
-    assert!(
-        cluster.log_since(0, 0).contains("closed a stream of events over HTTP: its client does not read")
-    );
+    assert!(cluster.log_since(0, 0).contains("closed an HTTP event stream: the client is not reading it"));
     cluster.hosts[0].drains = true;
     cluster.browse(0, 2, NEAR, &get("/livez"));
     assert!(cluster.page(0, 2).starts_with("HTTP/1.1 200"));
@@ -211,7 +209,7 @@ fn wrong_tokens_are_counted_and_close_the_connection() {
         assert_eq!(cluster.page(0, conn).matches(&format!("HTTP/1.1 {expected}")).count(), 3, "{token}");
         assert_eq!(cluster.hosts[0].closed.contains(&conn), closes, "{token}");
     }
-    assert_eq!(cluster.log_since(0, 0).matches("wrong token").count(), 1);
+    assert_eq!(cluster.log_since(0, 0).matches("Invalid token").count(), 1);
     cluster.browse(0, 4, SOCKET, &ask("guess"));
     let info = cluster.page(0, 4);
     assert!(info.contains("\"tokens\":\"3\""), "{info}");
@@ -295,7 +293,7 @@ fn requests_get_the_answers_that_the_standards_want() {
         (post("/v1/queries/load?node="), 400, "node= is empty", false),
         (post("/v1/queries/load?node=beta&node"), 400, "node= is empty", false),
         (post("/v1/queries/load?tag="), 400, "tag=NAME=EXPRESSION", false),
-        (post("/v1/queries/load?tag=role="), 400, "write tag=role=^$", false),
+        (post("/v1/queries/load?tag=role="), 400, "use tag=role=^$", false),
         (post("/v1/queries/load?tag=a=b&tag=role%3D"), 400, "empty expression", false),
         (post("/v1/queries/load?tag=role=^$"), 200, "\"from\":\"alpha\"", false),
         (get("/v1/members?name=&tag=role="), 200, "beta", false),

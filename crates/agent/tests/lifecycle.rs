@@ -263,7 +263,7 @@ fn tags_that_hide_each_other_are_said() {
     let mut config = config();
     config.node.tags = [("a-b".into(), "1".into()), ("a.b".into(), "2".into())].into();
     let lab = Lab::new(config);
-    assert!(lab.printed.contains("[WARN] agent: handlers do not see tag 'a-b'"), "{}", lab.printed);
+    assert!(lab.printed.contains("[WARN] agent: tag 'a-b' is hidden from handlers"), "{}", lab.printed);
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn sinks_are_told_within_a_second_and_their_failure_once() {
     for _ in 0..3 {
         lab.give(Input::SinkFailed { sink: Sink::Statsd, why: "connection refused" });
     }
-    assert_eq!(lab.printed.matches("metrics do not reach statsd: connection refused").count(), 1);
+    assert_eq!(lab.printed.matches("cannot send metrics to statsd: connection refused").count(), 1);
     lab.client(1);
     lab.signal(Signal::Terminate);
     let text = reported(&lab);

@@ -54,7 +54,10 @@ fn the_log_names_a_voter_that_is_no_member() {
     cluster.join(0, 1);
     for (seconds, lines) in [(50, 0), (20, 1), (200, 1)] {
         cluster.pass(Duration::from_secs(seconds));
-        assert_eq!(cluster.log_since(0, 0).matches("voters that are no members: \"see\";").count(), lines);
+        assert_eq!(
+            cluster.log_since(0, 0).matches("these voters are not cluster members: \"see\";").count(),
+            lines
+        );
     }
 }
 

@@ -12,8 +12,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Longest time until an agent notices.
 const SOON: Duration = Duration::from_secs(5);
 
-const CUT_OFF: &str = "[WARN] agent: this agent seems to be cut off";
-const BACK: &str = "[INFO] agent: this agent knows its cluster again";
+const CUT_OFF: &str = "[WARN] agent: this agent appears to be partitioned";
+const BACK: &str = "[INFO] agent: this agent has reconnected to its cluster";
 
 /// Agents that know each other, each with a handler for its contact with the others.
 fn cluster(count: u8) -> Cluster {

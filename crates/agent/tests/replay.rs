@@ -156,7 +156,7 @@ fn a_changed_byte_is_found_in_its_input() {
         recording[at + HEAD..].windows(6).position(|window| window == b"deploy").expect("it is there");
     recording[at + HEAD + length] = b'D';
     let damaged = replay(&recording, false);
-    let why = "its checksum is another one";
+    let why = "checksum mismatch";
     assert_eq!((damaged.0, damaged.1, damaged.3), (number as u64 - 1, None, Ending::Damaged(at, why)));
 
     let end = frames(&recording)[number + 1];
@@ -185,14 +185,14 @@ fn a_recording_may_be_cut_anywhere() {
 #[test]
 fn what_is_no_recording_is_told() {
     let why = |bytes: &[u8]| Reader::open(bytes).expect_err("it is none");
-    assert_eq!(why(b""), "it is not a recording of an agent");
-    assert_eq!(why(b"{}"), "it is not a recording of an agent");
-    let other = "its format is 2, and this build reads 1: replay it with the build that made it";
+    assert_eq!(why(b""), "not a Villein recording");
+    assert_eq!(why(b"{}"), "not a Villein recording");
+    let other = "unsupported recording format 2 (this build reads format 1): replay it with the build that recorded it";
     assert_eq!(why(b"villein recording 2\nxyz"), other);
-    assert_eq!(why(MAGIC), "it ends before its first input");
+    assert_eq!(why(MAGIC), "the recording is truncated before its first input");
     let (mut recording, _) = life(Duration::from_secs(10));
     recording[MAGIC.len() + HEAD] ^= 1;
-    assert_eq!(why(&recording), "it is damaged at byte 20: its checksum is another one");
+    assert_eq!(why(&recording), "the recording is damaged at byte 20: checksum mismatch");
 }
 
 /// Recording of ten seconds. The test makes a new one if the file is missing, which is right only after the number in

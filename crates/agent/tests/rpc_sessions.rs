@@ -316,7 +316,7 @@ fn a_member_that_cannot_be_told_fakes_no_line_by_its_name() {
     let log = cluster.log_since(0, mark);
     assert!(log.contains("[WARN] agent: failed to send user event: "), "{log}");
     assert!(
-        log.contains("and member odd\\n2026/11/22 20:08:16 [INFO] agent: fake does not speak it"),
+        log.contains("which member odd\\n2026/11/22 20:08:16 [INFO] agent: fake does not support"),
         "{log}"
     );
 }
@@ -454,8 +454,7 @@ fn a_new_client_takes_the_place_of_the_idlest() {
     lab.request(7, 1, &Request::Members);
     lab.client(1000);
     assert_eq!(lab.closed, [8]);
-    let line =
-        "[ERR] agent.ipc: Closed the idle connection of 127.0.0.1:40008: a new client takes its place\n";
+    let line = "[ERR] agent.ipc: Too many RPC connections: closed the idle connection from 127.0.0.1:40008\n";
     assert!(lab.printed.contains(line), "{}", lab.printed);
     lab.pass(Duration::from_secs(1));
     lab.request(1000, 1, &stream("user"));
@@ -476,7 +475,9 @@ fn whoever_has_not_said_who_it_is_makes_room_first() {
     // This client has been idle for longer than the one without a token.
     lab.client(1000);
     assert_eq!(lab.closed, [9]);
-    assert!(lab.printed.contains("Closed the silent connection of 127.0.0.1:40009: a new client"));
+    assert!(
+        lab.printed.contains("Too many RPC connections: closed the silent connection from 127.0.0.1:40009")
+    );
 }
 
 #[test]
@@ -500,7 +501,7 @@ fn clients_that_hold_streams_do_not_lock_others_out() {
     }
     assert_eq!(lab.closed, [123, 122, 124], "the middle ones of the address that has the most");
     assert!(
-        lab.printed.contains("Closed the busy connection of 127.0.0.3:40000: a new client takes its place")
+        lab.printed.contains("Too many RPC connections: closed the busy connection from 127.0.0.3:40000")
     );
     // The address with many old connections loses these first, so newer connections stay for long.
     let newcomers = 2000..2000 + all / 4;
@@ -642,7 +643,7 @@ fn joins_of_clients_leave_the_retry_join_its_place() {
         lab.client(conn);
         lab.request(conn, 1, &join);
     }
-    assert_eq!(header(&objects(&lab.take(JOINS as u64))[0]).1, "too many joins are under way");
+    assert_eq!(header(&objects(&lab.take(JOINS as u64))[0]).1, "too many joins in progress");
     let mark = lab.printed.len();
     lab.pass(Duration::from_secs(31));
     let log = lab.log_since(mark);
@@ -1191,7 +1192,11 @@ fn strangers_fill_no_memory() {
         }
         pieces(&mut lab);
         assert!(lab.closed.contains(&2), "{rpc_auth}");
-        assert!(lab.printed.contains("a long request before it introduced itself"), "{}", lab.printed);
+        assert!(
+            lab.printed.contains("oversized request before the handshake or authentication"),
+            "{}",
+            lab.printed
+        );
     }
     let mut lab = Lab::with_clients([2]);
     pieces(&mut lab);

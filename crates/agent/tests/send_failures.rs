@@ -9,7 +9,7 @@ use villein_agent::io::{Action, Clock, Input, Outbox, Socket};
 use villein_core::note::Level;
 use villein_core::time::Duration;
 
-const LOST: &str = "[ERR] agent: nothing can be sent from 127.0.0.1 (last to 127.0.0.";
+const LOST: &str = "[ERR] agent: cannot send packets from 127.0.0.1 (last to 127.0.0.";
 
 fn place(number: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, number], 7946))
@@ -39,8 +39,8 @@ fn that_nothing_can_be_sent_is_said_now_and_then_and_its_end_once() {
     cluster.pass(Duration::from_secs(10));
     let log = cluster.log_since(0, mark);
     let said: Vec<&str> = log.lines().filter(|line| line.starts_with("[ERR]")).collect();
-    let wanted = ": network is unreachable): this host may be cut off, or may no longer have the address; if it has \
-                  another one for good, restart the agent";
+    let wanted = ": network is unreachable): the network may be down, or this host may have lost the address; if its address has \
+                  changed permanently, restart the agent";
     assert_eq!(said.len(), 1, "{log}");
     assert!(said[0].starts_with(LOST) && said[0].ends_with(wanted), "{log}");
     assert!(
@@ -55,7 +55,12 @@ fn that_nothing_can_be_sent_is_said_now_and_then_and_its_end_once() {
     assert_eq!(count(&cluster, LOST), 3);
     assert_eq!(count(&cluster, "[INFO] agent: packets can be sent from 127.0.0.1 again, after 721"), 1);
     assert_eq!(cluster.alive(), [3, 3, 3]);
-    assert_eq!((1..3).filter(|&at| cluster.hosts[at].printed.contains("can be sent")).count(), 0);
+    assert_eq!((1..3).filter(|&at| mentions_sending(&cluster.hosts[at].printed)).count(), 0);
+}
+
+/// Whether the log reports that sending failed or recovered.
+fn mentions_sending(log: &str) -> bool {
+    log.contains("cannot send packets") || log.contains("packets can be sent")
 }
 
 #[test]
@@ -79,7 +84,7 @@ fn one_peer_that_cannot_be_reached_is_not_the_network() {
     cluster.hosts[0].unreachable.insert(place(3));
     cluster.pass(Duration::from_secs(3600));
     assert!(count(&cluster, "failed to send to 127.0.0.3:7946: network is unreachable\n") > 100);
-    assert_eq!(count(&cluster, "can be sent"), 0);
+    assert!(!mentions_sending(&cluster.hosts[0].printed));
 }
 
 /// A process that was stopped for a while gets the reports of its failures late.
@@ -113,5 +118,5 @@ fn failures_that_are_told_late_are_failures() {
     let log: Vec<u8> = out.actions().filter_map(printed).flatten().copied().collect();
     let log = String::from_utf8_lossy(&log);
     assert_eq!(log.matches("failed to send").count(), 2, "{log}");
-    assert!(!log.contains("can be sent"), "{log}");
+    assert!(!mentions_sending(&log), "{log}");
 }

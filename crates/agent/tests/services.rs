@@ -197,7 +197,8 @@ fn a_template_that_fails_for_a_whole_service_writes_nothing() {
     ]);
     assert!(cluster.hosts[0].printed.contains("file /0 not written"), "{}", cluster.hosts[0].printed);
     assert!(
-        cluster.hosts[0].printed.contains("'s1' with its service web fails in") && file(&cluster, 1) == "1"
+        cluster.hosts[0].printed.contains("'s1' (service web) causes a template error at")
+            && file(&cluster, 1) == "1"
     );
 }
 
@@ -279,12 +280,12 @@ fn services_that_fill_the_tags_leave_room_for_a_drain() {
     start(&mut cluster, config, Restored::default(), "first");
     let offered = tag(&cluster, 0).split(';').count();
     assert!(
-        cluster.hosts[0].printed.contains(&format!("services are not offered: s{}, ", offered - 2))
+        cluster.hosts[0].printed.contains(&format!("services not advertised: s{}, ", offered - 2))
             && offered > 30
     );
     let tags =
         Request::Tags(TagChange { tags: [("some".into(), "thing".into())].into(), ..TagChange::default() });
-    assert!(answer(&mut cluster, 0, &tags).contains("bytes too long together"));
+    assert!(answer(&mut cluster, 0, &tags).contains("services exceed the size limit by"));
     answer(&mut cluster, 0, &Request::Drain(Drain { off: false, seconds: 60 }));
     assert!(cluster.hosts[0].agent.node().local_member().tags.contains_key(&b"villein_out"[..]));
     assert_eq!(tag(&cluster, 0).split(';').count(), offered);
@@ -348,8 +349,8 @@ fn keep_last_keeps_the_servers_of_one_service_but_never_drained_ones() {
     cluster.pass(SECOND * 10);
     assert_eq!(both(&cluster), "s1:80 s2:80 |s1:5432 s2:5432 |");
     let printed = &cluster.hosts[lb].printed;
-    assert_eq!(printed.matches("keeps the last instances").count(), 1, "{printed}");
-    assert!(printed.contains("file /both keeps the last instances of web"), "{printed}");
+    assert_eq!(printed.matches("keeps the last known instances").count(), 1, "{printed}");
+    assert!(printed.contains("file /both keeps the last known instances of web"), "{printed}");
     answer(&mut cluster, 1, &drain("web", false, 0));
     answer(&mut cluster, 1, &heed("web", false));
     assert_eq!(both(&cluster), "s2:80 |s1:5432 s2:5432 |", "the drain barrier has waited for it");

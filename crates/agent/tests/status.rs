@@ -297,7 +297,7 @@ const WELL: &[Row] = &[
     (
         "a completed key rotation",
         || with_new_key(true),
-        "Nothing is wrong. All 6 hosts are alive.\nNotes: 2 hosts on web1 and web2: the key in the configuration …",
+        "Nothing is wrong. All 6 hosts are alive.\nNotes: 2 hosts on web1 and web2: the configured encrypt_key …",
         &[],
     ),
     (
@@ -360,7 +360,7 @@ const FAULTS: &[Row] = &[
     (
         "a reload is refused",
         || plain(5, |all| reload(all, 2, "{")),
-        "1 warning. All 6 hosts are alive.\nreload | on web3: was refused 5 s ago: the previous configuration is still in force",
+        "1 warning. All 6 hosts are alive.\nreload | on web3: failed 5 s ago: the previous configuration is still in effect",
         &["HostFault"],
     ),
     (
@@ -379,7 +379,7 @@ const FAULTS: &[Row] = &[
             let text = r#"{"files": [{"path": "/shop.cfg", "template": "/shop.j2", "keep_last": true}]}"#;
             after(with_seventh(text), 60, |all| stop_shop(all, &[1, 2]))
         },
-        "1 critical problem, 2 warnings. All 7 hosts are alive.\nshop | no healthy instance: 2 unhealthy\nshop.cfg | on web7: held back: it keeps the last instances of shop\nservice shop | …\nServices: shop 0/2 healthy",
+        "1 critical problem, 2 warnings. All 7 hosts are alive.\nshop | no healthy instance: 2 unhealthy\nshop.cfg | on web7: not updated: keeping the last known instances of shop\nservice shop | …\nServices: shop 0/2 healthy",
         &["ServiceDown"],
     ),
     (
@@ -397,7 +397,7 @@ const FAULTS: &[Row] = &[
     (
         "all instances have left",
         || shop_leaves(None, 130),
-        "1 critical problem. All 4 hosts are alive.\nshop | no instance: the last one went 2 min ago\nServices: shop 0/0 healthy",
+        "1 critical problem. All 4 hosts are alive.\nshop | no instance: the last one disappeared 2 min ago\nServices: shop 0/0 healthy",
         &["ServiceDown"],
     ),
     (
@@ -429,31 +429,31 @@ const FAULTS: &[Row] = &[
                 (4..6).for_each(|at| tell(all, at, &Request::Leave));
             })
         },
-        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | is lost: 1 of 3 voters vote\nvip | no leader: too few voters vote…\n2 hosts | on web5 and web6: this voter does not vote…",
+        "2 critical problems, 1 warning. All 4 hosts are alive.\nquorum | lost: 1 of 3 voters available\nvip | no leader: no quorum…\n2 hosts | on web5 and web6: voter unavailable…",
         &["QuorumLost"],
     ),
     (
         "failed",
         || plain(250, |all| kill(all, &[3])),
-        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed 4 min ago: no answer to web…",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed 4 min ago: unreachable from web…",
         &["HostDown"],
     ),
     (
         "just killed",
         || plain(0, |all| kill(all, &[3])),
-        "1 warning. All 6 hosts are alive.\nweb4 | counts as alive, but gives no answer: …connection refused",
+        "1 warning. All 6 hosts are alive.\nweb4 | listed as alive, but not responding: …connection refused",
         &["HostDown"],
     ),
     (
         "not back from a shutdown",
         || plain(800, |all| end(all, 3, SHUTDOWN)),
-        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … min ago: it has not come back from a shutdown",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … min ago: it did not return after a shutdown",
         &["HostDown"],
     ),
     (
         "not back from a restart",
         || plain(60, |all| end(all, 3, "1 villein.service restart running")),
-        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … ago: it has not come back from a restart of its agent",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb4 | failed … ago: it did not return after an agent restart",
         &["HostDown"],
     ),
     (
@@ -465,13 +465,13 @@ const FAULTS: &[Row] = &[
     (
         "another is cut off",
         || plain(30, |all| all.hosts[4].side = 1),
-        "1 critical problem. 5 of 6 hosts are alive.\nweb5 | failed … s ago: no answer to …",
+        "1 critical problem. 5 of 6 hosts are alive.\nweb5 | failed … s ago: unreachable from …",
         &["AgentCutOff"],
     ),
     (
         "a file",
         || with_files(&[1]),
-        "1 critical problem. All 6 hosts are alive.\nweb.json | on web2: not written for 2 min: reload: exit status 1; the old file is back…",
+        "1 critical problem. All 6 hosts are alive.\nweb.json | on web2: failing to update for 2 min: reload: exit status 1; the previous file was restored…",
         &["HostFault"],
     ),
     (
@@ -500,7 +500,7 @@ const FAULTS: &[Row] = &[
                     .for_each(|at| guard_says(all, at, Ability::Unable, "its command ends with status 127"));
             })
         },
-        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2, web3: its command ends with status 127",
+        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2, web3: its command exited with status 127",
         &["DutyOnNobody"],
     ),
     (
@@ -518,7 +518,7 @@ const FAULTS: &[Row] = &[
     (
         "a voter is missing",
         || with_duty(["web1", "web2", "db9"]),
-        "1 warning. All 6 hosts are alive.\ndb9 | this voter does not vote: this agent knows no such member\nDuties: vip on web2",
+        "1 warning. All 6 hosts are alive.\ndb9 | voter unavailable: it is not a known member\nDuties: vip on web2",
         &["VoterMissing"],
     ),
     (
@@ -530,37 +530,37 @@ const FAULTS: &[Row] = &[
     (
         "a new key that no keyring file keeps",
         || with_new_key(false),
-        "1 warning. All 6 hosts are alive.\n2 hosts | on web1 and web2: the key in the configuration is not the one in use, so a new host would not get in",
+        "1 warning. All 6 hosts are alive.\n2 hosts | on web1 and web2: the configured encrypt_key is not the cluster's primary key, so a new host could not join with it",
         &["HostFault"],
     ),
     (
         "a full disk",
         || plain(3, |all| all.give(2, Input::StoreFailed { why: "no space left on device" })),
-        "1 warning. All 6 hosts are alive.\nthe snapshot | on web3: not written, last tried 3 s ago: no space left on device",
+        "1 warning. All 6 hosts are alive.\nthe snapshot | on web3: not saved, last attempt 3 s ago: no space left on device",
         &["HostFault"],
     ),
     (
         "a clock",
         || plain(1, |all| all.hosts[3].clock_ahead = 300),
-        "1 warning. All 6 hosts are alive.\nweb4 | its clock is 5 min ahead",
+        "1 warning. All 6 hosts are alive.\nweb4 | clock is 5 min ahead",
         &["ClockWrong"],
     ),
     (
         "the own clock",
         || plain(1, |all| all.hosts[0].clock_ahead = -60),
-        "1 warning. All 6 hosts are alive.\nweb1 | its clock is 60 s behind",
+        "1 warning. All 6 hosts are alive.\nweb1 | clock is 60 s behind",
         &["ClockWrong"],
     ),
     (
         "a host stands still",
         || with_pauses(true),
-        "1 warning. All 6 hosts are alive.\nweb5 | stood still for … s, last 45 s ago",
+        "1 warning. All 6 hosts are alive.\nweb5 | agent stalled for … s, most recently 45 s ago",
         &["HostFault"],
     ),
     (
         "flapping",
         || with_pauses(false),
-        "1 warning. All 6 hosts are alive.\nweb5 | failed and came back 3 times within 60 min, last … ago",
+        "1 warning. All 6 hosts are alive.\nweb5 | flapping: failed and recovered 3 times within 60 min, most recently … ago",
         &["HostsFlap"],
     ),
     (
@@ -575,13 +575,13 @@ const UNSURE: &[Row] = &[
     (
         "cut off",
         || plain(30, |all| all.hosts[0].side = 1),
-        "This agent has been cut off for … s.\nweb1 | this agent seems to be cut off…",
+        "This agent has been partitioned from its cluster for … s.\nweb1 | this agent appears to be partitioned…",
         &["AgentCutOff"],
     ),
     (
         "not met",
         || alone(true),
-        "This agent has not reached its cluster yet.\nweb1 | this agent has not reached its cluster yet: …connection refused",
+        "This agent has not joined its cluster yet.\nweb1 | this agent has not joined its cluster yet: …connection refused",
         &["AgentCutOff"],
     ),
 ];
@@ -818,7 +818,7 @@ fn a_member_has_a_view_of_its_own() {
             ["About", "Changes", "Evidence"].map(str::to_owned).into()
         )
     );
-    assert!(get(&mut cluster, 0, "/v1/status?node=web9").contains("knows no member named \\\"web9\\\""));
+    assert!(get(&mut cluster, 0, "/v1/status?node=web9").contains("no member is named \\\"web9\\\""));
 }
 
 #[test]

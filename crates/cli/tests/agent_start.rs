@@ -194,7 +194,7 @@ fn files_of_the_agent_are_opened_before_any_socket() {
     fs::create_dir(folder.join("d")).expect("the folder is ours");
     let setup = "Failed to setup the Serf agent";
     let create = "Failed to start the Serf agent: Error creating Serf: Failed to setup snapshot: failed to open snapshot";
-    let no_key = "k.json:1: '[0]': write a key in base64, as 'keygen' makes it";
+    let no_key = "k.json:1: '[0]': write a base64 key; 'villein keygen' generates one";
     let refused = [
         (
             &["-tags-file=t.json"][..],
@@ -322,7 +322,7 @@ fn a_keyring_file_begins_with_the_key_that_is_given() {
     assert!(log(&flags(first)[..1]).contains("Restored keyring with 2 keys"));
     write(&folder, "k.json", &format!("[\"{second}\"]"));
     let text = log(&flags(first));
-    assert!(text.contains("[WARN] agent: the encryption key of the settings is ignored, "), "{text}");
+    assert!(text.contains("[WARN] agent: the configured encryption key is ignored, "), "{text}");
     assert!(text.contains("Restored keyring with 1 keys"), "{text}");
     assert_eq!(kept(), format!("[\"{second}\"]"));
     // A key that is none makes no file, and neither does a folder that is not there.
@@ -423,10 +423,10 @@ fn validate_names_file_line_and_key() {
     };
     let low = "good.json:1: 'retry_interval': Warning: 'RetryInterval' is too low. Setting to 1s\n";
     assert_eq!(validate(&["good.json"]), (Some(0), format!("{low}good.json: ok\n")));
-    let expected = "d/a.json:1: 'encrypt_key': every user of this host may read the file, and with it control the \
-                    cluster: chmod o-r\n\
+    let expected = "d/a.json:1: 'encrypt_key': the file is world-readable and contains a key or token that gives access to the \
+                    cluster: run chmod o-r on it\n\
                     d/a.json:1: 'encrypt_key': key size must be 16, 24 or 32 bytes: \
-                    it does not count, because another file has the key too\n\
+                    this has no effect, because another file overrides the key\n\
                     d/a.json:2: 'event_handler': is unknown; did you mean 'event_handlers'?\n\
                     d/aa.json: open d/aa.json: no such file or directory\n\
                     d/b.json:1: 'keyring_file': stands again on line 2, where it counts\n\
@@ -434,7 +434,7 @@ fn validate_names_file_line_and_key() {
                     none: open none: no such file or directory\n";
     assert_eq!(validate(&["d", "none"]), (Some(1), expected.to_owned()));
     write(&folder, "d/k.json", "[\"MDEyMzQ1Njc4OWFiY2RlZg==\"]");
-    let ignored = "d/c.json:1: 'encrypt_key': the encryption key of the settings is ignored, ";
+    let ignored = "d/c.json:1: 'encrypt_key': the configured encryption key is ignored, ";
     let (_, text) = validate(&["d"]);
     assert!(text.contains(ignored) && text.contains("\nd/c.json: ok\n"), "{text}");
     let none = "empty: no file in this directory ends in .json\n";

@@ -91,7 +91,7 @@ fn flags(help: &str) -> Vec<&str> {
 
 #[test]
 fn the_page_on_compatibility_names_the_flags_of_serfs_commands() {
-    let page = page("docs/compatibility.md");
+    let page = page("docs/reference/serf-compatibility.md");
     let table = section(&page, "## Commands and flags").expect("there is a section about flags");
     let commands = rows(table);
     assert_eq!(commands.len(), 15, "Serf has fifteen commands: {commands:?}");
@@ -131,22 +131,25 @@ fn the_page_on_configuration_has_the_table_of_settings() {
         rows.push(format!("| **{}** | | | |", settings[0].group));
         rows.extend(settings.iter().copied().map(row));
     }
-    let page = page("docs/configuration.md");
+    let page = page("docs/reference/configuration.md");
     let (before, rest) = page.split_once("\n## Every key and flag\n").expect("the table has its section");
     let (remarks, rest) = rest.split_once("\n| ").expect("there is a table");
     let after = rest.split_once("\n\n").map(|(_, after)| format!("\n{after}")).unwrap_or_default();
     let wanted = format!("{before}\n## Every key and flag\n{remarks}\n{}\n{after}", rows.join("\n"));
     if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
         fs::write(path, &wanted).expect("the sources can be written");
     } else {
-        assert!(page == wanted, "VILLEIN_WRITE_DOCS=1 writes the table of docs/configuration.md anew");
+        assert!(
+            page == wanted,
+            "VILLEIN_WRITE_DOCS=1 writes the table of docs/reference/configuration.md anew"
+        );
     }
 }
 
 #[test]
 fn the_page_on_compatibility_names_only_keys_that_there_are() {
-    let page = page("docs/compatibility.md");
+    let page = page("docs/reference/serf-compatibility.md");
     let files = section(&page, "## Configuration files").expect("there is a section about files");
     let rows = rows(files);
     assert!(rows.len() > 5, "{rows:?}");

@@ -19,7 +19,7 @@ use std::process::{ChildStdout, Command, Output, Stdio};
 const SECRETS: [&str; 2] = ["Dwj5rss", "0f08f9a"];
 
 const UNREADABLE: &str = "is not UTF-8: save the file as UTF-8";
-const UNSEEN: &str = "with a character that cannot be seen: space";
+const UNSEEN: &str = "with an invisible character: space";
 const CHARACTER: &str = "invalid character";
 
 /// Which flag of the agent names the file.
@@ -39,7 +39,7 @@ const VALIDATED: [Judged; 29] = [
     Judged("bind-full-width.json", 1, &["json:1: 'bind': ", "U+FF11"]),
     Judged("bind-netmask.json", 1, &["json:1: 'bind': ", "netmask"]),
     Judged("bom.json", 0, &["ok"]),
-    Judged("comment.json", 1, &["comment.json:2: ", CHARACTER, "'/'", "JSON has no comments: delete it"]),
+    Judged("comment.json", 0, &["ok"]),
     Judged("cp1252-tag.json", 1, &["json:1: 'tags[site]': ", UNREADABLE]),
     Judged("curly-quotes.json", 1, &["json:1: ", CHARACTER, "'“'", "write \" instead of “ (U+201C)"]),
     Judged("dir-capital-extension", 1, &["agent.JSON"]),
@@ -53,7 +53,7 @@ const VALIDATED: [Judged; 29] = [
     Judged(
         "hex-key.json",
         1,
-        &["json:1: 'encrypt_key': ", "key size must be", "hex digits; write the key in base64"],
+        &["json:1: 'encrypt_key': ", "key size must be", "the key is in hexadecimal; use base64"],
     ),
     Judged("join-two-in-one.json", 1, &["json:1: 'retry_join[0]': ", "','"]),
     Judged("key-trailing-space.json", 0, &["ok"]),
@@ -61,7 +61,7 @@ const VALIDATED: [Judged; 29] = [
     Judged("shift-jis-osaka.json", 1, &["json:1: 'node_name': ", UNREADABLE]),
     Judged("shift-jis-tokyo.json", 1, &["json:1: 'node_name': ", UNREADABLE]),
     Judged("tag-spaces.json", 0, &["json:1: 'tags[role ]': its name ends ", UNSEEN, "ok"]),
-    Judged("trailing-comma.json", 1, &["json:3: ", CHARACTER, "'}'", "delete the comma before }"]),
+    Judged("trailing-comma.json", 0, &["ok"]),
     Judged("utf16.json", 0, &["ok"]),
     // Named by a configuration file.
     Judged("bom-keyring.json", 0, &["ok"]),
@@ -76,7 +76,6 @@ const REFUSED: [(&str, &str, &[&str]); 17] = [
     (CONFIG, "agent.yaml", &["agent.yaml:1: ", "this looks like YAML"]),
     (CONFIG, "bind-full-width.json", &["Invalid bind address", "U+FF11"]),
     (CONFIG, "bind-netmask.json", &["Invalid bind address", "netmask"]),
-    (CONFIG, "comment.json", &["invalid character '/' looking for", "json:2: JSON has no comments"]),
     (CONFIG, "curly-quotes.json", &["invalid character '“' looking for", "json:1: write \" instead of “"]),
     (
         CONFIG,
@@ -92,18 +91,18 @@ const REFUSED: [(&str, &str, &[&str]); 17] = [
     (
         CONFIG,
         "hex-key.json",
-        &["Invalid encryption key: key size must be 16, 24 or 32 bytes: these are hex digits"],
+        &["Invalid encryption key: key size must be 16, 24 or 32 bytes: the key is in hexadecimal"],
     ),
     (CONFIG, "no-break-space.json", &["json:1: write a plain space instead of the no-break space (U+00A0)"]),
     (CONFIG, "one-line-keyring.json", &["expected a map, got 'slice'", "write { and } around the settings"]),
     (
-        CONFIG,
+        TAGS,
         "trailing-comma.json",
         &["invalid character '}' looking for", "json:3: delete the comma before }"],
     ),
     (TAGS, "number-in-tags-file.json", &["Failed to decode tags file: json: ", "json:1: 'rack': put it in "]),
     (KEYS, "bom-tags-file.json", &["Failed to decode keyring file: json: ", "json: write [\"KEY\"]"]),
-    (TAGS, "comment.json", &["Failed to decode tags file: ", "json:2: JSON has no comments"]),
+    (TAGS, "comment.json", &["Failed to decode tags file: ", "json:2: delete the comment"]),
     (SNAPSHOT, "one-line-keyring.json", &["one-line-keyring.json", "snapshot"]),
 ];
 
@@ -114,6 +113,8 @@ const RUNS: [(&str, &str, &[&str], &[&str]); 19] = [
     (TAGS, "bom-tags-file.json", &["Restored 1 tag(s)"], &["\"role\": \"web\""]),
     (KEYS, "bom-keyring.json", &["Restored keyring with 1 keys", "Encrypted: true"], &[]),
     (KEYS, "one-line-keyring.json", &["Restored keyring with 1 keys", "Encrypted: true"], &[]),
+    (CONFIG, "comment.json", &[], &["\"role\": \"web\""]),
+    (CONFIG, "trailing-comma.json", &[], &["\"role\": \"web\""]),
     (CONFIG, "key-trailing-space.json", &["Encrypted: true"], &[]),
     (CONFIG, "empty-key.json", &["Encrypted: false", "[WARN]", "empty"], &[]),
     (CONFIG, "cp1252-tag.json", &["json:1: 'tags[site]': ", UNREADABLE], &["\"site\": \"Z\\ufffdrich\""]),

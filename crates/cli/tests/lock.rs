@@ -213,7 +213,7 @@ fn a_guard_without_its_agent_tells_the_voters_itself() {
     assert_eq!([agent.farewell(), agent.farewell()], [b"7", b"7"], "packets can be lost");
     let output = finish(child);
     assert_eq!(output.status.code(), Some(143));
-    assert!(text(&output.stderr).contains("The agent of this host is gone"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("The local agent exited"), "{}", text(&output.stderr));
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn a_command_that_does_not_want_to_end_is_killed_before_its_lease_ends() {
     let output = finish(child.expect("it starts"));
     assert!(now() < until);
     assert_eq!((output.status.code(), folder.read("stop")), (Some(137), "\n".to_owned()));
-    assert!(text(&output.stderr).contains("not extended in time"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("not renewed in time"), "{}", text(&output.stderr));
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn a_lease_that_another_host_wants_is_given_back() {
     agent.wait_returned(1);
     let output = finish(child);
     assert_eq!(output.status.code(), Some(143));
-    assert_eq!(text(&output.stderr), "backup: The lease ends: web2 takes it back\n");
+    assert_eq!(text(&output.stderr), "backup: Giving up the lease: web2 takes it back\n");
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn a_lease_is_kept_until_stop_succeeds() {
     agent.wait_returned(1);
     let output = finish(child);
     assert_eq!(output.status.code(), Some(3));
-    assert!(text(&output.stderr).contains("has failed with status 1. It is tried again."), "{output:?}");
+    assert!(text(&output.stderr).contains("failed with status 1. Retrying."), "{output:?}");
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn a_thread_too_many_is_no_panic() {
     }
     setrlimit(Resource::RLIMIT_NPROC, 1, 1).expect("less is always allowed");
     let why = Glommio::new().expect_err("there is this thread already");
-    assert_eq!(why, "a thread cannot be started: resource temporarily unavailable");
+    assert_eq!(why, "cannot start a thread: resource temporarily unavailable");
 }
 
 /// Locked memory that is left to this process, which becomes its user.

@@ -56,7 +56,7 @@ fn values_that_keep_growing_exceed_a_limit() {
         .chain(of_lists.map(|next| repeated("[1, 2]", next)))
         .chain([repeated("[]", "x | union([i])"), repeated("[]", "x + [i]"), repeated("[1]", "(x + [i])[:]")])
         .chain(of_dictionaries.map(|next| repeated("{'a': [1]}", next)));
-    check(all, 20_000, "limit of templates");
+    check(all, 20_000, "limit for templates");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn memory_is_refused_before_it_is_allocated() {
         repeated("'a'", "x ~ x ~ i"),
         repeated("[]", "x + [range(i) | join * 9999]"),
     ];
-    check(all.chain(growing), STEPS, "128 MiB, the memory limit");
+    check(all.chain(growing), STEPS, "memory limit for templates (128 MiB)");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn output_is_counted_wherever_it_goes() {
         "{% macro m(x, n) %}{{ m(x, n - 1) if n else x }}{{ m(x, n - 1) if n }}{% endmacro %}{{ m('x' * 99999, 20) }}".to_owned(),
         "{% set ns = namespace(x='x') %}{% for i in range(99) %}{% set x %}{{ ns.x }}{{ ns.x }}{% endset %}{% set ns.x = x %}{% endfor %}".to_owned(),
     ];
-    check(cases, STEPS, "64 MiB, the output limit");
+    check(cases, STEPS, "output limit for templates (64 MiB)");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn nothing_overflows_the_stack_or_runs_forever() {
         "'{:x>9999999999}'.format(1)",
         "1 | center(9999999999)",
     ];
-    check(wide.map(|it| format!("{{{{ {it} }}}}")), STEPS, "at most as");
+    check(wide.map(|it| format!("{{{{ {it} }}}}")), STEPS, "accepts at most");
     assert_eq!(fill("{{ 'abc'.count('') }} {{ [] * 99999999999 }}", 0, 100).as_deref(), Ok("4 []"));
     assert_eq!(fill(&format!("{{{{ 1{} }}}}", " + 1".repeat(200)), 0, 1000).as_deref(), Ok("201"));
 }

@@ -45,10 +45,10 @@ fn a_text_that_is_a_number_compares_as_one() {
         ("{% if 0 %}{% elif m.tags.weight>80-%} a {%- else %}b{% endif %}", "b"),
         (
             "é{{ 1 < 2 }}\n{{ m.tags.port > 80 }}",
-            "2: 'm.tags.port > 80' compares the text 'http' with a number; with | int*",
+            "2: 'm.tags.port > 80' compares the string 'http' with a number; add | int*",
         ),
-        ("{{ '' < 1 }}", "1: ''' < 1' compares the text ''*"),
-        ("{{ 1 < 'nan' }}", "1: '1 < 'nan'' compares the text*"),
+        ("{{ '' < 1 }}", "1: ''' < 1' compares the string ''*"),
+        ("{{ 1 < 'nan' }}", "1: '1 < 'nan'' compares the string*"),
         ("{{ m.tags.x == 1 }}", "1: 'm.tags.x == 1' uses a value that is not defined"),
         ("{{ 1 < 2 }}{{ 5 % 2 }}{{ m.tags.x | int }}", "1: 'm.tags.x' is not defined"),
     ]);
@@ -57,14 +57,17 @@ fn a_text_that_is_a_number_compares_as_one() {
 #[test]
 fn filters_of_villein_and_odd_values() {
     check(&[
-        ("{{ 'maybe' | bool }}", "True ! 'maybe' | bool counts as true*"),
+        ("{{ 'maybe' | bool }}", "True ! 'maybe' | bool is treated as true*"),
         ("{% macro b() %}{{ 'nein' | bool }}{% endmacro %}{{ b() }}", "True ! 'nein' | bool*"),
         ("{{ '-a b;é' | word }} {{ \"it's\" | quote }} {{ '080' | port }}", r"_-a_b__ 'it'\''s' 80"),
         (
             "{{ m.tags.get('port', 80) | port }}",
-            "1: 'm.tags.get('port', 80)' is 'http', which is no port from 1 to 65535",
+            "1: 'm.tags.get('port', 80)' is 'http', which is not a valid port from 1 to 65535",
         ),
-        ("{{ m.x | default(65536) | port }}", "1: 'm.x | default(65536)' is '65536', which is no port*"),
+        (
+            "{{ m.x | default(65536) | port }}",
+            "1: 'm.x | default(65536)' is '65536', which is not a valid port*",
+        ),
         ("{{ ['::1', '10.0.0.1', 'x'] | ipaddr | ansible.utils.ipwrap | join(' ') }}", "[::1] 10.0.0.1"),
         (
             "{{ ['10.1.0.1', '11.0.0.1', '::1'] | ipaddr('10.0.0.0/8') | join }} {{ '::1' | ipv4 }}",
@@ -76,7 +79,7 @@ fn filters_of_villein_and_odd_values() {
         ),
         (
             "{{ [m] | map(attribute='address') | join }}",
-            " ! map asks for the attribute 'address', which no item has*",
+            " ! map uses the attribute 'address', which no item has*",
         ),
         ("{{ [m] | map(attribute='tags.x') | join }}{{ [m] | map(attribute='x', default=1) | join }}", "1"),
         (
@@ -86,15 +89,15 @@ fn filters_of_villein_and_odd_values() {
         ("{{ m.name ~ m.x ~ 1 }}", "1: 'm.name ~ m.x ~ 1' uses a value that is not defined"),
         ("{{ m.tags[m.name] }}", "1: 'm.tags[m.name]' is not defined"),
         ("{{ {'b': 1, 'a': none} | tojson }} {{ ['a'] }} {{ none }}", r#"{"a":null,"b":1} ["a"] None"#),
-        ("{% set l = [] %}{{ l.append([l]) }}", "1: 'l.append([l])' puts a value into itself"),
+        ("{% set l = [] %}{{ l.append([l]) }}", "1: 'l.append([l])' inserts a value into itself"),
         (
             "{{ m.tags.update(a=1) }}",
-            "1: 'm.tags.update(a=1)' changes a value that the template has not made*",
+            "1: 'm.tags.update(a=1)' modifies a value that the template did not create*",
         ),
         ("{{ [m.x] | to_json }}", "1: '[m.x]' is not defined"),
         (
             r"{{ m.name | regex_replace('(w)', '\1') }}",
-            r"1: 'm.name | regex_replace('(w)', '\1')' has \1, which is a control character in a template: write \\1",
+            r"1: 'm.name | regex_replace('(w)', '\1')' contains \1, which is a control character in a template: use \\1",
         ),
         (
             "{{ m.name | regex_search('(?=w)') }}",
@@ -102,17 +105,17 @@ fn filters_of_villein_and_odd_values() {
         ),
         (
             "{{ m | to_json(ident=2) }}",
-            "1: 'm | to_json(ident=2)' has wrong arguments; these exist: indent,*",
+            "1: 'm | to_json(ident=2)' has invalid arguments; the accepted ones are: indent,*",
         ),
         ("#jinja2: newline_sequence: '\\r\\n'\n\na\n", "\r\na\r\n"),
         ("#jinja2: trim_blocks: \"false\"\n\n{{ x }}", "3: 'x' is not defined"),
-        ("#jinja2: lstrip=True\na", "a ! 'lstrip=True' behind #jinja2: has no effect*"),
+        ("#jinja2: lstrip=True\na", "a ! 'lstrip=True' in the #jinja2: header is ignored*"),
     ]);
 }
 
 #[test]
 fn other_languages_and_pasted_characters_are_named() {
-    let go = "1: this looks like a Go template, as consul-template and confd have them; write Jinja2, such as {% for host in members %}*";
+    let go = "1: this looks like a Go template for consul-template or confd; write Jinja2, such as {% for host in members %}*";
     check(&[
         ("{{ range service \"web\" }}{{ .Node }}{{ end }}", go),
         ("{{range nodes}}{{end}}", go),
@@ -122,28 +125,28 @@ fn other_languages_and_pasted_characters_are_named() {
         ("{{ $labels.instance }}", go),
         ("{{/* note */}}", go),
         ("{{ range $i, $e := nodes }}", go),
-        ("{{- range .Values.members }}{{ .name }}{{- end }}", "1: this looks like a Go template of Helm*"),
-        ("a\n{{ .Release.Name | quote }}", "2: this looks like a Go template of Helm*"),
+        ("{{- range .Values.members }}{{ .name }}{{- end }}", "1: this looks like a Helm Go template*"),
+        ("a\n{{ .Release.Name | quote }}", "2: this looks like a Helm Go template*"),
         ("{{#members}}{{name}}{{/members}}", "1: this looks like Mustache*"),
         ("{{> part}}", "1: this looks like Mustache*"),
         ("<%= @ip %>", "<%= @ip %> ! '<%' looks like ERB*"),
-        ("${NAME}", "${NAME} ! '${' looks like a variable for envsubst*"),
+        ("${NAME}", "${NAME} ! '${' looks like an envsubst or Terraform variable*"),
         ("${HOME} {{ 1 }}", "${HOME} 1"),
-        ("${#list[@]}", "1: the shell's ${# begins a comment*"),
+        ("${#list[@]}", "1: the shell syntax ${# starts a Jinja2 comment*"),
         ("{{ m | attr(‘name’) }}", "1: '‘' (U+2018) is a typographic quote: write ' instead"),
         ("{{ „a“ }}", "1: '„' (U+201E) is a typographic quote: write \" instead"),
         ("{{\u{a0}m.name }}", "1: '\u{a0}' (U+00A0) is a no-break space*"),
         ("{{ m\u{200b}.name }}", "1: '\u{200b}' (U+200B) is invisible*"),
         ("{%– if 1 %}", "1: '–' (U+2013) is a dash: write - instead"),
-        ("{% if 1 && 2 %}", "1: '&' (U+0026) is no operator: write and instead"),
-        ("{% if 1 || 2 %}", "1: '||' is no operator: write or"),
-        ("{% for x in m %}{% if x %}{% endif %}{% end %}", "1: 'end' is no statement here: write endfor"),
-        ("{% for x in m %}{% if x %}{% endfor %}", "1: 'endfor' is no statement here: write endif"),
-        ("{% if 1 %}{% elseif 2 %}", "1: 'elseif' is no statement here: write elif"),
-        ("{% for x in m %}{{ x }}", "1: 'for' has no end: write {% endfor %}"),
+        ("{% if 1 && 2 %}", "1: '&' (U+0026) is not an operator: use and instead"),
+        ("{% if 1 || 2 %}", "1: '||' is not an operator: use 'or'"),
+        ("{% for x in m %}{% if x %}{% endif %}{% end %}", "1: unknown statement 'end': use endfor"),
+        ("{% for x in m %}{% if x %}{% endfor %}", "1: unknown statement 'endfor': use endif"),
+        ("{% if 1 %}{% elseif 2 %}", "1: unknown statement 'elseif': use elif"),
+        ("{% for x in m %}{{ x }}", "1: 'for' is never closed: add {% endfor %}"),
         ("{{ [1] | map('nosuch') }}", "1: filter nosuch is unknown"),
         ("{{ [m] | selectattr('name', 'like', 'w') }}", "1: test like is unknown"),
-        ("{% include 'a.j2' %}", "1: a template reads no other file*"),
+        ("{% include 'a.j2' %}", "1: templates cannot load other files*"),
     ]);
 }
 

@@ -224,7 +224,7 @@ impl Decoder {
             });
             let name = named(&key);
             if let Some((earlier, _)) = last.insert(key, (line, value)) {
-                let reason = format!("is overridden by a duplicate on line {line}: delete one of them");
+                let reason = format!("stands again on line {line}, where it counts");
                 let problem = Problem { line: Some(earlier), key: name, reason, ..Problem::default() };
                 self.decoded.repeated.push(problem.clone());
                 self.decoded.mistakes.push(problem);
@@ -822,7 +822,7 @@ mod tests {
         let problem = |line, key: &str, again| Problem {
             line: Some(line),
             key: key.to_owned(),
-            reason: format!("is overridden by a duplicate on line {again}: delete one of them"),
+            reason: format!("stands again on line {again}, where it counts"),
             remedy: String::new(),
         };
         let expected = [

@@ -163,7 +163,7 @@ fn a_slow_script_is_not_overtaken_by_the_command_that_replaces_it() {
     let (id, _) = lab.spawned[0];
     lab.child_exits(id, ChildStatus::Exited(0), b"");
     assert_eq!(started(&lab), ["old e1", "newer e2"]);
-    let dropping = "[WARN] agent: Script 'newer' is no event handler any more, dropping 1 events";
+    let dropping = "[WARN] agent: Script 'newer' is no longer an event handler, dropping 1 events";
     assert_eq!(reload(&mut lab, &file("user:y=newer")), dropping, "other events are wanted");
 }
 
@@ -227,7 +227,7 @@ fn signals_mean_what_the_last_configuration_says() {
 fn what_needs_a_restart_is_named() {
     let mut lab = Lab::new(started_with(r#"{"bind": "10.0.0.1", "discover": "x"}"#));
     let text = r#"{"bind": "10.0.0.2", "rpc_addr": ":7374", "discover": "x"}"#;
-    let line = "[WARN] agent: only a restart changes these settings: bind, rpc_addr";
+    let line = "[WARN] agent: restart the agent to apply these settings: bind, rpc_addr";
     assert_eq!(reload(&mut lab, text), line);
     assert_eq!(reload(&mut lab, text), line, "they still wait for it");
     assert_eq!(reload(&mut lab, r#"{"bind": "10.0.0.1", "discover": "x"}"#), "");
@@ -239,11 +239,11 @@ fn what_needs_a_restart_is_named() {
 fn what_the_next_start_would_refuse_is_told() {
     let mut lab = Lab::new(started_with("{}"));
     let text = r#"{"profile": "fast", "label": "blue", "syslog_facility": "bogus"}"#;
-    let lines = "[WARN] agent: a restart would be refused: 'profile': Unknown profile: fast\n\
-                 [WARN] agent: only a restart changes these settings: label, profile, syslog_facility";
+    let lines = "[WARN] agent: the agent would fail to restart: 'profile': Unknown profile: fast\n\
+                 [WARN] agent: restart the agent to apply these settings: label, profile, syslog_facility";
     assert_eq!(reload(&mut lab, text), lines);
     let refused = "==> Failed to update tags: Tags config not allowed while using tag files\n\
-                   [WARN] agent: only a restart changes these settings: tags_file";
+                   [WARN] agent: restart the agent to apply these settings: tags_file";
     assert_eq!(reload(&mut lab, r#"{"tags_file": "x", "tags": {"a": "b"}}"#), refused);
 }
 
@@ -285,7 +285,7 @@ fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_chang
         let next = start(configured, snapshot);
         assert_eq!(tags(&next), changed);
         assert!(
-            next.printed.contains("tags that were changed by command stay so: owner, rack, role"),
+            next.printed.contains("restored tags changed at runtime: owner, rack, role"),
             "{}",
             next.printed
         );
@@ -307,7 +307,8 @@ fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_chang
     let long = format!(r#"{{"tags": {{"role": "web", "rack": "4", "zone": "{}"}}}}"#, "z".repeat(475));
     let crowded = start(&long, &killed);
     assert!(
-        !tags(&crowded).contains("owner") && crowded.printed.contains("leave no room: owner, rack, role"),
+        !tags(&crowded).contains("owner")
+            && crowded.printed.contains("leave no room for them: owner, rack, role"),
         "{}",
         crowded.printed
     );

@@ -213,7 +213,7 @@ fn the_packaged_agent_starts_on_every_host_and_on_no_public_address() {
     if !can_make_hosts() {
         return;
     }
-    let warning = "[WARN] agent: this host has no private address, so the agent listens on 127.0.0.1 alone";
+    let warning = "[WARN] agent: this host has no private address, so the agent listens only on 127.0.0.1";
     let (public, private) = ("eth0 203.0.113.7/24", "eth1 10.0.0.11/24");
     // Addresses, the operator's own file, where it listens, what others are told, and whether there is a warning.
     let cases: [(&str, &[&str], Option<&str>, &str, &str, bool); 7] = [
@@ -279,6 +279,6 @@ fn metrics_reach_whichever_address_of_localhost_takes_them() {
         let mut buffer = [0; 2000];
         let length = received(|| server.recv(&mut buffer)).unwrap_or_else(|error| panic!("{ip}: {error}"));
         assert!(buffer[..length].starts_with(b"serf"), "{}", String::from_utf8_lossy(&buffer[..length]));
-        assert!(!agent.output().contains("do not reach statsd"), "{}", agent.output());
+        assert!(!agent.output().contains("cannot send metrics to statsd"), "{}", agent.output());
     }
 }

@@ -48,7 +48,7 @@ fn an_answer_that_is_too_long_is_cut_and_says_so(runtime: Runtime) {
     let ip = runtime.here("127.48.2.1");
     let lines = "-event-handler=query:lines=yes \u{3042}\u{3042} | head -c 100000";
     let agent = Agent::on_loopback(runtime, &ip, "says", &[BYTES, lines]);
-    let remark = "Too long, so that only the beginning is shown: the answer of \"says\".\n";
+    let remark = "Responses from \"says\" were too long and are truncated.\n";
     for (length, shown) in [
         (8191, 8191),
         (8192, 8192),
@@ -62,7 +62,7 @@ fn an_answer_that_is_too_long_is_cut_and_says_so(runtime: Runtime) {
         assert_eq!(count(&printed.stdout, "x"), shown, "of {length}");
         assert_eq!(printed.stderr, if shown < length { remark } else { "" }, "of {length}");
     }
-    agent.wait_for("Answer to query 'bytes' is too long: of 80000 bytes only the first 65536 were sent");
+    agent.wait_for("Response to query 'bytes' is too long: sent only the first 65536 of 80000 bytes");
     let printed = ask(&agent, &["-format=json", "lines"]);
     assert_eq!(printed.stderr, remark);
     let end = "\u{3042}\u{3042}\\n\"\n  },\n  \"Truncated\": [\n    \"says\"\n  ]\n}\n";
@@ -105,7 +105,7 @@ fn who_has_no_answer_is_named(runtime: Runtime) {
     frozen.signal("CONT");
     assert!(printed.stdout.ends_with("Total Acks: 2\nTotal Responses: 1\n"), "{printed:?}");
     let remarks = "No answer, because the handler failed (exit status 3: no disk): \"ill\".\n\
-                   Not heard from in time: \"frozen\".\n";
+                   No reply before the timeout from: \"frozen\".\n";
     assert_eq!((printed.status, printed.stderr.as_str()), (Some(0), remarks));
     assert_eq!(json.stderr, remarks);
     let fields = "\"Failed\": {\n    \"ill\": \"exit status 3: no disk\"\n  },\n  \"Silent\": [\n    \"frozen\"\n  ]\n}\n";
@@ -163,7 +163,7 @@ fn who_asks_from_serf_gets_the_beginning() {
         assert!(numbers.lines().map(str::parse).eq((1..=numbers.lines().count()).map(Ok)), "{numbers}");
         assert!(answer.len() > 900, "{answer}");
     }
-    answering.wait_for("Answer to query 'count' is too long: of 13893 bytes only the first ");
+    answering.wait_for("Response to query 'count' is too long: sent only the first ");
     // What fits is sent as it is, to the byte.
     assert_eq!(count(&whole.stdout, "x"), 980);
 }

@@ -131,7 +131,7 @@ fn remarks(agent: &Agent) {
     for (line, remark) in [
         (
             "members -tag role=db -tag role=web",
-            "Only the last -tag for \"role\" counts. To find either, write -tag \"role=db|web\".\n",
+            "Only the last -tag for \"role\" is used. To match any of them, write -tag \"role=db|web\".\n",
         ),
         (
             "members -status=faild",

@@ -87,21 +87,18 @@ fn each_fault_of_the_network_is_named_with_its_direction() {
     let there = |what: &str| (2, format!("-s 10.61.0.1 {what}"));
     let back = |what: &str| (1, format!("-s 10.61.0.2 {what}"));
     for (rules, expected) in [
-        (vec![there(UDP)], "packets over UDP from host1 do not arrive at host2, TCP connections do."),
-        (vec![back(UDP)], "packets over UDP from host2 do not arrive at host1, TCP connections do."),
-        (vec![there(TCP)], "TCP connections from host1 to host2 fail (no answer), packets over UDP arrive."),
-        (vec![back(TCP)], "TCP connections from host2 to host1 fail (no answer), packets over UDP arrive."),
-        (
-            vec![(2, TCP.to_owned())],
-            "TCP connections from host1 to host2 fail (no answer), packets over UDP arrive.",
-        ),
-        (vec![there("-j DROP")], "nothing from host1 arrives at host2, but the other direction works."),
-        (vec![back("-j DROP")], "nothing from host2 arrives at host1, but the other direction works."),
+        (vec![there(UDP)], "UDP from host1 to host2 is blocked, but TCP works."),
+        (vec![back(UDP)], "UDP from host2 to host1 is blocked, but TCP works."),
+        (vec![there(TCP)], "TCP connections from host1 to host2 fail (no answer), but UDP works."),
+        (vec![back(TCP)], "TCP connections from host2 to host1 fail (no answer), but UDP works."),
+        (vec![(2, TCP.to_owned())], "TCP connections from host1 to host2 fail (no answer), but UDP works."),
+        (vec![there("-j DROP")], "traffic from host1 to host2 is blocked, but the opposite direction works."),
+        (vec![back("-j DROP")], "traffic from host2 to host1 is blocked, but the opposite direction works."),
         (
             vec![there("-j DROP"), back("-j DROP")],
-            "nothing passes between host1 and host2, in either direction;",
+            "traffic between host1 and host2 is blocked in both directions;",
         ),
-        (vec![there(LARGE)], "large packets from host1 do not arrive at host2, small ones do."),
+        (vec![there(LARGE)], "large packets from host1 to host2 are dropped, but small ones arrive."),
     ] {
         let rules: Vec<(usize, &str)> = rules.iter().map(|(number, rule)| (*number, &rule[..])).collect();
         for rule in &rules {
@@ -127,11 +124,11 @@ fn a_wrong_address_and_a_dead_agent_are_named() {
     hosts.start(2, &[]);
     hosts.start(3, &["-advertise=10.61.0.99"]);
     let told = || hosts.ask(3, &["doctor", "host1"]).stdout;
-    let expected = "host1 gets packets of host3 from 10.61.0.3, but host3 is announced at 10.61.0.99";
+    let expected = "host1 receives host3's packets from 10.61.0.3, but host3 advertises 10.61.0.99";
     wait_until("the address is told", || told().contains(expected), told);
     hosts.agents[1].signal("KILL");
     let told = || hosts.ask(1, &["doctor", "host2"]).stdout;
-    let expected = "host2: no agent listens at 10.61.0.2:7946: the connection is refused.";
+    let expected = "host2: no agent is listening on 10.61.0.2:7946: connection refused.";
     wait_until("the dead agent is told", || told().contains(expected), told);
 }
 
@@ -148,12 +145,12 @@ fn a_wrong_port_is_named_from_both_sides() {
         (
             3,
             "host1",
-            "host1 gets packets of host3 from 10.61.0.3:7946, but host3 is announced at 10.61.0.3:7999.",
+            "host1 receives host3's packets from 10.61.0.3:7946, but host3 advertises 10.61.0.3:7999.",
         ),
         (
             1,
             "host3",
-            "host3: is announced at 10.61.0.3:7999, where no agent answers, but sends packets from 10.61.0.3:7946.",
+            "host3: advertises 10.61.0.3:7999, where no agent responds, but sends packets from 10.61.0.3:7946.",
         ),
     ] {
         let told = || hosts.ask(asked, &["doctor", about]).stdout;
@@ -189,15 +186,14 @@ fn lost_packets_and_a_common_cause_are_named_by_the_log_too() {
     let closed = (1, "-s 10.61.0.0/24 -p tcp --syn -j DROP");
     hosts.rule("-A", &closed);
     let told = hosts.ask(1, &["doctor"]);
-    let expected =
-        "host1: TCP connections from host2, host3 to host1 fail (no answer), packets over UDP arrive.";
+    let expected = "host1: TCP connections from host2, host3 to host1 fail (no answer), but UDP works.";
     assert!(told.stdout.starts_with(expected), "{told:?}");
     assert_eq!(told.stdout.lines().count(), 1, "{told:?}");
     hosts.ask(1, &["query", "-timeout=1s", "long"]);
-    warns(2, "TCP connections from host2 to host1 fail (no answer), packets over UDP arrive.");
+    warns(2, "TCP connections from host2 to host1 fail (no answer), but UDP works.");
     hosts.rule("-D", &closed);
 
     let one_way = (3, "-s 10.61.0.1 -p udp -j DROP");
     hosts.rule("-A", &one_way);
-    warns(1, "packets over UDP from host1 do not arrive at host3, TCP connections do.");
+    warns(1, "UDP from host1 to host3 is blocked, but TCP works.");
 }

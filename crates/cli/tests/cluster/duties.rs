@@ -103,7 +103,10 @@ fn a_lease_has_one_holder_and_goes_on_to_the_next(runtime: Runtime) {
     let later = held(&mut two);
     assert!(later.number > lease.number, "{later:?}");
     let none = hosts.villein(2, &["duties", "nothing"]);
-    assert_eq!((none.status, &*none.stderr), (Some(1), "Nobody holds 'nothing' or waits for it.\n"));
+    assert_eq!(
+        (none.status, &*none.stderr),
+        (Some(1), "No host holds or is waiting for 'nothing'. Run 'villein duties' to list all duties.\n")
+    );
 }
 
 fn a_lease_whose_client_is_gone_runs_out(runtime: Runtime) {
@@ -115,7 +118,7 @@ fn a_lease_whose_client_is_gone_runs_out(runtime: Runtime) {
     hosts.agents[0].wait_for("whoever held vip is gone");
     let mut two = hosts.client(0);
     two.lock(lock("vip")).expect("it is accepted");
-    assert_eq!(next(&mut two), LeaseRecord::Taken { waits: true, why: "this host holds it already".into() });
+    assert_eq!(next(&mut two), LeaseRecord::Taken { waits: true, why: "this host already holds it".into() });
     // The time of the lease has passed on the clock of both.
     let later = held(&mut two);
     assert!(later.until >= lease.until + (later.until - later.stop), "{lease:?} {later:?}");
@@ -220,7 +223,7 @@ fn doctor_and_metrics_tell_what_is_wrong_with_duties(runtime: Runtime) {
     };
     for found in [
         "a: the duty ill has no leader: on a: its check fails with status 3",
-        "a: db is stuck on this host: its 'stop' has failed with status 1",
+        "a: db is stuck on this host: its 'stop' failed with status 1",
         "Remedy: set snapshot_path",
     ] {
         wait_until(found, || ask(&["doctor"]).contains(found), || ask(&["doctor"]));

@@ -91,15 +91,14 @@ fn a_command_runs_on_all_hosts_or_says_why_not(runtime: Runtime) {
     }
     let mut expected = "web1 web3 (2): fine\n\
                         web2:        exit status 3\n  one\n  two\n  ! oh\n\
-                        refused: closed (this host runs no commands for others: its configuration has no list \
+                        refused: closed (remote execution is disabled on this host: to enable it, configure \
                         \"exec\": {\"allow\": [...]})\n"
         .to_owned();
     if serf_is_here() {
         std::fs::write(hosts.folder.path("serf.json"), "{}").expect("the folder can be written");
         hosts.add(Kind::Serf, "old", "serf.json");
-        expected.push_str(
-            "refused: old (its agent does not know 'exec': it is one of Serf, or a Villein before 0.2)\n",
-        );
+        expected
+            .push_str("refused: old (it runs Serf or Villein before 0.2, which does not support 'exec')\n");
     }
     hosts.see(hosts.agents.len(), "alive");
     let drained = run(hosts.client(&["drain"]).env("SERF_RPC_ADDR", &hosts.agents[2].rpc));
@@ -122,7 +121,10 @@ fn a_command_runs_on_all_hosts_or_says_why_not(runtime: Runtime) {
     hosts.agents[1].wait_for("on web1, ");
     if serf_is_here() {
         let doctor = run(&mut hosts.client(&["doctor"])).stdout;
-        assert!(doctor.contains("old may let all its users change the keys of the cluster"), "{doctor}");
+        assert!(
+            doctor.contains("any local user on old may be able to change the cluster's keys"),
+            "{doctor}"
+        );
     }
 }
 
@@ -146,7 +148,7 @@ fn a_few_at_a_time_and_never_more(runtime: Runtime) {
     assert_eq!((hosts.lines("log").len(), running, most), (2 * HOSTS, 0, 2));
     let failed = hosts.exec(&["-at-once=1", "-stop-after=2", "--", "sh", "-c", "exit 7"]);
     let expected = "web1 web2 (2):        exit status 7\n\
-                    not asked: web3 web4 web5 web6 (it has failed on 2 before)\n";
+                    not asked: web3 web4 web5 web6 (stopped after the command failed on 2 of the hosts)\n";
     assert_eq!((failed.stdout.as_str(), failed.status), (expected, Some(1)));
 }
 
@@ -213,7 +215,7 @@ fn a_mebibyte_goes_both_ways(runtime: Runtime) {
     assert_eq!(left_out, Some(8), "a whole line");
     std::fs::write(&input, format!("{lines}x")).expect("the folder can be written");
     let refused = give(&["true"]);
-    assert!(refused.0.contains("more than 1 MiB") && refused.1 == Some(1), "{refused:?}");
+    assert!(refused.0.contains("exceeds 1 MiB") && refused.1 == Some(1), "{refused:?}");
 }
 
 /// Agents of the last release do not know it, and hear nothing of it.
@@ -232,7 +234,7 @@ fn the_last_release_is_left_alone() {
     let released = Agent::start(Runtime::Smol, command, &format!("{ip}:7373"));
     hosts.see(2, "alive");
     let asked = || hosts.exec(&["--", "true"]);
-    let printed = first("it is told", asked, |printed| printed.stdout.contains("does not know 'exec'"));
+    let printed = first("it is told", asked, |printed| printed.stdout.contains("does not support 'exec'"));
     assert_eq!(printed.status, Some(1));
     std::thread::sleep(Duration::from_millis(200));
     let log = released.output();

@@ -253,7 +253,7 @@ fn nobody_reads_half_a_file_while_sixty_hosts_come_and_go() {
         let names = || folder.read("hosts").lines().filter(|line| line.contains(" host")).count();
         wait_until("all are in the file", || names() == usize::from(HOSTS), || folder.read("hosts"));
         let drained = net.client(&others[40], &["drain"]);
-        assert_eq!(drained.stdout, "This host takes no more work, and every live member knows.\n");
+        assert_eq!(drained.stdout, "Drained host41. It is out of the load balancers on all live members.\n");
         // Half of them are killed at once, and a few leave.
         for agent in others.drain(..30) {
             agent.signal("KILL");

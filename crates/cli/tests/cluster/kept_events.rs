@@ -107,7 +107,7 @@ fn what_waits_runs_once_and_in_order_whatever_ends_the_agent(runtime: Runtime) {
         let file = fs::metadata(host.folder.path("snapshot.events")).expect("it is there");
         assert_eq!(file.permissions().mode() & 0o777, 0o600);
         let agent = host.start(&[&handler]);
-        agent.wait_for("events that waited for handlers when the last agent ended: 3");
+        agent.wait_for("queued handler events restored from the previous run: 3");
         ask_all(&agent, [event("e", None)]);
         assert_eq!(host.folder.read("ran"), "a\n", "the first script is waited for");
         host.go();
@@ -115,7 +115,7 @@ fn what_waits_runs_once_and_in_order_whatever_ends_the_agent(runtime: Runtime) {
         let expected: String =
             ["a", "b", "c", "d", "e"].map(|name| format!("{name}\n{name} ends\n")).concat();
         assert_eq!(host.folder.read("ran"), expected, "{end}");
-        let outlived = "for 'user a', which outlived its agent, has ended; its exit status is not known";
+        let outlived = "for 'user a', which outlived its agent, has exited with an unknown status";
         agent.wait_for(outlived);
     }
 }
@@ -160,11 +160,11 @@ fn a_script_that_was_killed_with_its_agent_runs_again_only_if_it_may(runtime: Ru
         host.wait_for("ran", "b ends\n", &agent);
         let again = if option.is_empty() { "" } else { "a\na ends\n" };
         assert_eq!(host.folder.read("ran"), format!("a\n{again}b\nb ends\n"));
-        let was = "was running for 'user a' when the last agent ended, and ";
+        let was = "was running for 'user a' when the previous agent exited, and ";
         let then = if option.is_empty() {
-            "may not have come to its end; it does not run again"
+            "may not have finished; not running it again"
         } else {
-            "runs again"
+            "running it again"
         };
         agent.wait_for(&format!("{was}{then}"));
     }
@@ -198,7 +198,7 @@ fn an_agent_killed_at_any_moment_loses_and_doubles_nothing(runtime: Runtime) {
     let ran = host.folder.read("ran");
     for name in (0..ROUNDS).flat_map(|round| (0..EVENTS).map(move |number| format!("e{round}-{number}"))) {
         let runs = count(&ran, &format!("{name}.\n"));
-        let named = count(&log, &format!("was running for 'user {name}' when the last agent ended"));
+        let named = count(&log, &format!("was running for 'user {name}' when the previous agent exited"));
         assert!(
             runs == 1 || (runs == 0 && named == 1),
             "{name} ran {runs} times, and was named {named} times"
@@ -242,7 +242,10 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
         .output()
         .expect("the program starts");
     let told = String::from_utf8_lossy(&refused.stdout).into_owned();
-    assert!(told.contains("another agent uses this file (each needs an events file of its own)"), "{told}");
+    assert!(
+        told.contains("another agent is using this file (each agent needs an events file of its own)"),
+        "{told}"
+    );
     agent.signal("KILL");
     agent.wait();
     let mut file = fs::read(&path).expect("it is there");
@@ -251,14 +254,14 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
     fs::write(&path, &file[..file.len() - 3]).expect("it can be written");
     host.go();
     let mut agent = host.start(&[&handler]);
-    agent.wait_for("the events file was damaged");
+    agent.wait_for("the events file is corrupt");
     host.wait_for("ran", "c ends\n", &agent);
     assert_eq!(host.folder.read("ran"), "a\na ends\nc\nc ends\n", "one was broken, and one cut off");
     agent.signal("TERM");
     agent.wait();
     fs::remove_file(&path).and_then(|()| fs::create_dir(&path)).expect("it is ours");
     let agent = host.start(&[&handler]);
-    agent.wait_for("events that wait for handlers would not survive a restart: open ");
+    agent.wait_for("cannot save queued handler events, so a restart would lose them: open ");
     ask_all(&agent, [event("e", None)]);
     host.wait_for("ran", "e ends\n", &agent);
 }
@@ -313,7 +316,7 @@ fn nothing_old_runs_after_what_an_older_agent_has_run(runtime: Runtime) {
             ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "),
             expected
         );
-        let is_named = next.output().contains("so these do not run any more: user e1, user e2");
+        let is_named = next.output().contains("has handled later ones since: user e1, user e2");
         assert_eq!(is_named, !expected.contains("e1"), "{}", next.output());
     }
 }

@@ -333,7 +333,7 @@ fn a_long_event_goes_round_unless_an_agent_of_serf_is_there() {
     wait_until("it is a member", || all() == [4, 4, 4], || format!("{:?}", all()));
     let refused = fire("-coalesce=false");
     assert_eq!(refused.status, Some(1));
-    let why = "longer ones need the native dialect, and member old does not speak it\n";
+    let why = "a larger one requires the native dialect, which member old does not support\n";
     assert!(refused.stdout.ends_with(why), "{refused:?}");
 }
 

@@ -85,15 +85,15 @@ fn a_running_agent_follows_its_host_to_another_address() {
     let moving = hosts.start("node2", SMOL, &["-join=10.60.0.11"]);
     wait_for(&hosts, &[OURS[0], OURS[1], "node2", SERFS], "10.60.0.12");
     change_address(&hosts, "10.60.0.12", "10.60.0.42");
-    moving.wait_for("[INFO] agent: this host has moved from 10.60.0.12 to 10.60.0.42; telling the others");
+    moving.wait_for(
+        "[INFO] agent: this host's address changed from 10.60.0.12 to 10.60.0.42; notifying the cluster",
+    );
     wait_for(&hosts, &[OURS[0], OURS[1], "node2", SERFS], "10.60.0.42");
     drop(moving);
 
     let bound = hosts.start("node2", SMOL, &["-iface=eth0", "-join=10.60.0.11"]);
     change_address(&hosts, "10.60.0.42", "10.60.0.52");
-    bound.wait_for(
-        "[WARN] agent: this host no longer has the address 10.60.0.42, at which others look for this agent",
-    );
+    bound.wait_for("[WARN] agent: this host no longer has its advertised address 10.60.0.42");
 }
 
 /// The cable of one host is pulled, while the others live on.
@@ -111,15 +111,15 @@ fn an_agent_that_is_cut_off_says_so() {
     let agent = hosts.start("node2", SMOL, &["-join=10.60.0.11", "-http-addr=127.0.0.1:7380", &handler]);
     wait_for(&hosts, &[OURS[0], OURS[1], "node2", SERFS], "10.60.0.12");
     hosts.shell("host", "ip link set port1 down");
-    agent.wait_for("[WARN] agent: this agent seems to be cut off");
+    agent.wait_for("[WARN] agent: this agent appears to be partitioned");
     let info = hosts.run("node2", &["info"]);
-    assert!(info.stdout.contains("doubt:\n\treason = this agent seems to be cut off"), "{info:?}");
+    assert!(info.stdout.contains("doubt:\n\treason = this agent appears to be partitioned"), "{info:?}");
     hosts.shell(
         "node2",
-        "curl -s http://127.0.0.1:7380/readyz | grep -q '^ready, but this agent seems to be cut off'",
+        "curl -s http://127.0.0.1:7380/readyz | grep -q '^ready, but this agent appears to be partitioned'",
     );
     hosts.shell("host", "ip link set port1 up");
-    agent.wait_for("[INFO] agent: this agent knows its cluster again");
+    agent.wait_for("[INFO] agent: this agent has reconnected to its cluster");
     let said = || folder.read("said");
     wait_until("both events are handled", || said() == "cut-off\nreconnected\n", said);
     wait_for(&hosts, &[OURS[0], OURS[1], "node2", SERFS], "10.60.0.12");

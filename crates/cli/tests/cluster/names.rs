@@ -12,7 +12,7 @@ on_every_runtime! {
 /// An agent that answers DNS, once it has started.
 fn agent(runtime: Runtime, name: &str, ip: &str, flags: &[&str]) -> Agent {
     let agent = Agent::on_loopback(runtime, ip, name, &[&[&*format!("-dns-addr={ip}:7353")], flags].concat());
-    agent.wait_for(&format!("members have DNS names below cluster.internal, on {ip}:7353 for UDP and TCP\n"));
+    agent.wait_for(&format!("DNS for cluster.internal listening on {ip}:7353 (UDP and TCP)\n"));
     agent
 }
 

@@ -149,15 +149,17 @@ fn an_agent_whose_address_is_gone_says_so_and_when_it_is_back() {
     hosts.wait_for_members(other, &[ALL_ALIVE[0], ALL_ALIVE[2]]);
 
     hosts.shell(lost, "ip address del 10.60.0.11/24 dev eth0");
-    agents[0].wait_for("[ERR] agent: nothing can be sent from 10.60.0.11 (last to 10.60.0.13:7946: ");
+    agents[0].wait_for("[ERR] agent: cannot send packets from 10.60.0.11 (last to 10.60.0.13:7946: ");
     hosts.wait_for_members(other, &["node1 10.60.0.11:7946 failed", ALL_ALIVE[2]]);
     hosts.shell(lost, "ip address add 10.60.0.11/24 dev eth0");
     agents[0].wait_for("[INFO] agent: packets can be sent from 10.60.0.11 again, after ");
     for guest in [lost, other] {
         hosts.wait_for_members(guest, &[ALL_ALIVE[0], ALL_ALIVE[2]]);
     }
-    assert_eq!(count(&agents[0].output(), "nothing can be sent"), 1);
-    assert_eq!(count(&agents[1].output(), "can be sent"), 0, "the other host has its address");
+    assert_eq!(count(&agents[0].output(), "cannot send packets"), 1);
+    for line in ["cannot send packets", "packets can be sent"] {
+        assert_eq!(count(&agents[1].output(), line), 0, "the other host has its address");
+    }
 }
 
 /// A handler that appends its environment and its input to `file`, in one piece.

@@ -192,7 +192,7 @@ fn a_private_agent_takes_private_addresses_that_come_later_and_no_others() {
         Net::new("later", "a 203.0.113.#/24; ip link add docker0 up type bridge; on docker0 172.17.0.1/16");
     assert!(net.ask(2, &["agent", "-retry-join=203.0.113.1"]).stdout.contains("No private IP address found"));
     let lonely = net.agent(1, "-bind=private");
-    net.until(1, &["doctor"], ("listens on 127.0.0.1 alone", 1));
+    net.until(1, &["doctor"], ("listens only on 127.0.0.1", 1));
     for host in HOSTS {
         net.sh(host, "a 10.0.0.#/24");
     }
@@ -231,9 +231,9 @@ fn doctor_knows_a_closed_port_a_forgotten_advertise_and_a_lost_address() {
     let _second = net.agent(2, "-iface=eth0 -retry-join=10.0.0.1 -retry-interval=1s");
     net.until(2, &["doctor"], ("start the agent at 10.0.0.1 port 7946", 1));
     net.sh(2, "ip addr del 10.0.0.2/24 dev eth0");
-    net.until(2, &["doctor"], ("no longer has the address 10.0.0.2", 1));
+    net.until(2, &["doctor"], ("no longer has its advertised address 10.0.0.2", 1));
     net.sh(2, "a 10.0.0.2/24");
-    net.until(2, &["doctor"], ("no longer has the address", 0));
+    net.until(2, &["doctor"], ("no longer has its advertised address", 0));
 
     // Both hosts have forgotten it, or only the one that is joined.
     for (name, second) in [("forgotten", "172.12.0.2"), ("one-forgot", "203.0.113.2")] {

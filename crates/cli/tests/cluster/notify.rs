@@ -170,7 +170,7 @@ fn a_manager_that_cannot_be_told_is_reported_and_not_missed(runtime: Runtime) {
     std::fs::remove_file(&manager.variable).expect("it is ours");
     let mut agent = manager.start(runtime, "127.72.4.1", &[], &[]);
     agent.wait_for(&format!(
-        "[WARN] agent: the service manager hears nothing of this agent: {}: no such file or directory",
+        "[WARN] agent: cannot notify the service manager: {}: no such file or directory",
         manager.variable
     ));
     agent.signal("INT");
@@ -189,9 +189,7 @@ fn the_journal_learns_the_level_of_each_line(runtime: Runtime) {
         command.env("NOTIFY_SOCKET", "nowhere");
         let mut agent = Agent::spawn(command, &rpc);
         agent.wait_for("agent: Serf agent starting");
-        agent.wait_for(
-            "[WARN] agent: the service manager hears nothing of this agent: NOTIFY_SOCKET is 'nowhere'",
-        );
+        agent.wait_for("[WARN] agent: cannot notify the service manager: NOTIFY_SOCKET is 'nowhere'");
         agent.signal("INT");
         assert_eq!(agent.wait().code(), Some(0), "{}", agent.output());
         agent.wait_for("==> Caught signal: interrupt\n");

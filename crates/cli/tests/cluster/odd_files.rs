@@ -76,8 +76,8 @@ fn a_member_with_an_odd_tag_is_named() {
     wait_until("the file follows the others", || folder.read("careful").contains("web3"), || agent.output());
     assert!(!folder.read("careful").contains("web2"));
     for (command, text) in [
-        ("doctor", "careful lacks a member: 'web2' fails in "),
-        ("doctor", "it would have 2 members, and 'at_least' wants 3"),
+        ("doctor", "careful omits a member: 'web2' causes a template error at "),
+        ("doctor", "it would have 2 members, but 'at_least' is 3"),
         ("doctor", "127.58.2.2:http"),
         ("info", "127.58.2.2:http"),
     ] {

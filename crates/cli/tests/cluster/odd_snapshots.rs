@@ -13,7 +13,7 @@ fn a_file_of_something_else_is_refused_and_left_alone() {
         let mut command = Command::new(Program::Villein.path());
         command.args(["agent", "-bind=127.42.6.1", "-rpc-addr=127.42.6.1:7373"]);
         let printed = run(command.arg(format!("-snapshot={}", path.display())));
-        let expected = format!("{} is no snapshot: none of its lines is a record of one", path.display());
+        let expected = format!("{} is not a snapshot: it contains no snapshot records", path.display());
         assert!(printed.stdout.contains(&expected), "{printed:?}");
         assert!(!printed.stdout.contains("Dwj5"), "{printed:?}");
         assert_eq!((printed.status, folder.read("keyring.json")), (Some(1), text.to_owned()));

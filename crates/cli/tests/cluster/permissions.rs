@@ -49,7 +49,7 @@ fn an_ordinary_user_gets_no_key_and_no_command(runtime: Runtime) {
         wait_until("he sees both", || seen().matches(" alive").count() == 2, seen);
         for words in steps.iter().copied().chain([&["keys", "-rotate"][..]]) {
             let refused = ask(false, agent, words);
-            let why = "this needs more rights: run it with sudo, or join the group villein";
+            let why = "permission denied: run the command with sudo, or join the group villein";
             // `exec` says it on standard error, because its output is that of commands.
             let told = refused.stdout.clone() + &refused.stderr;
             assert!(told.contains(why) && refused.status == Some(1), "{words:?}: {refused:?}");

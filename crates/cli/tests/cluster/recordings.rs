@@ -58,9 +58,9 @@ fn a_recorded_life_is_lived_again(runtime: Runtime) {
     }
     for part in [
         "Node name: 'recorded'",
-        "End: with the agent\n",
+        "End: the agent exited\n",
         "\tPayload: []byte{0x31, 0x2e, 0x32}\n",
-        "did the same\n",
+        "no divergence\n",
     ] {
         assert!(replayed.stdout.contains(part), "{part:?} is missing in {}", replayed.stdout);
     }
@@ -82,7 +82,10 @@ fn what_was_recorded_of_a_killed_agent_is_lived_again(runtime: Runtime) {
     recorded.wait();
     let replayed = replay(&[], &file);
     assert_eq!(replayed.status, Some(0), "{replayed:?}");
-    assert!(replayed.stdout.contains("End: cut: the agent was killed, or still runs\n"), "{replayed:?}");
+    assert!(
+        replayed.stdout.contains("End: truncated: the agent was killed or is still running\n"),
+        "{replayed:?}"
+    );
     let inputs = replayed.stdout.split("Inputs: ").nth(1).and_then(|rest| rest.lines().next());
     let stopped = replay(&[&format!("-until={}", inputs.expect("they are counted"))], &file);
     let (_, members) = stopped.stdout.split_once("==> Members after input ").expect("they are listed");

@@ -39,7 +39,7 @@ fn two_clusters_stay_two(program: &str, net: &str) {
     let first = start(program, &ip(9), "prod1", &[]);
     let _heir = start(program, &ip(3), "prod2", &["-join", &ip(9)]);
     let kept = start(ours, &ip(1), "dev1", &flags);
-    let named = format!("prod2 at {}:7946 is not of this cluster", ip(3));
+    let named = format!("ignoring prod2 at {}:7946: it belongs to a different cluster", ip(3));
     for agent in [&kept, &plain] {
         agent.wait_for(&named);
         assert_eq!(count(&agent.output(), &named), 1);
@@ -73,8 +73,8 @@ fn ports_for_http_and_dns_are_taken_when_they_are_free() {
         let doctor = || client(Program::Villein, &agent, &["doctor"]);
         wait_until("doctor knows", || count(&doctor().stdout, "in use") == 2, || doctor().stdout);
         drop(others);
-        agent.wait_for(&format!("HTTP is answered on {http} now"));
-        agent.wait_for(&format!("DNS is answered on {dns} now"));
+        agent.wait_for(&format!("HTTP is now listening on {http}"));
+        agent.wait_for(&format!("DNS is now listening on {dns}"));
         TcpStream::connect(&dns).expect("the agent listens");
         let page =
             run(Command::new("curl").args(["-sf", "--noproxy", "*", &format!("http://{http}/v1/members")]));

@@ -157,7 +157,7 @@ fn a_member_that_was_away_comes_back() {
     cluster.kill(3);
     let printed = cluster.rotate(1, &[]);
     assert_eq!(printed.status, Some(1), "{printed:?}");
-    assert!(printed.stdout.contains("come back with it: v3\n"), "{printed:?}");
+    assert!(printed.stdout.contains("need it to rejoin: v3\n"), "{printed:?}");
     assert!(cluster.ring(0).len() == 2 && cluster.ring(0)[1] == OLD);
     let used = cluster.ring(0)[0].clone();
 

@@ -231,7 +231,7 @@ fn an_agent_that_does_not_do_what_is_written_is_mistaken() {
     for (number, (settings, why)) in [
         (
             r#"{"retry_join": ["HERE,127.46.9.9"]}"#,
-            "b.json:1: 'retry_join[0]': address HERE,127.46.9.9: ',' cannot stand there",
+            "b.json:1: 'retry_join[0]': address HERE,127.46.9.9: ',' is not allowed",
         ),
         (r#"{"retry_join": ["x/256.1.1.1:7"]}"#, "b.json:1: 'retry_join[0]': lookup 256.1.1.1: no such host"),
         (r#"{"statsd_addr": "HERE"}"#, "b.json:1: 'statsd_addr': address HERE: missing port"),
@@ -289,10 +289,10 @@ fn what_is_odd_is_told_by_both() {
     assert!(is_started && printed.status == Some(0), "{printed:?}\n{said}");
     for why in [
         "'agent.JSON' is not read, because only names in .json count",
-        "._b.json: is not read: macOS leaves such files",
-        "'encrypt_key': is empty, which is the same as no key",
+        "._b.json: skipped: it is a macOS metadata file",
+        "'encrypt_key': is empty, so it is ignored",
         "script.sh: its first line ends with a carriage return",
-        "'user:dep*' matches only events of exactly this name: '*' is no wildcard in a name",
+        "'user:dep*' matches only events with exactly this name: event names do not support the wildcard '*'",
     ] {
         assert!(printed.stdout.contains(why), "{why}: {}", printed.stdout);
         assert!(said.contains(why), "{why}: {said}");

@@ -32,8 +32,8 @@ fn a_failure_is_explained_by_those_who_saw_it(runtime: Runtime) {
     let told = why(&["web4"]);
     assert_eq!(told.status, Some(0), "{told:?}");
     let lines: Vec<&str> = told.stdout.lines().collect();
-    assert_eq!(lines[0], "web4 is failed; called failed once in the last day.");
-    for expected in [" got the last packet from it", " accused it: ", " called it failed"] {
+    assert_eq!(lines[0], "web4 is failed; marked as failed once in the last day.");
+    for expected in [" received the last packet from it", " suspected it: ", " marked it as failed"] {
         assert!(lines.iter().any(|line| line.contains(expected)), "{expected}: {told:?}");
     }
     let json: serde_json::Value =
@@ -43,6 +43,6 @@ fn a_failure_is_explained_by_those_who_saw_it(runtime: Runtime) {
         json["history"].as_array().into_iter().flatten().filter_map(|line| line["kind"].as_str()).collect();
     assert!(kinds.contains(&"heard") && kinds.contains(&"failed"), "{json}");
     let all = why(&[]);
-    assert!(all.stdout.starts_with("web4: was called failed once, accused by web"), "{all:?}");
+    assert!(all.stdout.starts_with("web4: was marked as failed once, suspected by web"), "{all:?}");
     assert_eq!(all.status, Some(0));
 }

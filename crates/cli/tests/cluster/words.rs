@@ -59,7 +59,7 @@ fn every_command_refuses_a_dash_of_typography() {
                 (Some(misuse), ""),
                 "{command} {words:?}: {printed:?}"
             );
-            assert!(printed.stderr.starts_with("The word for -"), "{printed:?}");
+            assert!(printed.stderr.starts_with("The flag -"), "{printed:?}");
             assert_eq!(printed.stderr.lines().count(), 1, "{printed:?}");
         }
     }
@@ -169,7 +169,7 @@ fn a_key_that_is_empty_is_told() {
 #[test]
 fn an_agent_that_has_yet_to_meet_others_says_so() {
     let agent = Agent::on_loopback(Runtime::Smol, "127.47.2.1", "first", &["-retry-join=127.47.2.9"]);
-    let alone = "This agent knows no other member yet, although it is to join some.\n";
+    let alone = "This agent has not joined its cluster yet, so it knows no other members.\n";
     let all = client(Program::Villein, &agent, &["members"]);
     assert_eq!((&*all.stderr, all.status), (alone, Some(0)));
     let web = client(Program::Villein, &agent, &["members", "-tag=role=web"]);

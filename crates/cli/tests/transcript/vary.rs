@@ -215,7 +215,7 @@ fn without_advice(text: &str) -> String {
     let mut kept: Vec<&str> = Vec::new();
     let mut is_below = false;
     // The recorded handlers name programs that a machine may have or not.
-    for line in text.lines().filter(|line| !line.ends_with(" is in no directory of PATH")) {
+    for line in text.lines().filter(|line| !line.ends_with(" was not found in PATH")) {
         let begins = kept.last().is_some_and(|last| last.is_empty());
         is_below = is_advice(line) && (is_below || begins);
         if is_below && begins {
@@ -343,7 +343,7 @@ fn is_repeated(line: &str) -> bool {
 /// Log lines that come or not, or more than once, as the moment has it.
 fn is_chance(line: &str) -> bool {
     const CHANCE: [&str; 14] = [
-        "[WARN] memberlist: did not run for",
+        "[WARN] memberlist: this agent was paused for",
         "[ERR] memberlist: Failed fallback ping",
         "[INFO] memberlist: Suspect ",
         "[INFO] memberlist: Marking ",

@@ -101,7 +101,7 @@ fn doctor_shows_the_remarks_about_the_settings_in_force() {
         doctor(&folder, &agent)
     };
     let (status, text) = reload(r#"{"exec": {"allow": ["./second", "'"]}}"#, "./second does not exist");
-    assert!(status == Some(1) && text.contains("reload was refused"), "{text}");
+    assert!(status == Some(1) && text.contains("reload failed"), "{text}");
     assert!(text.contains("./first") && !text.contains("./second"), "{text}");
     assert_eq!(reload("{}", "configuration read again"), (Some(0), "Nothing is wrong.\n".to_owned()));
 }

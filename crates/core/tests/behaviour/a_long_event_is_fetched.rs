@@ -38,7 +38,7 @@ fn unless_a_member_does_not_understand_it() {
         "user event exceeds configured limit of 512 bytes before encoding (name 6 + payload 600 = 606 bytes)";
     assert_eq!(
         refusal(&mut lab, 0, 600),
-        format!("{plain}; longer ones need the native dialect, and member node2 does not speak it")
+        format!("{plain}; a larger one requires the native dialect, which member node2 does not support")
     );
     assert_eq!(refusal(&mut lab, 2, 600), plain, "an agent that does as Serf's says what they say");
     lab.command(2, Command::Leave);

@@ -826,7 +826,7 @@ mod tests {
             lab.sender.datagram(Socket::Gossip, peer(), b"?");
         }
         lab.driver.turn(&mut lab.net);
-        lab.screen.wait_for("faster than they are handled: 5 so far");
+        lab.screen.wait_for("cannot keep up with incoming packets: 5 dropped so far");
         assert!(lab.driver.next_overflow > Virtual::ORIGIN, "the next report comes later");
     }
 }

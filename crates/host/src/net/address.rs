@@ -158,12 +158,9 @@ mod tests {
             ("[::1]x", "address [::1]x: unexpected text after the bracket"),
             ("::1]", "address ::1]: unexpected bracket in address"),
             ("bogus host", "lookup bogus host: no such host"),
-            ("127.0.0.1/24", "address 127.0.0.1/24: '/' cannot stand there: leave out the netmask"),
-            ("127.0.0.1/24:7946", "address 127.0.0.1/24: '/' cannot stand there: leave out the netmask"),
-            (
-                "\u{ff11}27.0.0.1:1",
-                "address \u{ff11}27.0.0.1: '\u{ff11}' (U+FF11) cannot stand there: write '1'",
-            ),
+            ("127.0.0.1/24", "address 127.0.0.1/24: '/' is not allowed: remove the netmask"),
+            ("127.0.0.1/24:7946", "address 127.0.0.1/24: '/' is not allowed: remove the netmask"),
+            ("\u{ff11}27.0.0.1:1", "address \u{ff11}27.0.0.1: '\u{ff11}' (U+FF11) is not allowed: write '1'"),
         ];
         for (text, why) in cases {
             assert_eq!(Bind::parse(text), Err(why.to_owned()), "{text}");

@@ -401,7 +401,7 @@ mod tests {
             ("interface", "nosuch0: no such network interface"),
             ("mdns.interface", "nosuch1: no such network interface"),
             ("bind", "this host does not have the address 192.0.2.1"),
-            ("advertise", "address 10.0.0.1/24: '/' cannot stand there: leave out the netmask"),
+            ("advertise", "address 10.0.0.1/24: '/' is not allowed: remove the netmask"),
             ("rpc_addr", "this host does not have the address 192.0.2.1"),
             ("dns_addr", "address 127.0.0.1: missing port in address"),
         ];

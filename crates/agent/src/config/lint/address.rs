@@ -55,7 +55,7 @@ pub fn flaw(text: &str, purpose: Purpose) -> Option<Flaw> {
         ));
     }
     let meant = meant(text, purpose)?;
-    Some(Flaw::new(format!("'{text}' is not a valid address"), format!("write {meant}")))
+    Some(Flaw::new(format!("'{text}' does not have the form of an address"), format!("write {meant}")))
 }
 
 /// The address that a person reads in this text, if the agent does not.

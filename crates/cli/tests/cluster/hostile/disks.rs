@@ -241,7 +241,7 @@ fn a_snapshot_belongs_to_one_agent(runtime: Runtime) {
     };
     let refused = second();
     assert_eq!(refused.status, Some(1), "{refused:?}");
-    let why = "another agent uses this file (each needs a snapshot of its own)";
+    let why = "another agent is using this file (each agent needs a snapshot of its own)";
     assert!(
         refused.stdout.contains("failed to open snapshot") && refused.stdout.contains(why),
         "{refused:?}"
