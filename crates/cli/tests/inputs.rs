@@ -71,7 +71,7 @@ const VALIDATED: [Judged; 29] = [
 ];
 
 /// Files with which no agent starts, and the words that say why.
-const REFUSED: [(&str, &str, &[&str]); 17] = [
+const REFUSED: [(&str, &str, &[&str]); 16] = [
     (CONFIG, "agent.hcl", &["agent.hcl:1: ", "this looks like HCL"]),
     (CONFIG, "agent.yaml", &["agent.yaml:1: ", "this looks like YAML"]),
     (CONFIG, "bind-full-width.json", &["Invalid bind address", "U+FF11"]),
@@ -107,7 +107,7 @@ const REFUSED: [(&str, &str, &[&str]); 17] = [
 ];
 
 /// Files with which an agent runs: what it says at its start, and what `members -format=json` shows then.
-const RUNS: [(&str, &str, &[&str], &[&str]); 19] = [
+const RUNS: [(&str, &str, &[&str], &[&str]); 21] = [
     (CONFIG, "bom.json", &[], &["\"role\": \"web\""]),
     (CONFIG, "utf16.json", &[], &["\"role\": \"web\""]),
     (TAGS, "bom-tags-file.json", &["Restored 1 tag(s)"], &["\"role\": \"web\""]),
