@@ -1,4 +1,5 @@
-# Scrapes all agents of a cluster. The agent on this host lists them. Replace TOKEN with their http_read_token.
+# A complete Prometheus configuration that scrapes every agent and loads the alerts. The local agent supplies the targets.
+# Every agent needs "http_addr": [":7381"] and an "http_read_token", which goes into both credentials below.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,7 +9,7 @@ rule_files:
 
 scrape_configs:
   - job_name: villein
-    # Tags of hosts become labels, and must not replace those of the agent's metrics, such as "version".
+    # Host tags become target labels. They must not override the agent's own labels, such as "version".
     honor_labels: true
     authorization: {type: Bearer, credentials: TOKEN}
     http_sd_configs:

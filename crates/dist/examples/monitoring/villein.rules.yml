@@ -1,36 +1,37 @@
-# Alerts for a Villein cluster. They expect the job "villein" of prometheus.yml, whose targets have the label "name". Each alert
-# keeps only the labels that it needs, so that a changed tag does not restart its timer. "villein status" has the details.
+# Alerting rules for a Villein cluster. They expect the job "villein" from prometheus.yml, whose targets have a "name" label.
+# Each alert drops the labels that it does not need, so that changing a tag does not reset its timer.
+# When one fires, "villein status" on any host shows the details.
 groups:
   - name: villein
     rules:
-      # Failing instances and held files raise no VilleinHostFault while this one fires.
+      # While this fires, the service's unhealthy instances and frozen generated files do not raise VilleinHostFault.
       - alert: VilleinServiceDown
         expr: max by (service_name) (villein_service_instances{service_state="healthy"}) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The service {{ $labels.service_name }} has no healthy instance."}
+        annotations: {summary: "Service {{ $labels.service_name }} has no healthy instance."}
 
       - alert: VilleinQuorumLost
         expr: max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The voters have lost their quorum, so no duty runs."}
+        annotations: {summary: "The voters have lost quorum, so no duty can run."}
 
-      # A host that was shut down is no target until its away_time is over, so a planned reboot raises no alert.
+      # A planned reboot does not fire this: after a clean shutdown, a host is not a target until its away_time expires.
       - alert: VilleinHostDown
         expr: max by (name) (up{job="villein"}) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.name }} does not answer."}
+        annotations: {summary: "Host {{ $labels.name }} or its agent is down or unreachable."}
 
       - alert: VilleinAgentCutOff
         expr: max by (name) (villein_sees_cluster) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.name }} is cut off, or has not met its cluster."}
+        annotations: {summary: "Host {{ $labels.name }} is partitioned from the cluster or has not joined yet."}
 
-      # For failed hosts that the two alerts above do not name. The last minute counts, so that the alert goes on while all
-      # agents are restarted.
+      # Catches failed hosts that the two alerts above miss. It looks back one minute, so that it keeps firing while all
+      # agents restart.
       - alert: VilleinHostsFailed
         expr: |
           max(max_over_time(villein_members{status="failed"}[1m])) > 0
@@ -38,15 +39,15 @@ groups:
             unless on () villein_sees_cluster == 0
         for: 3m
         labels: {severity: critical}
-        annotations: {summary: "Hosts have failed."}
+        annotations: {summary: "The cluster has marked hosts as failed. Run villein status to see which."}
 
       - alert: VilleinNoAgent
         expr: absent(up{job="villein"})
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Prometheus knows no agent of Villein."}
+        annotations: {summary: "Prometheus has no Villein targets. Check the agent on the Prometheus host."}
 
-      # It goes on for an hour after the last host with the duty has gone, or the duty was taken out of all files.
+      # Keeps firing for an hour after the duty's last candidate has left, or the duty was removed from every configuration.
       - alert: VilleinDutyOnNobody
         expr: |
           max by (duty) (max_over_time(villein_duty_offered[1h]))
@@ -54,9 +55,9 @@ groups:
             unless on () max(villein_quorum) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The duty {{ $labels.duty }} has no leader."}
+        annotations: {summary: "Duty {{ $labels.duty }} has no leader."}
 
-      # A standby that is down raises VilleinHostDown.
+      # Covers standbys that are up but cannot run the duty. A standby that is down raises VilleinHostDown.
       - alert: VilleinDutyNoStandby
         expr: |
           max by (duty) (villein_duty_unable) == 1
@@ -65,9 +66,9 @@ groups:
             unless on (duty) villein_duty_stuck == 1
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "No host can take over the duty {{ $labels.duty }}."}
+        annotations: {summary: "Duty {{ $labels.duty }} has no standby and cannot fail over."}
 
-      # Without a standby, a duty that a host cannot run is one of the two alerts above.
+      # Excludes problems with a duty that has no standby, because the two alerts above report those.
       - alert: VilleinHostFault
         expr: |
           max by (name, fault) (max_over_time(villein_faults[1m])) > 0
@@ -77,28 +78,28 @@ groups:
             )
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.name }} has a problem of the kind {{ $labels.fault }}; see villein status {{ $labels.name }}."}
+        annotations: {summary: "Host {{ $labels.name }} reports a problem ({{ $labels.fault }}). Run villein status {{ $labels.name }} for details."}
 
       - alert: VilleinVoterMissing
         expr: min(villein_voters_missing) > 0 unless on () max(villein_quorum) == 0
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "A voter is no member of the cluster, or cannot vote."}
+        annotations: {summary: "A voter is missing from the cluster or cannot vote."}
 
-      # The median, because the host that flaps sees the others fail.
+      # Uses the median, because the flapping host itself sees all the others fail.
       - alert: VilleinHostsFlap
         expr: quantile(0.5, villein_members_flapping) >= 1 unless on () villein_faults{fault="overload"} > 0
         labels: {severity: warning}
-        annotations: {summary: "A host has failed three times within an hour; villein status names it."}
+        annotations: {summary: "A host is flapping: it failed three times within an hour. Run villein status to see which."}
 
       - alert: VilleinClockWrong
         expr: max by (name) (abs(villein_time_seconds - timestamp(villein_time_seconds))) > 4
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "The clocks of {{ $labels.name }} and Prometheus differ."}
+        annotations: {summary: "The clock of {{ $labels.name }} is more than 4 seconds off from that of Prometheus."}
 
       - alert: VilleinQueueFull
         expr: max by (name) (villein_queue_messages) / max by (name) (villein_queue_limit_messages) > 0.8
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.name }} cannot pass messages on as fast as they come."}
+        annotations: {summary: "A gossip queue on {{ $labels.name }} is over 80% full: messages arrive faster than it can forward them."}
