@@ -1,11 +1,11 @@
-//! Hosts with a real systemd: containers that see the programs of this host, and have all else to themselves.
+//! Hosts with a real systemd: containers that share this machine's `/usr` and nothing else.
 
 use crate::support::{Folder, Printed, Program, available, exists, run, wait_until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Docker mounts the control groups for reading only, and systemd makes some of its own.
+/// Docker mounts the control groups read-only, but systemd must create its own.
 const BOOT: &str = "for groups in /sys/fs/cgroup /sys/fs/cgroup/*; do
     mount -o remount,rw,bind $groups 2>/dev/null || mount -o remount,rw $groups
 done
@@ -27,19 +27,19 @@ pub(crate) fn has_docker() -> bool {
     available("Docker (a daemon that answers `docker version`)", exists("docker") && daemon())
 }
 
-/// Booted hosts need Docker and systemd; both are said when absent.
+/// Whether Docker and systemd are installed. Reports a missing one.
 pub(crate) fn can_boot() -> bool {
     let systemd = Path::new("/usr/lib/systemd/systemd").exists();
     has_docker() && available("systemd (Debian's package `systemd`)", systemd)
 }
 
-/// A file of the package, for a host where the program is `/villein`.
+/// Returns a file of the package, adapted to a host whose binary is `/villein`.
 pub(crate) fn packaged(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist").join(name);
     fs::read_to_string(path).expect("it is there").replace("/usr/bin/villein", "/villein")
 }
 
-/// A host with systemd and the package's unit. It is gone after the test.
+/// A host with systemd and the package's unit. It is removed when this is dropped.
 pub(crate) struct Host {
     pub(crate) name: String,
     /// Files that are copied to it.
@@ -47,14 +47,14 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Boots one without a network and without services, if that is possible here.
+    /// Boots a host without a network or services. Returns `None` if this machine cannot.
     pub(crate) fn boot(test: &str) -> Option<Host> {
         let host = can_boot().then(|| Host::new(test, "basic.target", &["--network=none"], &[]))?;
         host.switch_on();
         Some(host)
     }
 
-    /// Makes one that boots into this target. `flags` are Docker's, and `files` are paths with their contents.
+    /// Creates a host that boots into this target. `flags` are Docker's, and `files` are paths with their contents.
     pub(crate) fn new(test: &str, target: &str, flags: &[&str], files: &[(String, String)]) -> Host {
         let host = Host { name: format!("villein-{}-{test}", std::process::id()), folder: Folder::new(test) };
         host.make_image(files);
@@ -77,7 +77,7 @@ impl Host {
         host
     }
 
-    /// Boots it, and waits for the end of that.
+    /// Boots the host and waits until it is up.
     pub(crate) fn switch_on(&self) {
         docker_says(&["start", &self.name]);
         let is_up = || self.run("systemctl is-system-running").stdout == "running\n";
@@ -86,14 +86,14 @@ impl Host {
         });
     }
 
-    /// Has systemd shut it down, and waits for the end of that.
+    /// Shuts the host down cleanly and waits until it is off.
     pub(crate) fn shut_down(&self) {
         self.run("systemctl poweroff");
         let is_on = || docker_says(&["container", "inspect", "--format={{.State.Running}}", &self.name]);
         wait_until("it is off", || is_on() == "false", is_on);
     }
 
-    /// An image of empty folders, the names of root and of the package's user, the unit, and these files.
+    /// Builds an image with empty directories, the accounts root and villein, the unit, and these files.
     fn make_image(&self, files: &[(String, String)]) {
         let root = self.folder.path("root");
         for folder in ["usr", "dev", "proc", "sys", "run", "tmp", "var", "etc/villein"] {
@@ -127,7 +127,7 @@ impl Host {
         docker(&["exec", &self.name, "sh", "-c", script])
     }
 
-    /// Writes a file there.
+    /// Writes a file on the host.
     pub(crate) fn put(&self, path: &str, text: &str) {
         let file = self.folder.path("file");
         fs::write(&file, text).expect("there is room");

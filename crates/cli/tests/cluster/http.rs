@@ -1,11 +1,11 @@
-//! HTTP with the programs that use it: `curl` and Prometheus, in a network namespace of their own.
+//! The HTTP API through `curl`, in a network namespace. The tutorial's test (`moments/tutorial.rs`) covers Prometheus.
 
 use crate::following::Net;
 use crate::namespaces::can_make_hosts;
-use crate::support::{Agent, Folder, Spawned, available, exists, run, wait_until};
+use crate::support::{Folder, available, exists, run};
 use serde_json::{Value, json};
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 pub(crate) fn can_run(programs: &[(&str, &str)]) -> bool {
     let missing = programs.iter().any(|(program, package)| {
@@ -14,8 +14,7 @@ pub(crate) fn can_run(programs: &[(&str, &str)]) -> bool {
     !missing && can_make_hosts()
 }
 
-/// Answers of the documentation and of an agent, made equal where they may differ: in numbers and texts, not in what
-/// there is.
+/// Reduces a response to its structure, so that the manual's examples can be compared with a real agent's.
 fn shape(value: &Value) -> Value {
     match value {
         Value::Array(items) => items.first().map_or(json!([]), |first| json!([shape(first)])),
@@ -26,7 +25,7 @@ fn shape(value: &Value) -> Value {
     }
 }
 
-/// Every command of the page on HTTP is run, and prints what stands there.
+/// Runs every `curl` command of the API reference, and fetches every `GET` route in its table.
 #[test]
 fn the_page_on_http_is_right() {
     if !can_run(&[("curl", "curl")]) {
@@ -67,59 +66,7 @@ fn the_page_on_http_is_right() {
     }
 }
 
-#[test]
-fn prometheus_finds_and_asks_a_whole_cluster() {
-    if !can_run(&[("curl", "curl"), ("prometheus", "prometheus"), ("promtool", "prometheus")]) {
-        return;
-    }
-    let (net, folder) = (Net::new("prometheus"), Folder::new("prometheus"));
-    let duty = r#"{"lease_voters": ["host1"], "duties": [{"name": "backup", "run": "sleep 600"}],
-        "services": [{"name": "web", "port": 80}]}"#;
-    std::fs::write(folder.path("duty.json"), duty).expect("it can be written");
-    let duty = format!("-config-file={}", folder.path("duty.json").display());
-    let start = |number: u8| {
-        let address = format!("127.0.3.{number}");
-        let http = format!("-http-addr={address}:7380");
-        let words = [&http, &duty, "-retry-join=127.0.3.1", "-retry-interval=1s"];
-        net.agent(&format!("host{number}"), &address, &words)
-    };
-    let agents: Vec<Agent> = (1..6).map(start).collect();
-    let fetch = |url: &str| run(net.command("curl").args(["-s", "-m", "5", url])).stdout;
-    let metrics = fetch("http://127.0.3.1:7380/metrics");
-    let mut check =
-        net.command("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).spawn().expect("it runs");
-    check.stdin.take().expect("it is piped").write_all(metrics.as_bytes()).expect("it reads");
-    assert!(check.wait().expect("it ends").success(), "{metrics}");
-    let config = "global: {scrape_interval: 1s}\nscrape_configs:\n- job_name: villein\n  http_sd_configs:\n  \
-                  - {url: 'http://127.0.3.1:7380/v1/targets?port=7380', refresh_interval: 1s}\n";
-    std::fs::write(folder.path("prometheus.yml"), config).expect("it can be written");
-    let mut prometheus = net.command("prometheus");
-    prometheus.arg(format!("--config.file={}", folder.path("prometheus.yml").display()));
-    prometheus.arg(format!("--storage.tsdb.path={}", folder.path("data").display()));
-    prometheus.args(["--web.listen-address=127.0.0.1:9090", "--log.level=error"]).stdin(Stdio::null());
-    let _prometheus = Spawned(prometheus.spawn().expect("it runs"));
-    let ask = |query: &str| {
-        let words =
-            ["-s", "--data-urlencode", &format!("query={query}"), "http://127.0.0.1:9090/api/v1/query"];
-        let answer = run(net.command("curl").args(words)).stdout;
-        let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
-        answer["data"]["result"][0]["value"][1].as_str().unwrap_or_default().to_owned()
-    };
-    wait_until("all are asked", || ask("sum(up)") == "5", || ask("sum(up)"));
-    wait_until("each knows all", || ask(r#"min(villein_members{status="alive"})"#) == "5", String::new);
-    let dashboard: Value =
-        serde_json::from_str(include_str!("../../../dist/examples/monitoring/grafana.json"))
-            .expect("it is JSON");
-    for panel in dashboard["panels"].as_array().expect("it has panels") {
-        let query = panel["targets"][0]["expr"].as_str().expect("each has a query");
-        wait_until(&format!("{query} gives a series"), || !ask(query).is_empty(), String::new);
-    }
-    agents[4].signal("KILL");
-    wait_until("one does not answer", || ask("count(up==0)") == "1", || ask("count(up==0)"));
-    assert_eq!(ask("count(up)"), "5", "a failed host stays in the list");
-}
-
-/// Each address counts its connections, and each connection goes its own way.
+/// Each listener numbers its own connections, so those of two listeners must not be confused.
 #[test]
 fn a_stream_goes_on_while_others_ask_elsewhere() {
     if !can_run(&[("curl", "curl")]) {

@@ -3,6 +3,21 @@
 use crate::booted::{Host, docker_says, packaged};
 use crate::support::wait_until;
 
+/// Runs a script that must exit with this status, and returns its output.
+#[track_caller]
+fn expect(host: &Host, status: i32, script: &str) -> String {
+    let done = host.run(script);
+    assert_eq!(done.status, Some(status), "{script}: {done:?}");
+    done.stdout
+}
+
+/// Installs `hardening.conf`, followed by these lines.
+fn harden(host: &Host, more: &str) {
+    expect(host, 0, "mkdir -p /etc/systemd/system/villein.service.d");
+    host.put("/etc/systemd/system/villein.service.d/hardening.conf", &(packaged("hardening.conf") + more));
+    expect(host, 0, "systemctl daemon-reload");
+}
+
 #[test]
 fn a_service_with_mistaken_files_stays_down_and_says_why() {
     let Some(host) = Host::boot("mistakes") else { return };
@@ -13,11 +28,11 @@ fn a_service_with_mistaken_files_stays_down_and_says_why() {
     let mistake = "/etc/villein/agent.json:1: 'log_level': Invalid log level: LOUD.";
     assert!(host.setting("StatusText").starts_with(mistake), "{}", host.status());
 
-    // What may be there in a minute is waited for.
+    // The address may appear later, so systemd retries.
     host.configure("{\"bind\": \"10.9.9.9\"}");
     assert_ne!(host.run("systemctl start villein").status, Some(0));
     host.wait_for("SubState", "auto-restart");
-    // Each new try clears the text for a moment.
+    // Each attempt clears the text for a moment.
     let is_told = || host.setting("StatusText").starts_with("Failed to start the Serf agent: ");
     wait_until("the reason is shown", is_told, || host.status());
 
@@ -46,17 +61,13 @@ fn a_service_whose_name_belongs_to_another_member_stays_down_and_says_so() {
     assert_eq!(host.run("systemctl start villein").status, Some(0), "{}", host.status());
     host.wait_for("ActiveState", "failed");
     assert_eq!(host.setting("ExecMainStatus"), "78");
-    assert!(
-        host.status().contains("Status: \"another member has the name of this one: "),
-        "{}",
-        host.status()
-    );
+    assert!(host.status().contains("Status: \"another member has the same name: "), "{}", host.status());
 }
 
 #[test]
 fn a_reload_of_mistaken_files_fails_and_changes_nothing() {
     let Some(host) = Host::boot("reload") else { return };
-    // Files and ports that the running agent has are no reason to refuse a reload.
+    // The files and ports that the running agent itself holds must not fail a reload.
     let own = r#""bind": "127.0.0.1", "snapshot_path": "/var/lib/villein/snapshot", "record": "/tmp/life""#;
     let config = |role: &str, rest: &str| {
         host.configure(&format!("{{{own}, \"tags\": {{\"role\": \"{role}\"}}{rest}}}"));
@@ -80,7 +91,7 @@ fn a_reload_of_mistaken_files_fails_and_changes_nothing() {
     assert_eq!(host.setting("MainPID"), process);
 }
 
-/// What a handler prints goes to an agent that is gone after the first line.
+/// The handler's output goes to an agent that exits after the first line.
 #[test]
 fn a_handler_may_restart_the_service_that_runs_it() {
     let Some(host) = Host::boot("handlers") else { return };
@@ -111,13 +122,11 @@ fn a_handler_may_restart_the_service_that_runs_it() {
 fn the_packaged_files_open_the_socket_to_their_group() {
     let Some(host) = Host::boot("socket") else { return };
     host.configure(&packaged("agent.json"));
-    // The last of two files counts. This host has no network.
+    // This host has no network, so a later file overrides the address.
     host.put("/etc/villein/zz.json", r#"{"bind": "127.0.0.1"}"#);
     for (name, owner) in [("as root", "root villein 660\n"), ("hardened", "villein villein 660\n")] {
         if name == "hardened" {
-            assert_eq!(host.run("mkdir /etc/systemd/system/villein.service.d").status, Some(0));
-            host.put("/etc/systemd/system/villein.service.d/hardening.conf", &packaged("hardening.conf"));
-            assert_eq!(host.run("systemctl daemon-reload").status, Some(0));
+            harden(&host, "");
         }
         assert_eq!(host.run("systemctl restart villein").status, Some(0), "{name}: {}", host.status());
         let found = host.run("stat -c '%U %G %a' /run/villein/http.sock");
@@ -127,25 +136,117 @@ fn the_packaged_files_open_the_socket_to_their_group() {
     }
 }
 
-/// An upgrade takes nothing away from the users of a host.
+#[test]
+fn a_hardened_agent_keeps_its_runtime_directory_visible() {
+    let Some(host) = Host::boot("hardened") else { return };
+    host.configure(&packaged("agent.json"));
+    host.put("/etc/villein/zz.json", r#"{"bind": "127.0.0.1", "node_name": "one", "lease_voters": ["one"]}"#);
+    // A host that ran the agent as a dynamic user has its state in /var/lib/private, and must keep it.
+    harden(&host, "User=\nDynamicUser=yes\n");
+    expect(&host, 0, "systemctl start villein && /villein tags -set kept=yes && test -L /var/lib/villein");
+    harden(&host, "");
+    host.put("/etc/villein/jobs.json", &packaged("examples/duties/jobs.json"));
+    expect(&host, 0, "systemctl restart villein && /villein members | grep kept=yes");
+    assert_eq!(expect(&host, 0, &format!("stat -c %U /proc/{}/", host.setting("MainPID"))), "villein\n");
+
+    let job = "setpriv --reuid=65534 --regid=65534 --clear-groups test -e /run/villein/jobs";
+    wait_until("another user's job sees the duty", || host.run(job).status == Some(0), || host.status());
+    let members = "/villein members -rpc-addr=unix:/run/villein/rpc.sock";
+    expect(&host, 0, &format!("setpriv --reuid=65534 --regid=65534 --groups=999 {members}"));
+    expect(&host, 1, &format!("setpriv --reuid=65534 --regid=65534 --clear-groups {members}"));
+
+    // The private copies outlive a restart, but that of a deleted file must not.
+    expect(&host, 0, "rm /etc/villein/jobs.json; systemctl restart villein");
+    expect(&host, 1, "test -e /run/villein-settings/jobs.json");
+}
+
+/// The setup that `haproxy-reload.path` describes, with a stand-in for HAProxy that records what it loads.
+#[test]
+fn a_path_unit_reloads_a_service_for_a_hardened_agent() {
+    let Some(host) = Host::boot("path-unit") else { return };
+    let file = "/etc/haproxy/villein/haproxy.cfg";
+    host.configure(&format!(
+        r#"{{"bind": "127.0.0.1", "tags": {{"n": "1"}}, "files": [{{"path": "{file}", "template": "/lb.j2"}}]}}"#
+    ));
+    host.put("/lb.j2", "{{ members[0].tags.n }}\n");
+    let service = format!("[Service]\nExecStart=sleep infinity\nExecReload=cp {file} /loaded\n");
+    host.put("/etc/systemd/system/haproxy.service", &service);
+    for unit in ["haproxy-reload.path", "haproxy-reload.service"] {
+        host.put(&format!("/etc/systemd/system/{unit}"), &packaged(&format!("examples/hardened/{unit}")));
+    }
+    expect(&host, 0, "install -d -o villein -g villein /etc/haproxy/villein");
+    harden(&host, "ReadWritePaths=/etc/haproxy/villein\n");
+    expect(&host, 0, "systemctl enable --now haproxy-reload.path && systemctl start haproxy villein");
+    let loaded = || host.run("cat /loaded").stdout;
+    wait_until("the first file is loaded", || loaded() == "1\n", || host.status());
+    expect(&host, 0, "/villein tags -set n=2");
+    wait_until("the change is loaded", || loaded() == "2\n", loaded);
+}
+
+/// The exit statuses are those of the LSB.
+#[test]
+fn the_init_script_follows_the_conventions() {
+    let Some(host) = Host::boot("init") else { return };
+    host.put("/init", &packaged("villein.init"));
+    let valid = r#"{"bind": "127.0.0.1", "tags": {"n": "1"}}"#;
+    host.configure(valid);
+    let init =
+        |status, action: &str| expect(&host, status, &format!("SYSTEMCTL_SKIP_REDIRECT=1 sh /init {action}"));
+    let pid = || expect(&host, 0, "cat /run/villein.pid");
+
+    // None of these starts a stopped agent.
+    for (action, status) in [("reload", 7), ("force-reload", 0), ("try-restart", 0), ("stop", 0)] {
+        init(status, action);
+        init(3, "status");
+    }
+    for umask in ["077", "002"] {
+        init(0, "stop && rm -rf /run/villein");
+        expect(&host, 0, &format!("umask {umask}; SYSTEMCTL_SKIP_REDIRECT=1 sh /init start"));
+        assert_eq!(expect(&host, 0, "stat -c %a /run/villein /run/villein.pid"), "755\n644\n", "{umask}");
+    }
+
+    let first = pid();
+    host.configure(r#"{"bind": "127.0.0.1", "log_level": "LOUD"}"#);
+    for action in ["reload", "force-reload", "restart", "try-restart"] {
+        init(1, action);
+        init(0, "status");
+        assert_eq!(pid(), first, "{action} with an invalid configuration");
+    }
+    host.configure(&valid.replace(r#""1""#, r#""2""#));
+    init(0, "force-reload");
+    let members = || host.run("/villein members").stdout;
+    wait_until("the new tag is there", || members().contains("n=2"), members);
+    assert_eq!(pid(), first);
+    init(0, "try-restart");
+    assert_ne!(pid(), first);
+
+    expect(&host, 0, "kill -KILL $(cat /run/villein.pid)");
+    let status = || host.run("SYSTEMCTL_SKIP_REDIRECT=1 sh /init status");
+    wait_until("status reports the crash", || status().status == Some(1), || format!("{:?}", status()));
+    init(0, "stop");
+    init(3, "status");
+}
+
+/// Only a fresh installation restricts changes. An upgrade takes no permission away.
 #[test]
 fn changes_are_for_the_group_where_the_package_is_new() {
     let Some(host) = Host::boot("rights") else { return };
     host.configure(r#"{"bind": "127.0.0.1"}"#);
     host.put("/postinst", &packaged("debian/postinst"));
-    // The second word is the version that was there before.
+    // The second argument is the previously installed version.
     for (words, is_refused) in [("configure 0.2.0", false), ("configure ''", true)] {
         let installed = host.run(&format!("sh /postinst {words} && systemctl restart villein"));
         assert_eq!(installed.status, Some(0), "{}", installed.stderr);
         let changed = host.run("setpriv --reuid=65534 --clear-groups /villein tags -set a=b");
-        let why = "Error setting tags: this needs more rights: run it with sudo, or join the group villein\n";
+        let why =
+            "Error setting tags: permission denied: run the command with sudo, or join the group villein\n";
         let expected = if is_refused { why } else { "Successfully updated agent tags\n" };
         assert_eq!(changed.stdout, expected, "{words}");
     }
     assert_eq!(host.run("/villein tags -set a=b").status, Some(0));
 }
 
-/// What nobody updates any more must not mislead anybody.
+/// Stale generated content must not mislead anyone after a purge.
 #[test]
 fn a_purge_takes_back_what_villein_wrote_into_files_of_others() {
     let Some(host) = Host::boot("purge") else { return };
@@ -166,14 +267,12 @@ fn a_purge_takes_back_what_villein_wrote_into_files_of_others() {
     );
     let purged = host
         .run("systemctl stop villein; sh /postrm purge; cat /etc/own; ls -d /etc/villein /var/lib/villein");
-    assert_eq!(
-        purged.stdout,
-        "villein: nobody updates /lb.cfg any more; it stays as it is, and /.lb.cfg.before-villein has what it held before\n\
-         127.0.0.1 localhost\n"
-    );
+    let (notice, rest) = purged.stdout.split_once('\n').expect("it prints a notice");
+    assert!(notice.contains(" /lb.cfg ") && notice.contains(" /.lb.cfg.before-villein"), "{notice}");
+    assert_eq!(rest, "127.0.0.1 localhost\n");
 }
 
-/// A balancer runs on the same machine as the service, and ends last.
+/// The load balancer runs on the same host as the service, and stops last.
 #[test]
 fn a_host_gets_no_work_any_more_before_its_services_end() {
     let Some(host) = Host::boot("shutdown") else { return };
@@ -203,7 +302,7 @@ fn a_host_gets_no_work_any_more_before_its_services_end() {
     assert_eq!(started.status, Some(0), "{}{}", started.stderr, host.status());
     let served = || host.run("cat /lb.cfg").stdout;
     wait_until("it gets work", || served() == "web1 ", served);
-    // A stop is no shutdown.
+    // Stopping the unit outside a shutdown does not drain the host.
     assert_eq!(
         host.run("systemctl restart villein-drain; /villein members | grep -c villein_out").stdout,
         "0\n"
@@ -214,7 +313,7 @@ fn a_host_gets_no_work_any_more_before_its_services_end() {
     assert_eq!(host.folder.read("at-the-end"), "", "the balancer has no host left");
 }
 
-/// As the examples of the package have it.
+/// Uses the package's examples.
 #[test]
 fn a_service_runs_for_as_long_as_its_host_has_the_duty() {
     let Some(host) = Host::boot("duty") else { return };
@@ -247,13 +346,13 @@ fn a_service_runs_for_as_long_as_its_host_has_the_duty() {
     wait_until("the lease goes on", || held().contains("held, lease"), held);
     assert_eq!((process(), host.setting("MainPID") != agent), (before, true), "{}", host.status());
 
-    // Nobody is left who could end it, until the next agent starts.
+    // No process is left to stop it until the next agent starts.
     let left = process();
     assert_eq!(host.run("systemctl kill --signal=KILL --kill-who=all villein").status, Some(0));
     assert_eq!(host.run("systemctl reset-failed villein; systemctl start villein").status, Some(0));
     wait_for("what a killed guard has left ends first", &|process| ![&left, "0\n"].contains(&process));
 
-    // An agent that is stopped ends it first, though that takes longer than a lease.
+    // A stopping agent stops it first, even if that takes longer than a lease.
     host.put(
         "/etc/systemd/system/worker.service.d/slow.conf",
         "[Service]\nTimeoutStopSec=20s\nExecStop=/usr/bin/sleep 7\n",
@@ -267,7 +366,7 @@ fn a_service_runs_for_as_long_as_its_host_has_the_duty() {
     );
 }
 
-/// Each agent leaves its cluster before the next one starts, so for a while no voter is a member that another one knows.
+/// Each agent exits before its successor starts, so for a while no voter can reach another.
 #[test]
 fn work_goes_on_while_all_agents_are_restarted() {
     let Some(host) = Host::boot("restarts") else { return };

@@ -1,13 +1,13 @@
-//! Clients that never pause, and count what they lose.
+//! Clients that send requests nonstop and count the failures.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 /// Ports of the balancers.
-const BALANCERS: [(&str, u16); 2] = [("HAProxy", 80), ("nginx", 81)];
+const BALANCERS: [(&str, u16); 2] = [("HAProxy", 80), ("nginx", 90)];
 
 /// Clients of each balancer.
 pub(crate) const CLIENTS: usize = 2;
@@ -19,13 +19,31 @@ const GIVES_UP: Duration = Duration::from_secs(8);
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) answered: usize,
-    /// Requests without a right answer: the time at which each began, and what came.
+    /// Failed requests, each with its start time and its error.
     pub(crate) lost: Vec<(Instant, String)>,
-    /// Longest time for a right answer.
+    /// Highest latency of a successful request.
     pub(crate) slowest: Duration,
 }
 
-/// Has a client ask until `is_over`. `ask` returns `None` for an answer that says nothing.
+impl Tally {
+    /// Waits for these clients, and adds up their results.
+    fn of(clients: Vec<ScopedJoinHandle<'_, Tally>>) -> Tally {
+        let all = clients.into_iter().map(|client| client.join().expect("a client only counts"));
+        all.fold(Tally::default(), |mut sum, mut one| {
+            sum.lost.append(&mut one.lost);
+            Tally { answered: sum.answered + one.answered, slowest: sum.slowest.max(one.slowest), ..sum }
+        })
+    }
+
+    /// Returns the figures as text. A service that never answered fails the test.
+    fn report(&self, moment: &str, service: &str) -> String {
+        assert!(self.answered > 0, "{moment}: {service} never answered: {:?}", self.lost.first());
+        let (lost, all) = (self.lost.len(), self.lost.len() + self.answered);
+        format!("{service} {lost} of {all} lost, slowest {:.2} s", self.slowest.as_secs_f64())
+    }
+}
+
+/// Repeats a request until `is_over`. `ask` returns `None` for an inconclusive response.
 fn keep_asking(is_over: &AtomicBool, ask: impl Fn() -> Option<Result<(), String>>) -> Tally {
     let mut tally = Tally::default();
     while !is_over.load(Ordering::Relaxed) {
@@ -41,21 +59,28 @@ fn keep_asking(is_over: &AtomicBool, ask: impl Fn() -> Option<Result<(), String>
     tally
 }
 
-/// Fetches the page of the shop.
-fn fetch(from: SocketAddr) -> Result<(), String> {
+/// A page to fetch, and the body that it must have.
+#[derive(Clone, Copy)]
+pub(crate) struct Page {
+    pub(crate) address: SocketAddr,
+    pub(crate) path: &'static str,
+    pub(crate) body: &'static str,
+}
+
+fn fetch(Page { address, path, body }: Page) -> Result<(), String> {
     let mut answer = String::new();
     let mut ask = || {
-        let mut stream = TcpStream::connect_timeout(&from, GIVES_UP)?;
+        let mut stream = TcpStream::connect_timeout(&address, GIVES_UP)?;
         stream.set_read_timeout(Some(GIVES_UP))?;
-        stream.write_all(b"GET /health HTTP/1.0\r\nHost: shop\r\n\r\n")?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: shop\r\n\r\n").as_bytes())?;
         stream.read_to_string(&mut answer)
     };
     ask().map_err(|error| error.to_string())?;
     let status = answer.lines().next().unwrap_or_default();
-    if status.contains(" 200 ") && answer.ends_with("shop\n") { Ok(()) } else { Err(status.to_owned()) }
+    if status.contains(" 200 ") && answer.ends_with(body) { Ok(()) } else { Err(status.to_owned()) }
 }
 
-/// Asks an agent for the address of a member. A resolver asks again after silence or SERVFAIL, and keeps "no such name".
+/// Resolves a member's name. Only NXDOMAIN or an empty answer is a failure: resolvers retry after a timeout or SERVFAIL.
 fn resolve(agent: IpAddr, name: &str) -> Option<Result<(), String>> {
     const SERVFAIL: u8 = 2;
     let mut question = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00".to_vec();
@@ -69,7 +94,7 @@ fn resolve(agent: IpAddr, name: &str) -> Option<Result<(), String>> {
     socket.send_to(&question, (agent, 53)).ok()?;
     let mut answer = [0; 512];
     socket.recv(&mut answer).ok()?;
-    // A resolver keeps an answer for a moment, and the machine has other work.
+    // Resolvers cache briefly, and the other clients need the CPU.
     thread::park_timeout(Duration::from_millis(10));
     match (answer[3] & 0xf, answer[7]) {
         (0, 1..) => Some(Ok(())),
@@ -78,7 +103,7 @@ fn resolve(agent: IpAddr, name: &str) -> Option<Result<(), String>> {
     }
 }
 
-/// Ends the clients when it is dropped, also by a test that fails.
+/// Stops the clients when dropped, including during a panic.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {
@@ -87,31 +112,37 @@ impl Drop for End<'_> {
     }
 }
 
-/// Lets something happen while clients ask both balancers for a page, and the agent of their host for the name of a
-/// member. Prints and returns what they got: from HAProxy, nginx and DNS.
+/// Runs `happen` while clients fetch a page from both load balancers and resolve a member's name on the same host.
+/// Prints and returns the results for HAProxy, nginx and DNS.
 pub(crate) fn during(moment: &str, (balancer, name): (IpAddr, &str), happen: impl FnOnce()) -> [Tally; 3] {
     let (is_over, began) = (&AtomicBool::new(false), Instant::now());
     let tallies = thread::scope(|scope| {
         let end = End(is_over);
-        let client =
-            |port| scope.spawn(move || keep_asking(is_over, || Some(fetch((balancer, port).into()))));
+        let page = move |port| Page { address: (balancer, port).into(), path: "/health", body: "shop\n" };
+        let client = |port| scope.spawn(move || keep_asking(is_over, || Some(fetch(page(port)))));
         let [haproxy, nginx] = BALANCERS.map(|(_, port)| (0..CLIENTS).map(|_| client(port)).collect());
         let dns = vec![scope.spawn(move || keep_asking(is_over, || resolve(balancer, name)))];
         happen();
         drop(end);
-        [haproxy, nginx, dns].map(|clients| {
-            let all = clients.into_iter().map(|client| client.join().expect("a client only counts"));
-            all.fold(Tally::default(), |mut sum, mut one| {
-                sum.lost.append(&mut one.lost);
-                Tally { answered: sum.answered + one.answered, slowest: sum.slowest.max(one.slowest), ..sum }
-            })
-        })
+        [haproxy, nginx, dns].map(Tally::of)
     });
-    let told = [BALANCERS[0].0, BALANCERS[1].0, "DNS"].into_iter().zip(&tallies).map(|(service, tally)| {
-        assert!(tally.answered > 0, "{moment}: {service} never answered: {:?}", tally.lost.first());
-        let (lost, all) = (tally.lost.len(), tally.lost.len() + tally.answered);
-        format!("{service} {lost} of {all} lost, slowest {:.2} s", tally.slowest.as_secs_f64())
-    });
+    let services = [BALANCERS[0].0, BALANCERS[1].0, "DNS"].into_iter();
+    let told = services.zip(&tallies).map(|(service, tally)| tally.report(moment, service));
     println!("{moment} ({:.1} s): {}", began.elapsed().as_secs_f64(), told.collect::<Vec<_>>().join("; "));
     tallies
+}
+
+/// Runs `happen` while clients fetch one page from HAProxy. Prints and returns their results.
+pub(crate) fn fetching(moment: &str, page: Page, happen: impl FnOnce()) -> Tally {
+    let (is_over, began) = (&AtomicBool::new(false), Instant::now());
+    let tally = thread::scope(|scope| {
+        let end = End(is_over);
+        let client = |_| scope.spawn(move || keep_asking(is_over, || Some(fetch(page))));
+        let clients = (0..CLIENTS).map(client).collect();
+        happen();
+        drop(end);
+        Tally::of(clients)
+    });
+    println!("{moment} ({:.1} s): {}", began.elapsed().as_secs_f64(), tally.report(moment, "HAProxy"));
+    tally
 }

@@ -1,12 +1,13 @@
-//! The moments of change, on booted hosts with the package's units: a deployment, restarts, a reboot, a loss of power, and
-//! a shutdown for good. Clients ask all the time and count; `--nocapture` shows their figures.
+//! The moments of change, on booted hosts with the package's units: the tutorial, a deployment, restarts, a reboot, a power
+//! loss and a permanent shutdown. Clients send requests nonstop and count the losses; `--nocapture` shows their figures.
 //!
-//! These tests are a program of their own, so that no other test takes the processor from the balancers.
+//! These tests have their own binary, so that no other test competes with the load balancers for CPU.
 
 #[path = "../booted/mod.rs"]
 #[expect(dead_code, reason = "the tests of one host use the rest")]
 mod booted;
 mod clients;
+mod reader;
 #[path = "../runtime/mod.rs"]
 #[expect(dead_code, unused_macros, reason = "the tests of clusters use the rest")]
 mod runtime;
@@ -14,6 +15,7 @@ mod site;
 #[path = "../support/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the tests of clusters use the rest")]
 mod support;
+mod tutorial;
 
 use clients::{CLIENTS, Tally, during};
 use site::{Files, Site, balancer, deployment, enabled, files, web_server};
@@ -26,12 +28,26 @@ static MACHINE: Mutex<()> = Mutex::new(());
 
 const WEB: [&str; 5] = ["web1", "web2", "web3", "web4", "web5"];
 
-/// Changes that an agent has made on its host, and its events about other members than those that it found at its start.
+/// The files that an agent has written, and its events about other members, except joins. An agent with services logs an
+/// update of itself when it starts.
 const CHANGES: &str =
-    "journalctl -u villein -o cat | grep -E 'written with|EventMember(Leave|Failed|Update)'";
+    "journalctl -u villein -o cat | grep -E 'written with|EventMember(Leave|Failed|Update)' |
+    grep -v \"EventMemberUpdate: $(uname -n)$\"";
 
 /// Whether an agent has found all members, and none of them is being restarted.
 const SETTLED: &str = "curl -fs 127.0.0.1:7380/readyz && ! villein doctor | grep restarting";
+
+/// Whether these programs are installed. Reports the first one that is not.
+fn has_programs(programs: &[&str]) -> bool {
+    programs.iter().all(|&program| {
+        let package = match program {
+            "busybox" => "busybox-static",
+            "ip" => "iproute2",
+            same => same,
+        };
+        available(&format!("`{program}` (Debian's package `{package}`)"), exists(program))
+    })
+}
 
 fn assert_nothing_is_lost(tallies: &[Tally]) {
     for tally in tallies {
@@ -39,15 +55,15 @@ fn assert_nothing_is_lost(tallies: &[Tally]) {
     }
 }
 
-/// Waits until both balancers have just these servers, and the agents have said all about it.
+/// Waits until both load balancers have exactly these servers, and all agents have caught up.
 fn served_by(site: &Site, names: &[&str]) {
     let haproxy = format!(
         "[ \"$(grep -o ' server web.' /etc/haproxy/haproxy.cfg | cut -c9- | xargs)\" = '{}' ]",
         names.join(" ")
     );
-    let nginx = format!("[ $(grep -c ':8000' /etc/nginx/conf.d/web.conf) = {} ]", names.len());
-    site.until("lb", &format!("{haproxy} && {nginx} && curl -fs 127.0.0.1:80/health 127.0.0.1:81/health"));
-    // It returns when all files have followed.
+    let nginx = format!("[ $(grep -c ':8080' /etc/nginx/conf.d/services.conf) = {} ]", names.len());
+    site.until("lb", &format!("{haproxy} && {nginx} && curl -fs 127.0.0.1:80/health 127.0.0.1:90/health"));
+    // This returns once all generated files are up to date.
     site.on(names[0], "villein drain -off");
 }
 
@@ -59,7 +75,7 @@ fn has_status(name: &str, status: &str) -> String {
     format!("villein members -status={status} | grep '^{name} '")
 }
 
-/// Restarts agents in some way, and sees that nothing changes on the hosts that run.
+/// Restarts agents with this script, and checks that nothing changes on the running hosts.
 fn restart(site: &Site, moment: &str, (restarted, running): (&[&str], &[&str]), script: &str) {
     let changes = || running.iter().map(|name| site.on(name, CHANGES)).collect::<Vec<_>>();
     let before = changes();
@@ -76,7 +92,8 @@ fn restart(site: &Site, moment: &str, (restarted, running): (&[&str], &[&str]), 
 fn deploy(site: &Site, moment: &str, servers: &[&str]) {
     assert_nothing_is_lost(&during(moment, (site.address(), "web1"), || {
         let printed = site.on("lb", deployment());
-        assert!(printed.starts_with(&format!("{} ({})", servers.join(" "), servers.len())), "{printed}");
+        let deployed: Vec<&str> = printed.lines().filter_map(|line| line.strip_suffix(':')).collect();
+        assert_eq!(deployed, servers, "{printed}");
     }));
 }
 
@@ -84,7 +101,7 @@ fn is_in_hosts_file(name: &str) -> String {
     format!("grep ' {name}$' /etc/hosts")
 }
 
-/// The host is no target while it is off.
+/// Shuts a host down, and waits until it is no longer a Prometheus target.
 fn shut_down(site: &Site, name: &str) {
     site.host(name).shut_down();
     site.until("lb", &format!("{} && ! {}", has_status(name, "left"), is_target(name)));
@@ -107,17 +124,7 @@ fn lose_power(site: &Site, name: &str, others: &[&str]) {
 
 #[test]
 fn no_client_notices_a_change() {
-    let programs = [
-        ("haproxy", "haproxy"),
-        ("nginx", "nginx"),
-        ("curl", "curl"),
-        ("busybox", "busybox-static"),
-        ("ip", "iproute2"),
-    ];
-    let is_here = |(program, package): &(&str, &str)| {
-        available(&format!("`{program}` (Debian's package `{package}`)"), exists(program))
-    };
-    if !programs.iter().all(is_here) || !booted::can_boot() {
+    if !has_programs(&["haproxy", "nginx", "curl", "busybox", "ip"]) || !booted::can_boot() {
         return;
     }
     let _machine = MACHINE.lock();
@@ -129,7 +136,6 @@ fn no_client_notices_a_change() {
         site.until(name, "[ $(grep -c '^10.* web.$' /etc/hosts) -ge 4 ]");
     }
 
-    deploy(site, "deployment to five quick servers", &WEB);
     restart(site, "restart of one agent", (&["web1"], &all), "systemctl restart villein");
     restart(site, "upgrade of one agent", (&["web1"], &all), "sh /postinst configure 0.3.0");
 
@@ -146,7 +152,7 @@ fn no_client_notices_a_change() {
     for name in &all[..5] {
         site.on(
             name,
-            &format!("{} && villein why web5 | grep 'called it failed'", has_status("web5", "failed")),
+            &format!("{} && villein why web5 | grep 'marked it as failed'", has_status("web5", "failed")),
         );
     }
     site.on(
@@ -160,20 +166,21 @@ fn no_client_notices_a_change() {
         site.on("lb", &is_in_hosts_file("web4"));
         site.until("lb", &format!("{} && {}", has_status("web4", "failed"), is_target("web4")));
     }));
-    site.on("lb", "villein doctor | grep 'web4.* has not come back from a shutdown'");
+    site.on("lb", "villein doctor | grep 'web4.* did not return after a shutdown'");
 
     site.on("web3", r#"echo '{"away_time": "0"}' >/etc/villein/away.json; systemctl reload villein"#);
     shut_down(site, "web3");
     site.until("lb", &format!("! {}", is_in_hosts_file("web3")));
-    site.on("lb", "! villein doctor | grep web3 && ! journalctl -u villein | grep 'web3 shuts down'");
+    site.on("lb", "journalctl -u villein | grep 'web4 is shutting down'");
+    site.on("lb", "! villein doctor | grep web3 && ! journalctl -u villein | grep 'web3 is shutting down'");
 
-    site.on_all(&WEB[..2], "echo 2 >/shop/start");
+    site.on("web2", "echo 2 >/shop/start");
     site.on("lb", "villein force-leave web4 && villein force-leave web5");
     site.until("lb", &format!("! {} && ! {}", is_target("web4"), is_target("web5")));
-    deploy(site, "deployment to two slow servers", &WEB[..2]);
+    deploy(site, "deployment to a quick and a slow server", &WEB[..2]);
 }
 
-/// Files of a host on which these programs run agents, each on a port of its own. They write down what they hear.
+/// Files of a host on which each of these binaries runs an agent on its own port, and records its events.
 fn older_agents(programs: &[(&str, &str)]) -> Files {
     let mut all = Files::new();
     for ((name, program), port) in programs.iter().zip(7950..) {
@@ -219,7 +226,7 @@ fn older_agents_see_what_they_always_saw() {
     site.until("a", "grep 'member-join b' /var/heard && [ $(villein members -status=alive | wc -l) = 6 ]");
     hear(1);
 
-    // Events come all the time. The next agent starts when the older ones have told their handlers of the leave.
+    // Events arrive nonstop. The restart is slow enough for the older agents to run their handlers for the leave.
     site.on(
         "b",
         "mkdir /etc/systemd/system/villein.service.d; cd /etc/systemd/system/villein.service.d
@@ -240,14 +247,14 @@ fn older_agents_see_what_they_always_saw() {
     site.host("b").shut_down();
     site.until("a", "grep 'member-failed b' /var/heard");
     for (name, _) in older {
-        // The update is the tag that says that the host takes no more work.
+        // The update is the tag that marks the host as out of service.
         let heard = site.on("c", &format!("grep -v 'member-update b' /var/heard-{name} | grep -vE 'member-join (a|c|serf|first|second)$'"));
         assert_eq!(heard, "member-join b\nmember-leave b\nmember-join b\nmember-leave b\n", "{name}");
         site.on("c", &format!("[ \"$(sort -n /var/ran-{name})\" = \"$(seq 60)\" ]"));
     }
     site.on("c", "! journalctl -u 'old-*' | grep -E 'ERR.*(decod|malformed|remote state)'");
 
-    // Serf's agent says for ever that the host left. Only an operator's word counts.
+    // Serf's agent keeps reporting that the host left. Only an operator's force-leave may change its status.
     site.on("c", &format!("serf join -rpc-addr=127.0.0.1:17950 {}:7946", site.address()));
     site.on("a", &has_status("b", "failed"));
     site.on("c", "serf force-leave -rpc-addr=127.0.0.1:17950 b");

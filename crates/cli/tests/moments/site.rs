@@ -6,19 +6,18 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
-const RECIPE: &str = include_str!("../../../../docs/guides/rolling-deployment.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/rolling-deployment.md");
 
-/// Settings of all hosts, beside those of the package. Each host writes down the member events that it hears.
+/// Settings of all hosts, in addition to the package's. Each host records the member events that it receives.
 const CLUSTER: &str = r#"{"retry_join": ["FIRST"], "retry_interval": "1s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",
     "event_handlers": ["member-join,member-leave,member-failed,member-update=sh /heard /var/heard"]}"#;
 const HEARD: &str = "cut -f1 | sed \"s/^/$SERF_EVENT /\" >>\"$1\"\n";
 
-const WEB: &str =
-    r#"{"tags": {"role": "web", "port": "8000"}, "exec": {"allow": ["/usr/local/bin/deploy *"]}}"#;
+const ALLOW: &str = r#"{"exec": {"allow": ["/usr/local/bin/deploy *"]}}"#;
 
-/// A service that systemd takes for started before it listens.
+/// A service that systemd considers started before it listens.
 const SHOP: &str = "[Service]
-ExecStart=/bin/sh -c 'sleep $$(cat /shop/start); exec busybox httpd -f -p 8000 -h /shop'
+ExecStart=/bin/sh -c 'sleep $$(cat /shop/start); exec busybox httpd -f -p 8080 -h /shop'
 ";
 
 const NGINX: &str = "user root;\npid /run/nginx.pid;\nevents {}\nhttp {\naccess_log off;\ninclude /etc/nginx/conf.d/*.conf;\n}\n";
@@ -33,7 +32,7 @@ pub(crate) fn files<const N: usize>(all: [(&str, &str); N]) -> Files {
     all.map(|(path, text)| (path.to_owned(), text.to_owned())).into()
 }
 
-/// Files that have these units start at each boot.
+/// Returns a drop-in that starts these units at boot.
 pub(crate) fn enabled(units: &str) -> (String, String) {
     (
         format!("etc/systemd/system/multi-user.target.d/{}.conf", units.replace(' ', "+")),
@@ -44,7 +43,8 @@ pub(crate) fn enabled(units: &str) -> (String, String) {
 /// Files of a web server.
 pub(crate) fn web_server() -> Files {
     let mut all = files([
-        ("etc/villein/web.json", WEB),
+        ("etc/villein/web.json", &packaged("examples/services/web.json")),
+        ("etc/villein/exec.json", ALLOW),
         ("etc/systemd/system/shop.service", SHOP),
         ("shop/health", "shop\n"),
         ("shop/start", "0\n"),
@@ -55,15 +55,18 @@ pub(crate) fn web_server() -> Files {
 
 /// Files of the host with both balancers, the targets of the monitoring, and DNS.
 pub(crate) fn balancer() -> Files {
-    let examples = ["haproxy.json", "haproxy.cfg.j2", "nginx.json", "nginx-web.conf.j2", "prometheus.json"];
-    let example = |name| {
+    let examples = ["haproxy.json", "haproxy.cfg.j2", "nginx.json", "nginx-services.conf.j2"];
+    let example = |name: &str| {
+        let text = packaged(&format!("examples/services/{name}"));
+        // HAProxy has the ports 80 and 81, so nginx gets 90 and 91.
         (
             format!("etc/villein/{name}"),
-            packaged(&format!("examples/{name}")).replace("listen 80;", "listen 81;"),
+            if name.starts_with("nginx") { text.replace(": 8", ": 9") } else { text },
         )
     };
     let mut all = files([
         ("etc/villein/dns.json", r#"{"dns_addr": "0.0.0.0:53"}"#),
+        ("etc/villein/prometheus.json", &packaged("examples/prometheus.json")),
         ("etc/haproxy/haproxy.cfg", HAPROXY),
         ("etc/nginx/nginx.conf", NGINX),
         ("etc/passwd", "root:x:0:0::/:/bin/sh\nvillein:x:999:999::/:/bin/sh\nhaproxy:x:998:998::/:/bin/sh\n"),
@@ -79,16 +82,16 @@ pub(crate) fn balancer() -> Files {
 
 /// The manual's command line that deploys a release.
 pub(crate) fn deployment() -> &'static str {
-    let line = RECIPE.lines().find(|line| line.starts_with("# villein exec "));
-    &line.expect("the recipe has the command")[2..]
+    let line = GUIDE.lines().find(|line| line.starts_with("# villein exec "));
+    &line.expect("the guide has the command")[2..]
 }
 
-/// The hosts, and their network. All is gone after the test.
+/// Hosts and their network, which are removed when this is dropped.
 pub(crate) struct Site {
     hosts: Vec<(&'static str, Host)>,
     network: Network,
-    /// Files of the hosts in `/usr/local`.
-    _local: Folder,
+    /// Files that the hosts have in `/usr/local`.
+    local: Option<Folder>,
 }
 
 struct Network {
@@ -97,12 +100,12 @@ struct Network {
 }
 
 impl Network {
-    /// Makes one that leads nowhere else.
+    /// Creates an isolated network.
     fn new() -> Network {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let made = MADE.fetch_add(1, Ordering::Relaxed);
         let name = format!("villein-{}-{made}", std::process::id());
-        // Another run may have the first choice.
+        // A concurrent run may already use a subnet.
         let is_free = |number: &u32| {
             let subnet = format!("--subnet=10.77.{number}.0/24");
             docker(&["network", "create", "--internal", &subnet, &name]).status == Some(0)
@@ -111,8 +114,13 @@ impl Network {
         Network { name, number }
     }
 
+    /// Returns an address without its last part.
+    fn subnet(&self) -> String {
+        format!("10.77.{}.", self.number)
+    }
+
     fn address(&self, place: usize) -> String {
-        format!("10.77.{}.{}", self.number, 10 + place)
+        format!("{}{}", self.subnet(), 11 + place)
     }
 }
 
@@ -125,10 +133,10 @@ impl Drop for Network {
 impl Site {
     /// Boots hosts with these names and files; all join the first one. `flags` are Docker's.
     pub(crate) fn boot(test: &str, flags: &[&str], wanted: Vec<(&'static str, Files)>) -> Site {
-        let (network, local) = (Network::new(), Folder::new("local"));
+        let local = Folder::new("local");
         std::fs::create_dir(local.path("bin")).expect("there is room");
-        let script = RECIPE.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
-        local.script("bin/deploy", script.expect("the recipe has the script"));
+        let script = GUIDE.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
+        local.script("bin/deploy", script.expect("the guide has the script"));
         local.script("bin/apt-get", "true");
         local.script("bin/villein", "exec /villein \"$@\"");
         let usual = [
@@ -139,25 +147,43 @@ impl Site {
             ("heard", HEARD),
             ("postinst", &packaged("debian/postinst")),
         ];
+        let configure = |(name, own): (&'static str, Files)| {
+            let units = enabled("villein.service villein-drain.service");
+            (name, files(usual).into_iter().chain([units]).chain(own).collect())
+        };
+        let volume = format!("--volume={}:/usr/local:ro", local.root().display());
+        let flags = [&[volume.as_str()], flags].concat();
+        let mut site = Site::boot_bare(test, &flags, wanted.into_iter().map(configure).collect());
+        site.local = Some(local);
+        site
+    }
+
+    /// Boots hosts that have only these files, in which `FIRST` stands for the first host's address.
+    pub(crate) fn boot_bare(test: &str, flags: &[&str], wanted: Vec<(&'static str, Files)>) -> Site {
+        let network = Network::new();
         let make = |(place, (name, own)): (usize, (&'static str, Files))| {
-            let all =
-                files(usual).into_iter().chain([enabled("villein.service villein-drain.service")]).chain(own);
-            let all: Files =
-                all.map(|(path, text)| (path, text.replace("FIRST", &network.address(0)))).collect();
+            let all: Files = own
+                .into_iter()
+                .map(|(path, text)| (path, text.replace("FIRST", &network.address(0))))
+                .collect();
             let own = [
                 format!("--hostname={name}"),
                 format!("--network={}", network.name),
                 format!("--ip={}", network.address(place)),
-                format!("--volume={}:/usr/local:ro", local.root().display()),
                 "--cap-add=NET_ADMIN".to_owned(),
             ];
             let flags: Vec<&str> = own.iter().map(String::as_str).chain(flags.iter().copied()).collect();
             (name, Host::new(&format!("{test}-{name}"), "multi-user.target", &flags, &all))
         };
         let hosts = wanted.into_iter().enumerate().map(make).collect();
-        let site = Site { hosts, network, _local: local };
+        let site = Site { hosts, network, local: None };
         site.hosts.iter().for_each(|(_, host)| host.switch_on());
         site
+    }
+
+    /// Returns the hosts' address without its last part.
+    pub(crate) fn subnet(&self) -> String {
+        self.network.subnet()
     }
 
     pub(crate) fn host(&self, name: &str) -> &Host {
@@ -188,7 +214,7 @@ impl Site {
         wait_until(&format!("{script} on {name}"), || self.host(name).run(script).status == Some(0), state);
     }
 
-    /// Ends a host without a word, and without a last packet.
+    /// Kills a host without letting it send another packet.
     pub(crate) fn cut_power(&self, name: &str) {
         self.on(name, "ip link set eth0 down");
         docker_says(&["kill", &self.host(name).name]);
