@@ -184,6 +184,8 @@ impl Offering<'_> {
         let folder = Folder::new("floating");
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist").display().to_string();
         let example = EXAMPLE.replace("/usr/lib/villein", &scripts).replace("10.0.0.100", ADDRESS);
+        // These hosts have no systemd. The tutorial's test covers the check of HAProxy.
+        let example = example.replace("systemctl is-active --quiet haproxy && ", "");
         let voters = format!("{{\"lease_voters\": {GUESTS:?}}}");
         for (file, text) in [("address.json", example), ("voters.json", voters)] {
             std::fs::write(folder.path(file), text).expect("the folder can be written");
