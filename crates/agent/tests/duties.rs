@@ -171,7 +171,7 @@ fn the_log_warns_of_a_missing_voter_and_of_one_without_a_disk() {
     assert_eq!(counts(&cluster, "set snapshot_path"), [1, 0, 0]);
     assert_eq!(counts(&cluster, "is missing"), [0; 3]);
     cluster.pass(Duration::from_secs(15));
-    assert_eq!(counts(&cluster, "[WARN] agent: the voter cc is missing: no member has that name"), [1; 3]);
+    assert_eq!(counts(&cluster, "[WARN] agent: voter cc is missing: no member has that name"), [1; 3]);
     cluster.pass(Duration::from_mins(5));
     assert_eq!(counts(&cluster, "is missing"), [1; 3]);
 }

@@ -216,7 +216,7 @@ fn nothing_is_written_before_the_cluster_is_reached() {
     assert_eq!(cluster.hosts[0].files.len(), 0);
     let log = cluster.log_since(0, 0);
     assert_eq!(
-        log.matches("/etc/hosts is not updated: this agent has not joined its cluster yet").count(),
+        log.matches("/etc/hosts not updated: this agent has not joined its cluster yet").count(),
         1,
         "{log}"
     );
@@ -308,7 +308,7 @@ fn who_is_cut_off_leaves_its_files_alone() {
     assert_eq!(cluster.alive(), [2, 2, 1]);
     assert_eq!(names(&cluster), "alpha beta gamma");
     let log = cluster.log_since(2, 0);
-    assert_eq!(log.matches("is not updated: this agent appears to be partitioned").count(), 1, "{log}");
+    assert_eq!(log.matches("not updated: this agent appears to be ").count(), 1, "{log}");
     cluster.hosts[2].side = 0;
     for _ in 0..600 {
         cluster.pass(SECOND / 10);
@@ -337,7 +337,7 @@ fn a_service_that_refuses_a_file_gets_the_old_one_back_and_then_another_try() {
     cluster.join(at, 0);
     cluster.pass(SECOND * 2);
     assert_eq!(text(&cluster), "alpha beta gamma\n");
-    assert!(cluster.log_since(2, 0).contains("/lb.cfg not written: reload: exit status 1"));
+    assert!(cluster.log_since(2, 0).contains("cannot update file /lb.cfg: reload: exit status 1"));
     cluster.env.failing.clear();
     cluster.pass(SECOND * 10);
     assert_eq!(text(&cluster), "alpha beta delta gamma\n");
@@ -421,7 +421,9 @@ fn a_host_whose_check_fails_gets_no_work() {
     cluster.pass(SECOND * 15);
     assert_eq!(text(&cluster), "alpha beta gamma\n");
     assert!(
-        cluster.log_since(at, 0).contains("check 'web' fails, so this host is out of service: exit status 1")
+        cluster
+            .log_since(at, 0)
+            .contains("check 'web' is failing, so this host is out of service: exit status 1")
     );
     cluster.env.failing.clear();
     cluster.pass(SECOND * 12);
@@ -497,7 +499,7 @@ fn who_can_send_nothing_leaves_its_files_alone() {
     cluster.join(delta, 0);
     cluster.pass(SECOND * 8);
     assert_eq!((cluster.alive()[2], names(&cluster).as_str()), (4, "alpha beta gamma"));
-    assert!(cluster.log_since(2, 0).contains("is not updated: this agent cannot send packets"));
+    assert!(cluster.log_since(2, 0).contains("not updated: this agent cannot send packets"));
     cluster.hosts[2].unreachable.clear();
     cluster.pass(SECOND * 20);
     assert_eq!(names(&cluster), "alpha beta delta gamma");

@@ -383,7 +383,7 @@ fn the_halves_of_a_cluster_find_each_other_again() {
     }
     cluster.pass(A_WHILE);
     assert_eq!(cluster.alive(), [4, 4, 4, 4]);
-    let brought = "[INFO] agent: seeds [127.0.0.1] brought 2 more live members";
+    let brought = "[INFO] agent: found 2 more live members through seeds [127.0.0.1]";
     let logs = [2, 3].map(|place| cluster.log_since(place, marks[place]));
     assert_eq!(logs.iter().map(|log| log.matches(brought).count()).sum::<usize>(), 1, "{logs:?}");
     assert!(logs.iter().all(|log| !log.contains("joining: ") && !log.contains("error joining")), "{logs:?}");

@@ -12,7 +12,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Longest time until an agent notices.
 const SOON: Duration = Duration::from_secs(5);
 
-const CUT_OFF: &str = "[WARN] agent: this agent appears to be partitioned";
+/// Continues with "partitioned" or "in a minority partition".
+const CUT_OFF: &str = "[WARN] agent: this agent appears to be ";
 const BACK: &str = "[INFO] agent: this agent has reconnected to its cluster";
 
 /// Agents that know each other, each with a handler for its contact with the others.

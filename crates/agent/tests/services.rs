@@ -148,7 +148,7 @@ fn a_service_goes_and_comes_by_itself() {
     }
     cluster.pass(SECOND / 2);
     assert_eq!(file(&cluster, 0), "s2:80 |s1:5432 s2:5432 |");
-    assert!(get(&mut cluster, "/v1/status").contains("on s1: fails for 0 s: 503 Service Unavailable"));
+    assert!(get(&mut cluster, "/v1/status").contains("on s1: failing for 0 s: 503 Service Unavailable"));
     assert!(
         get(&mut cluster, "/v1/services/web?state=ill")
             .contains(r#""host":"s1","address":"127.0.0.2","port":80,"state":"ill""#)
@@ -195,7 +195,7 @@ fn a_template_that_fails_for_a_whole_service_writes_nothing() {
         ("{% for s in services.web %}{{ s.tags.nothing }}{% endfor %}", None),
         ("{% for s in services.web %}{{ 1 // (s.tags.version[-1] | int - 1) }}{% endfor %}", None),
     ]);
-    assert!(cluster.hosts[0].printed.contains("file /0 not written"), "{}", cluster.hosts[0].printed);
+    assert!(cluster.hosts[0].printed.contains("cannot update file /0"), "{}", cluster.hosts[0].printed);
     assert!(
         cluster.hosts[0].printed.contains("'s1' (service web) causes a template error at")
             && file(&cluster, 1) == "1"
@@ -379,12 +379,12 @@ fn local_warnings_end_with_their_cause() {
         let files = is_broken.then(|| (b"/0".to_vec(), "permission denied".to_owned()));
         cluster.give(0, ExtInput::Unwritable(files.into_iter().collect()));
     });
-    assert_warning("held back: it would have 0 members", &|cluster, is_broken| {
+    assert_warning("not updated: it would have 0 members", &|cluster, is_broken| {
         for at in [1, 2] {
             cluster.hosts[at].ports.insert(80, if is_broken { ILL } else { OK });
         }
     });
-    assert_warning("was refused", &|cluster, is_broken| {
+    assert_warning("the previous configuration is still in effect", &|cluster, is_broken| {
         let text = if is_broken { r#"{"checks": "SECRET"}"# } else { "{}" };
         let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: text.into() }];
         cluster.give(1, Input::ConfigRead(Ok(files.into())));

@@ -345,7 +345,7 @@ const FAULTS: &[Row] = &[
                 after(failed, 15, |all| _ = all.hosts[1].ports.insert(80, "0.0.0.0\n"))
             })
         },
-        "1 warning. All 6 hosts are alive.\nservice shop | on web2: flaps: …\nServices: shop 2/2 healthy",
+        "1 warning. All 6 hosts are alive.\nservice shop | on web2: flapping: …\nServices: shop 2/2 healthy",
         &["HostFault"],
     ),
     (
@@ -370,7 +370,7 @@ const FAULTS: &[Row] = &[
                 r#"{"files": [{"path": "/shop.json", "format": "json", "service": "shop", "at_least": 3}]}"#,
             )
         },
-        "1 warning. All 7 hosts are alive.\nshop.json | on web7: held back: …\nServices: shop 2/2 healthy",
+        "1 warning. All 7 hosts are alive.\nshop.json | on web7: not updated: …\nServices: shop 2/2 healthy",
         &["HostFault"],
     ),
     (
@@ -477,13 +477,13 @@ const FAULTS: &[Row] = &[
     (
         "equal files",
         || with_files(&[0, 1, 4]),
-        "1 critical problem. All 6 hosts are alive.\nweb.json | on web1, web2 and web5: not written for 2 min: …",
+        "1 critical problem. All 6 hosts are alive.\nweb.json | on web1, web2 and web5: failing to update for 2 min: …",
         &["HostFault"],
     ),
     (
         "a check",
         with_check,
-        "1 warning. All 6 hosts are alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nOut of service: web2 check disk fails",
+        "1 warning. All 6 hosts are alive.\ncheck disk | on web2: failing for 2 min: exit status 1\nOut of service: web2 check disk fails",
         &["HostFault"],
     ),
     (
@@ -496,8 +496,9 @@ const FAULTS: &[Row] = &[
         "a duty without a leader",
         || {
             after(with_voters(VOTERS), 2, |all| {
-                (1..3)
-                    .for_each(|at| guard_says(all, at, Ability::Unable, "its command ends with status 127"));
+                (1..3).for_each(|at| {
+                    guard_says(all, at, Ability::Unable, "its command exited with status 127")
+                });
             })
         },
         "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2, web3: its command exited with status 127",
@@ -566,7 +567,7 @@ const FAULTS: &[Row] = &[
     (
         "several",
         || after(after(with_files(&[1]), 1, |all| drain(all, 2)), 130, |all| kill(all, &[5])),
-        "2 critical problems. 5 of 6 hosts are alive.\nweb6 | failed 2 min ago: …\nweb.json | on web2: not written for 4 min: …\nOut of service: web3 drained 2 min ago",
+        "2 critical problems. 5 of 6 hosts are alive.\nweb6 | failed 2 min ago: …\nweb.json | on web2: failing to update for 4 min: …\nOut of service: web3 drained 2 min ago",
         &["HostDown", "HostFault"],
     ),
 ];
@@ -804,7 +805,7 @@ fn others_are_asked_once_however_many_look() {
 fn a_member_has_a_view_of_its_own() {
     let mut cluster = with_check();
     let said = words(&status(&mut cluster, "web2"), |_| true);
-    let expected = "1 warning. web2 is alive.\ncheck disk | on web2: fails for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
+    let expected = "1 warning. web2 is alive.\ncheck disk | on web2: failing for 2 min: exit status 1\nAbout: address 127.0.0.2:7946\nAbout: release 0.…\n\
                     About: round trip … ms\nAbout: out of service check disk fails\nAbout: tags rack=r1\nChecks: disk fails, last …: exit status 1\n\
                     Changes: web2 went out of service: check disk fails";
     assert!(fits(&said, expected), "{said}");

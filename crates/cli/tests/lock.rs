@@ -213,7 +213,11 @@ fn a_guard_without_its_agent_tells_the_voters_itself() {
     assert_eq!([agent.farewell(), agent.farewell()], [b"7", b"7"], "packets can be lost");
     let output = finish(child);
     assert_eq!(output.status.code(), Some(143));
-    assert!(text(&output.stderr).contains("The local agent exited"), "{}", text(&output.stderr));
+    assert!(
+        text(&output.stderr).contains("Lost the connection to the local agent"),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[test]

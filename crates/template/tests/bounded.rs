@@ -154,7 +154,7 @@ fn nothing_overflows_the_stack_or_runs_forever() {
         "'{:x>9999999999}'.format(1)",
         "1 | center(9999999999)",
     ];
-    check(wide.map(|it| format!("{{{{ {it} }}}}")), STEPS, "accepts at most");
+    check(wide.map(|it| format!("{{{{ {it} }}}}")), STEPS, " at most ");
     assert_eq!(fill("{{ 'abc'.count('') }} {{ [] * 99999999999 }}", 0, 100).as_deref(), Ok("4 []"));
     assert_eq!(fill(&format!("{{{{ 1{} }}}}", " + 1".repeat(200)), 0, 1000).as_deref(), Ok("201"));
 }

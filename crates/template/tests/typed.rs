@@ -115,7 +115,7 @@ fn filters_of_villein_and_odd_values() {
 
 #[test]
 fn other_languages_and_pasted_characters_are_named() {
-    let go = "1: this looks like a Go template for consul-template or confd; write Jinja2, such as {% for host in members %}*";
+    let go = "1: this looks like a Go template for consul-template or confd; use Jinja2 syntax, such as {% for host in members %}*";
     check(&[
         ("{{ range service \"web\" }}{{ .Node }}{{ end }}", go),
         ("{{range nodes}}{{end}}", go),
@@ -129,15 +129,15 @@ fn other_languages_and_pasted_characters_are_named() {
         ("a\n{{ .Release.Name | quote }}", "2: this looks like a Helm Go template*"),
         ("{{#members}}{{name}}{{/members}}", "1: this looks like Mustache*"),
         ("{{> part}}", "1: this looks like Mustache*"),
-        ("<%= @ip %>", "<%= @ip %> ! '<%' looks like ERB*"),
+        ("<%= @ip %>", "<%= @ip %> ! '<%' looks like an ERB or EPP template*"),
         ("${NAME}", "${NAME} ! '${' looks like an envsubst or Terraform variable*"),
         ("${HOME} {{ 1 }}", "${HOME} 1"),
         ("${#list[@]}", "1: the shell syntax ${# starts a Jinja2 comment*"),
-        ("{{ m | attr(‘name’) }}", "1: '‘' (U+2018) is a typographic quote: write ' instead"),
-        ("{{ „a“ }}", "1: '„' (U+201E) is a typographic quote: write \" instead"),
+        ("{{ m | attr(‘name’) }}", "1: '‘' (U+2018) is a typographic quote: use ' instead"),
+        ("{{ „a“ }}", "1: '„' (U+201E) is a typographic quote: use \" instead"),
         ("{{\u{a0}m.name }}", "1: '\u{a0}' (U+00A0) is a no-break space*"),
         ("{{ m\u{200b}.name }}", "1: '\u{200b}' (U+200B) is invisible*"),
-        ("{%– if 1 %}", "1: '–' (U+2013) is a dash: write - instead"),
+        ("{%– if 1 %}", "1: '–' (U+2013) is a dash: use - instead"),
         ("{% if 1 && 2 %}", "1: '&' (U+0026) is not an operator: use and instead"),
         ("{% if 1 || 2 %}", "1: '||' is not an operator: use 'or'"),
         ("{% for x in m %}{% if x %}{% endif %}{% end %}", "1: unknown statement 'end': use endfor"),

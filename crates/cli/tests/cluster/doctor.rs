@@ -89,9 +89,9 @@ fn each_fault_of_the_network_is_named_with_its_direction() {
     for (rules, expected) in [
         (vec![there(UDP)], "UDP from host1 to host2 is blocked, but TCP works."),
         (vec![back(UDP)], "UDP from host2 to host1 is blocked, but TCP works."),
-        (vec![there(TCP)], "TCP connections from host1 to host2 fail (no answer), but UDP works."),
-        (vec![back(TCP)], "TCP connections from host2 to host1 fail (no answer), but UDP works."),
-        (vec![(2, TCP.to_owned())], "TCP connections from host1 to host2 fail (no answer), but UDP works."),
+        (vec![there(TCP)], "TCP connections from host1 to host2 fail (no response), but UDP works."),
+        (vec![back(TCP)], "TCP connections from host2 to host1 fail (no response), but UDP works."),
+        (vec![(2, TCP.to_owned())], "TCP connections from host1 to host2 fail (no response), but UDP works."),
         (vec![there("-j DROP")], "traffic from host1 to host2 is blocked, but the opposite direction works."),
         (vec![back("-j DROP")], "traffic from host2 to host1 is blocked, but the opposite direction works."),
         (
@@ -174,7 +174,7 @@ fn lost_packets_and_a_common_cause_are_named_by_the_log_too() {
     hosts.rule("-A", &fourth);
     let told = hosts.ask(1, &["doctor", "host2"]);
     hosts.rule("-D", &fourth);
-    assert!(told.stdout.contains(" packets from host1 to host2 got lost. Remedy: "), "{told:?}");
+    assert!(told.stdout.contains(" packets from host1 to host2 were lost. Remedy: "), "{told:?}");
     assert_eq!(told.stdout.lines().count(), 1, "{told:?}");
 
     let log = |number: usize| hosts.agents[number - 1].output();
@@ -186,11 +186,11 @@ fn lost_packets_and_a_common_cause_are_named_by_the_log_too() {
     let closed = (1, "-s 10.61.0.0/24 -p tcp --syn -j DROP");
     hosts.rule("-A", &closed);
     let told = hosts.ask(1, &["doctor"]);
-    let expected = "host1: TCP connections from host2, host3 to host1 fail (no answer), but UDP works.";
+    let expected = "host1: TCP connections from host2, host3 to host1 fail (no response), but UDP works.";
     assert!(told.stdout.starts_with(expected), "{told:?}");
     assert_eq!(told.stdout.lines().count(), 1, "{told:?}");
     hosts.ask(1, &["query", "-timeout=1s", "long"]);
-    warns(2, "TCP connections from host2 to host1 fail (no answer), but UDP works.");
+    warns(2, "TCP connections from host2 to host1 fail (no response), but UDP works.");
     hosts.rule("-D", &closed);
 
     let one_way = (3, "-s 10.61.0.1 -p udp -j DROP");

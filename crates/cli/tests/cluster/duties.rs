@@ -115,7 +115,7 @@ fn a_lease_whose_client_is_gone_runs_out(runtime: Runtime) {
     one.lock(lock("vip")).expect("it is accepted");
     let lease = held(&mut one);
     drop(one);
-    hosts.agents[0].wait_for("whoever held vip is gone");
+    hosts.agents[0].wait_for("the client that held vip disconnected");
     let mut two = hosts.client(0);
     two.lock(lock("vip")).expect("it is accepted");
     assert_eq!(next(&mut two), LeaseRecord::Taken { waits: true, why: "this host already holds it".into() });

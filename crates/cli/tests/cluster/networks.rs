@@ -196,7 +196,7 @@ fn a_private_agent_takes_private_addresses_that_come_later_and_no_others() {
     for host in HOSTS {
         net.sh(host, "a 10.0.0.#/24");
     }
-    lonely.wait_for("has moved from 127.0.0.1 to 10.0.0.1");
+    lonely.wait_for("address changed from 127.0.0.1 to 10.0.0.1");
     let _others = [2, 3].map(|host| net.agent(host, "-bind=private -retry-join=10.0.0.1"));
     net.works("10.0.0.#");
 

@@ -79,5 +79,5 @@ fn a_restart_by_sigterm_is_a_failure_only_for_serf(runtime: Runtime) {
         .map(|kind| count(&watcher.output(), &format!("EventMember{kind}: again")));
     assert_eq!(told, [1, 1, 0, 0], "{}", watcher.output());
     let why = client(Program::Villein, &watcher, &["why", "again"]);
-    assert!(why.stdout.starts_with("again is alive; called failed never"), "{why:?}");
+    assert!(why.stdout.starts_with("again is alive; not marked as failed"), "{why:?}");
 }

@@ -82,7 +82,7 @@ fn where_locked_memory_is_short_an_agent_says_so_and_runs_on_smol() {
     command.args(["-c", "ulimit -l 256 && exec \"$0\" \"$@\"", Program::Villein.path(), "agent"]);
     command.args(["-runtime=glommio", "-node=short", "-bind=127.64.25.1", "-rpc-addr=127.64.25.1:7373"]);
     let agent = Agent::start(Runtime::Smol, command, "127.64.25.1:7373");
-    let warning = "[WARN] agent: the agent is running on smol instead of glommio: io_uring needs 512 KiB of locked \
+    let warning = "[WARN] agent: the agent runs on smol instead of glommio: io_uring needs 512 KiB of locked \
                    memory, but the limit is 256 KiB: raise it with `ulimit -l`\n";
     let said = agent.output();
     assert_eq!((count(&said, warning), count(&said, "glommio")), (1, 1), "{said}");

@@ -116,7 +116,7 @@ fn shipped_examples_get_no_remark() {
     for path in paths {
         let folder = folder_with("examples", r#"{"lease_voters": ["web1"]}"#);
         let text = fs::read_to_string(&path).expect("it is text");
-        folder.write(if text.contains("lease_voters") { "a.json" } else { "b.json" }, &text, 0o600);
+        folder.write(if text.contains("\"lease_voters\":") { "a.json" } else { "b.json" }, &text, 0o600);
         let (status, said) = validate(&folder, &["-strict", "-elsewhere"]);
         assert_eq!(status, Some(0), "{}: {said}", path.display());
     }
