@@ -92,22 +92,12 @@ impl Build {
         self.compile("villein-dist", "villein-dist", &PACKAGER_FLAGS)
     }
 
-    /// Builds `villein-static` with the host's linker, because zig has no static glibc. It needs a target directory of
-    /// its own: `villein-host` is compiled differently for it.
+    /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc.
     fn compile_static_binary(&self) -> Result<(), String> {
-        let target_dir = self.target_dir.join("static");
-        let mut cargo = Command::new(crate::cargo_path());
-        cargo.args(["build", "--package=villein-cli", "--release", "--locked"]);
-        cargo.arg(format!("--target={}", self.triple)).arg("--target-dir").arg(&target_dir);
-        cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags("-Ctarget-feature=+crt-static"));
-        run(cargo.current_dir(crate::root()))?;
-        self.keep_as_static(&target_dir.join(&self.triple).join("release/villein"))
-    }
-
-    fn keep_as_static(&self, binary: &std::path::Path) -> Result<(), String> {
+        self.compile("villein-cli", "villein", &["-Ctarget-feature=+crt-static", "-Clinker=cc"])?;
         let copy = self.output("villein-static");
-        let copied = fs::create_dir_all(self.output("")).and_then(|()| fs::copy(binary, &copy));
-        copied.map(drop).map_err(|error| format!("{}: {error}", copy.display()))
+        fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
+        Ok(())
     }
 
     /// Compiles one binary. `flags` apply only to its own crate and its link, so its dependencies stay cached.
@@ -117,8 +107,7 @@ impl Build {
         cargo.args(["rustc", "--package", package, "--bin", binary, "--release", "--locked"]);
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
         cargo.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap_or_default()));
-        // Asked to strip debug information, zig strips the symbols too. The packager strips with objcopy instead.
-        cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags("-Cstrip=none"));
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());
         run(cargo.env("CARGO_TARGET_DIR", &self.target_dir).current_dir(crate::root()))
     }
 
@@ -139,13 +128,14 @@ fn check_tools() -> Result<(), String> {
     Ok(())
 }
 
-/// `flag`, and the flags that keep the paths of the build machine out of the binary, which makes it reproducible.
-fn rustflags(flag: &str) -> String {
+/// Flags for all crates. They keep the paths of the build machine out of the binary, which makes it reproducible.
+fn rustflags() -> String {
     let mut flags = vec![format!("--remap-path-prefix={}=villein", crate::root().display())];
     let cargo_home =
         std::env::var("CARGO_HOME").or_else(|_| std::env::var("HOME").map(|home| home + "/.cargo"));
     flags.extend(cargo_home.ok().map(|home| format!("--remap-path-prefix={home}=cargo")));
-    flags.push(flag.to_owned());
+    // Asked to strip debug information, zig strips the symbols too. The packager strips with objcopy instead.
+    flags.push("-Cstrip=none".to_owned());
     flags.join("\x1f")
 }
 

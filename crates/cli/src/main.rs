@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    if villein_host::internal::os::IS_STATIC {
+    if cfg!(target_feature = "crt-static") {
+        villein_host::internal::os::declare_static();
         villein_rpc::system::resolve_with(villein_host::internal::net::resolve::lookup);
     }
     // Nobody can set RUST_BACKTRACE after a crash.

@@ -157,7 +157,7 @@ fn ask_absolute(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
 }
 
 fn ask(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    if crate::os::IS_STATIC {
+    if crate::os::is_static() {
         return crate::net::hosts::lookup(host, port);
     }
     let answer = (host, port).to_socket_addrs().map_err(|error| reason(&error));

@@ -3,13 +3,13 @@
 //! The dynamic binary asks the C library, which knows every source in `nsswitch.conf`. The static one reads `/etc/passwd`
 //! and `/etc/group` itself, because a static C library would load modules that do not fit it.
 
-use crate::os::IS_STATIC;
+use crate::os::is_static;
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use std::ffi::CString;
 use std::{fs, io};
 
 pub(crate) fn user_named(name: &str) -> io::Result<Option<User>> {
-    if IS_STATIC {
+    if is_static() {
         Ok(users(&read("/etc/passwd")).find(|user| user.name == name))
     } else {
         Ok(User::from_name(name)?)
@@ -17,7 +17,7 @@ pub(crate) fn user_named(name: &str) -> io::Result<Option<User>> {
 }
 
 pub(crate) fn user_numbered(uid: Uid) -> io::Result<Option<User>> {
-    if IS_STATIC {
+    if is_static() {
         Ok(users(&read("/etc/passwd")).find(|user| user.uid == uid))
     } else {
         Ok(User::from_uid(uid)?)
@@ -25,7 +25,7 @@ pub(crate) fn user_numbered(uid: Uid) -> io::Result<Option<User>> {
 }
 
 pub(crate) fn group_named(name: &str) -> Option<Gid> {
-    if IS_STATIC {
+    if is_static() {
         return groups(&read("/etc/group")).find(|(group, ..)| *group == name).map(|(_, gid, _)| gid);
     }
     Some(Group::from_name(name).ok()??.gid)
@@ -33,7 +33,7 @@ pub(crate) fn group_named(name: &str) -> Option<Gid> {
 
 /// All groups of a user, with the primary one.
 pub(crate) fn groups_of(user: &User) -> io::Result<Vec<Gid>> {
-    if IS_STATIC {
+    if is_static() {
         Ok(memberships(&read("/etc/group"), user))
     } else {
         Ok(getgrouplist(&CString::new(&*user.name)?, user.gid)?)
