@@ -497,7 +497,7 @@ const FAULTS: &[Row] = &[
         || {
             after(with_voters(VOTERS), 2, |all| {
                 (1..3).for_each(|at| {
-                    guard_says(all, at, Ability::Unable, "its command exited with status 127")
+                    guard_says(all, at, Ability::Unable, "its command exited with status 127");
                 });
             })
         },

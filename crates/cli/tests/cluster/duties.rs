@@ -222,8 +222,8 @@ fn doctor_and_metrics_tell_what_is_wrong_with_duties(runtime: Runtime) {
         run(Command::new(Program::Villein.path()).args(words).env("SERF_RPC_ADDR", &agent.rpc)).stdout
     };
     for found in [
-        "a: the duty ill has no leader: on a: its check fails with status 3",
-        "a: db is stuck on this host: its 'stop' failed with status 1",
+        "a: duty ill has no leader: on a: its check fails with status 3",
+        "a: db is stuck on this host: its 'stop' command failed with status 1",
         "Remedy: set snapshot_path",
     ] {
         wait_until(found, || ask(&["doctor"]).contains(found), || ask(&["doctor"]));

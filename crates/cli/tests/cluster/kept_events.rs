@@ -160,11 +160,11 @@ fn a_script_that_was_killed_with_its_agent_runs_again_only_if_it_may(runtime: Ru
         host.wait_for("ran", "b ends\n", &agent);
         let again = if option.is_empty() { "" } else { "a\na ends\n" };
         assert_eq!(host.folder.read("ran"), format!("a\n{again}b\nb ends\n"));
-        let was = "was running for 'user a' when the previous agent exited, and ";
+        let was = "was running for 'user a' when the previous agent exited";
         let then = if option.is_empty() {
-            "may not have finished; not running it again"
+            ", and may not have finished; not running it again"
         } else {
-            "running it again"
+            "; running it again"
         };
         agent.wait_for(&format!("{was}{then}"));
     }
@@ -261,7 +261,7 @@ fn a_file_that_is_damaged_or_cannot_be_used_is_told(runtime: Runtime) {
     agent.wait();
     fs::remove_file(&path).and_then(|()| fs::create_dir(&path)).expect("it is ours");
     let agent = host.start(&[&handler]);
-    agent.wait_for("cannot save queued handler events, so a restart would lose them: open ");
+    agent.wait_for("events queued for handlers will not survive a restart: open ");
     ask_all(&agent, [event("e", None)]);
     host.wait_for("ran", "e ends\n", &agent);
 }

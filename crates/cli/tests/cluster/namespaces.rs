@@ -156,8 +156,8 @@ fn an_agent_whose_address_is_gone_says_so_and_when_it_is_back() {
     for guest in [lost, other] {
         hosts.wait_for_members(guest, &[ALL_ALIVE[0], ALL_ALIVE[2]]);
     }
-    assert_eq!(count(&agents[0].output(), "cannot send packets"), 1);
-    for line in ["cannot send packets", "packets can be sent"] {
+    assert_eq!(count(&agents[0].output(), "cannot send packets from"), 1);
+    for line in ["cannot send packets from", "packets can be sent"] {
         assert_eq!(count(&agents[1].output(), line), 0, "the other host has its address");
     }
 }

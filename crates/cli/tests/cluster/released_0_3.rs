@@ -103,7 +103,7 @@ fn its_recording_is_read_to_its_end() {
     for part in [
         "Node name: 'rel1'",
         "EventMemberJoin: rel3 127.49.0.3",
-        "holds job (lease 1798280331000000)",
+        "acquired job (lease 1798280331000000)",
         "EventMemberFailed: rel3 127.49.0.3",
         "user-event: deploy",
         "==> Replayed 326 inputs",

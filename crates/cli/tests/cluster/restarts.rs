@@ -74,7 +74,7 @@ fn a_restart_by_sigterm_is_a_failure_only_for_serf(runtime: Runtime) {
     serf.wait_for("EventMemberFailed: again");
     let _next = Agent::on_loopback(runtime, &third, "again", &[&snapshot]);
     wait_until("Serf has it back", || count(&serf.output(), "EventMemberJoin: again") == 2, || serf.output());
-    watcher.wait_for("the agent of again is back");
+    watcher.wait_for("the agent on again has restarted");
     let told = ["Join", "Update", "Failed", "Leave"]
         .map(|kind| count(&watcher.output(), &format!("EventMember{kind}: again")));
     assert_eq!(told, [1, 1, 0, 0], "{}", watcher.output());

@@ -23,7 +23,7 @@ fn a_failure_is_explained_by_those_who_saw_it(runtime: Runtime) {
     assert!(stderr.contains("knows no member of that name"), "{stderr}");
 
     agents[3].signal("KILL");
-    let failed = "[WARN] agent: web4 has failed: web";
+    let failed = "[WARN] agent: web4 has failed: detected by web";
     wait_until("the log tells it", || agents[0].output().contains(failed), || agents[0].output());
     let log = agents[0].output();
     assert!(log.contains("[INFO] serf: EventMemberFailed: web4"), "Serf's line is there too: {log}");

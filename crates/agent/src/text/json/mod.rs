@@ -639,7 +639,8 @@ mod tests {
     }
 
     /// White space and comments, full of the characters that mean something elsewhere.
-    const GAP: &str = r##"([ \t\n]|\r\n|(//|#)[a"\\/*#,\]}é ]{0,5}(\n|\r\n|\r)|/\*([a"\\/#,\]}é\r\n]|\*+a){0,5}\*+/){0,3}"##;
+    const GAP: &str =
+        r#"([ \t\n]|\r\n|(//|#)[a"\\/*#,\]}é ]{0,5}(\n|\r\n|\r)|/\*([a"\\/#,\]}é\r\n]|\*+a){0,5}\*+/){0,3}"#;
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
