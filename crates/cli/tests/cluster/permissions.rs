@@ -81,7 +81,7 @@ fn an_ordinary_user_sees_no_secret_of_a_command(runtime: Runtime) {
         return;
     }
     let folder = Folder::new("secrets");
-    let [first, second] = [1, 2].map(|host| runtime.here(&format!("127.83.1.{host}")));
+    let [first, second] = [1, 2].map(|host| runtime.here(&format!("127.83.9.{host}")));
     let config = |name: &str, text: &str| {
         let text = text.replace("DIR", &folder.root().display().to_string());
         fs::write(folder.path(name), text).expect("the folder can be written");
