@@ -83,7 +83,7 @@ impl Serf {
             cx.note(Note::SerfMalformed { why });
         }
         if is_of_before {
-            if !self.beginning.is_new() {
+            if self.is_foreign_to_companions(&state, cx.now) {
                 self.notify_companions(state.event_ltime, cx);
             }
             self.begin_at(state.event_ltime, cx.now);

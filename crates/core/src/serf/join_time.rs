@@ -35,6 +35,8 @@ pub(super) struct Beginning {
     replay: bool,
     /// Nodes that this one has recently met for the first time, with the times.
     strangers: VecDeque<(Instant, Identity)>,
+    /// How many of them are newer than the last state. This node's companions know the others too.
+    unshared: usize,
     /// Fingerprints of the names of forgotten members. These members are not new when they come back.
     former: BTreeSet<u64>,
 }
@@ -47,6 +49,7 @@ impl Beginning {
             is_new: *is_copy || knows_nobody && restored.event_clock == 0,
             replay,
             strangers: VecDeque::new(),
+            unshared: 0,
             former: BTreeSet::new(),
         }
     }
@@ -56,9 +59,9 @@ impl Beginning {
         self.is_new
     }
 
-    /// Records that this node has been in a cluster.
+    /// Records that this node has been in a cluster, with all nodes that it has met so far.
     pub(super) fn end(&mut self) {
-        self.is_new = false;
+        (self.is_new, self.unshared) = (false, 0);
     }
 
     /// Remembers the name of a member that is forgotten, because it was gone for long.
@@ -73,6 +76,7 @@ impl Beginning {
     fn meet(&mut self, node: Identity, now: Instant) {
         while self.strangers.pop_front_if(|(met, _)| now.since(*met) > FIRST_DAYS).is_some() {}
         self.strangers.push_back((now, node));
+        self.unshared += 1;
     }
 }
 
@@ -93,12 +97,21 @@ impl Serf {
         }
         let is_ahead = state.event_ltime > self.events.clock.time();
         self.beginning.is_new
-            || (join && (is_ahead || self.joining.ignores_old()) && self.is_of_strangers(state, now))
+            || (join
+                && (is_ahead || self.joining.ignores_old())
+                && self.is_of_strangers(state, usize::MAX, now))
     }
 
-    /// Whether this node has just met most of the members that this state names.
-    fn is_of_strangers(&self, state: &SerfState<'_>, now: Instant) -> bool {
-        let strangers = self.beginning.strangers.iter().filter(|(met, _)| now.since(*met) <= FIRST_DAYS);
+    /// Whether this state is as foreign to the companions of this node. If this node has learnt of its members from them,
+    /// it is their own cluster, whose events they must not skip.
+    pub(super) fn is_foreign_to_companions(&self, state: &SerfState<'_>, now: Instant) -> bool {
+        !self.beginning.is_new && self.is_of_strangers(state, self.beginning.unshared, now)
+    }
+
+    /// Whether most of the members that this state names are among the `last` that this node has just met.
+    fn is_of_strangers(&self, state: &SerfState<'_>, last: usize, now: Instant) -> bool {
+        let strangers =
+            self.beginning.strangers.iter().rev().take(last).filter(|(met, _)| now.since(*met) <= FIRST_DAYS);
         let strangers: BTreeSet<&[u8]> = strangers.map(|(_, node)| node.name()).collect();
         let names = state.status_ltimes.iter().map(|(name, _)| *name);
         let members =

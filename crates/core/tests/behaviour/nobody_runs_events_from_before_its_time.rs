@@ -124,6 +124,24 @@ fn when_several_restart_and_find_each_other_first() {
     }
 }
 
+/// To a newcomer, a member with an event that the others lack looks like an older cluster.
+#[test]
+fn and_a_newcomer_makes_no_member_miss_an_event() {
+    let mut lab = old_cluster(4, true);
+    (0..3).for_each(|index| lab.cut(index, 3));
+    lab.event(3, "news", b"");
+    lab.run_for(Duration::from_secs(3));
+    let newcomer = lab.add(config("new", 4));
+    join(&mut lab, newcomer, 0, true);
+    join(&mut lab, newcomer, 3, true);
+    lab.run_for(Duration::from_secs(1));
+    lab.heal();
+    lab.run_for(Duration::from_mins(5));
+    for index in 0..4 {
+        assert_eq!(event_names(&mut lab, index), ["news"], "node {index}");
+    }
+}
+
 /// A node that was in the cluster before misses nothing, even if the operator makes it join again.
 #[test]
 fn and_who_was_cut_off_gets_what_it_missed() {
