@@ -2,6 +2,7 @@
 
 use crate::Node;
 use crate::config::Config;
+use crate::member::Versions;
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::whole::Snapshot;
 use crate::time::Instant;
@@ -24,4 +25,26 @@ pub fn holds_member_events(node: &Node) -> bool {
 /// Whether the last write of the node's snapshot has failed, so that the next node would not know what this one does.
 pub fn is_snapshot_behind(node: &Node) -> bool {
     node.serf.is_snapshot_behind()
+}
+
+/// Does what [`new_node`] does, for an application that has a [`Catalog`](catalog::Catalog). The node announces that, unless
+/// it speaks an older dialect.
+pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    let versions = config.versions().with_catalog();
+    Node::announcing(versions, config, seed, snapshot, now)
+}
+
+/// Whether a member with these versions sees the instances that only the catalog carries.
+pub fn has_catalog(versions: Versions) -> bool {
+    versions.replicate_catalog()
+}
+
+/// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
+pub fn membership(node: &Node) -> (u64, usize, u64) {
+    (node.changes(), node.awaited(), node.incarnations())
+}
+
+/// The replicated lists of service instances.
+pub mod catalog {
+    pub use crate::catalog::*;
 }

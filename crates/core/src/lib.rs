@@ -48,6 +48,7 @@
 //! ```
 
 mod broadcast;
+mod catalog;
 #[doc(hidden)]
 pub mod character;
 pub mod command;

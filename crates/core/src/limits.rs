@@ -339,3 +339,42 @@ pub const BALLOT_LEAP: u64 = 1 << 52;
 
 /// Voters about leases. More of them would make each lease slower, and not noticeably safer.
 pub const LEASE_VOTERS: usize = 7;
+
+/// Instances in the list of one host: more containers than a host usually runs.
+pub(crate) const HOST_INSTANCES: usize = 256;
+
+/// Bytes of these instances: a hundred containers with the labels of a proxy.
+pub(crate) const HOST_INSTANCE_BYTES: usize = 64 << 10;
+
+/// Instances of all hosts together: 40 on each of 5,000 hosts. Every agent holds them all.
+pub(crate) const CLUSTER_INSTANCES: usize = 200_000;
+
+/// Bytes of these instances. Replicas share their tags in memory, so most clusters need much less.
+pub(crate) const CLUSTER_INSTANCE_BYTES: usize = 64 << 20;
+
+/// Bytes of a delta in a datagram, with room for the longest name of a sender and for encryption. A longer one is fetched.
+pub(crate) const CATALOG_PACKET: usize = 800;
+
+/// Bytes of lists after which a response ends. A page must arrive within the time of a call, also over a slow link.
+pub(crate) const CATALOG_PAGE: usize = 256 << 10;
+
+/// Requests of a catalog that are open at once.
+pub(crate) const CATALOG_FETCHES: usize = 8;
+
+/// Deltas that wait for their owner to become a member.
+pub(crate) const CATALOG_EARLY: usize = 64;
+
+/// Shortest time between two deltas of a host. Changes in between are sent together.
+pub(crate) const CATALOG_PAUSE: Duration = Duration::from_millis(100);
+
+/// Time between two digests at rest. They then add a few percent to the traffic of probes.
+pub(crate) const CATALOG_DIGEST: Duration = Duration::from_secs(10);
+
+/// Shortest time from a change to the digest that follows it; the longest is twice that. The delta has arrived by then.
+pub(crate) const CATALOG_FOLLOW_UP: Duration = Duration::from_millis(500);
+
+/// Shortest time between two comparisons, which cost a connection each.
+pub(crate) const CATALOG_COMPARE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Time for which a new catalog waits for an answer of any other. Generated files wait with it.
+pub(crate) const CATALOG_SYNC: Duration = Duration::from_secs(3);

@@ -95,6 +95,9 @@ impl Versions {
     /// have followed a drain.
     pub const HEED: u8 = 8;
 
+    /// The highest memberlist protocol of nodes whose applications also replicate the catalog of instances.
+    const CATALOG: u8 = 9;
+
     /// Versions that one of Serf's agents announces when it speaks Serf protocol `serf`.
     pub const fn ours(serf: u8) -> Versions {
         Versions([1, 5, 2, 2, 5, serf])
@@ -108,6 +111,19 @@ impl Versions {
     /// The same versions, with all added that this release understands.
     pub const fn native(serf: u8) -> Versions {
         Versions([1, Versions::HEED, 2, 2, 5, serf])
+    }
+
+    /// These versions for a node with a catalog, which needs all that came before it.
+    pub(crate) const fn with_catalog(mut self) -> Versions {
+        if self.can_heed() {
+            self.0[1] = Versions::CATALOG;
+        }
+        self
+    }
+
+    /// Whether the node's application replicates the catalog.
+    pub(crate) const fn replicate_catalog(self) -> bool {
+        self.memberlist_max() >= Versions::CATALOG
     }
 
     /// Whether the node understands the native dialect.

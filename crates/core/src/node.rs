@@ -12,6 +12,7 @@ use crate::crypto::Keyring;
 use crate::cx::Cx;
 use crate::io::{Input, Outbox};
 use crate::limits;
+use crate::member::Versions;
 use crate::member::{Absence, Member, Standing, Tags};
 use crate::metric::{Metric, Metrics};
 use crate::note::Note;
@@ -96,7 +97,17 @@ impl Node {
         Node::resume(config, seed, restored.into(), now)
     }
 
-    pub(crate) fn resume(mut config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    pub(crate) fn resume(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+        Node::announcing(config.versions(), config, seed, snapshot, now)
+    }
+
+    pub(crate) fn announcing(
+        versions: Versions,
+        mut config: Config,
+        seed: [u8; 32],
+        snapshot: Snapshot,
+        now: Instant,
+    ) -> Node {
         let now = now.min(END_OF_TIME);
         if config.label.len() > limits::LABEL {
             config.label = Text::from(&config.label[..limits::LABEL]);
@@ -120,6 +131,8 @@ impl Node {
             due: Some(now),
             heard: None,
         };
+        node.swim.set_versions(versions);
+        node.serf.set_versions(versions);
         let mut nothing = Outbox::new();
         let (swim, _, mut cx) = node.lend(now, &mut nothing);
         swim.start(&mut cx);
@@ -223,6 +236,11 @@ impl Node {
     /// that keeps something made of [`members`](Node::members) knows when to make it anew.
     pub fn changes(&self) -> u64 {
         self.serf.changes()
+    }
+
+    /// Fingerprint of the live nodes and their incarnations. An agent that is upgraded changes it.
+    pub(crate) fn incarnations(&self) -> u64 {
+        self.swim.table().sum()
     }
 
     /// Time at which a packet of another node was last understood; `None` if there was none yet.

@@ -463,6 +463,16 @@ impl Serf {
         self.members.changes()
     }
 
+    /// All members without their tags, sorted by name.
+    pub(crate) fn identities(&self) -> impl Iterator<Item = (&crate::identity::Identity, Status)> {
+        self.members.entries().map(|(identity, entry)| (identity, entry.status))
+    }
+
+    /// Replaces the versions of the configuration, before the start.
+    pub(crate) fn set_versions(&mut self, versions: crate::member::Versions) {
+        self.home.versions = versions;
+    }
+
     /// This node as a member.
     pub(crate) fn local_member(&self) -> Member {
         let known = self.members.get(&self.home.name);

@@ -239,6 +239,11 @@ pub(crate) struct Swim {
 }
 
 impl Swim {
+    /// Replaces the versions of the configuration, before the start.
+    pub(crate) fn set_versions(&mut self, versions: Versions) {
+        self.versions = versions;
+    }
+
     /// A node that is not in its own table yet.
     pub(crate) fn new(config: Config) -> Swim {
         let versions = config.versions();

@@ -1,0 +1,177 @@
+//! The lists of all hosts, with their stamps.
+//!
+//! Invariant: the total stays below twice [`Lists::LIMIT`]. Owners keep to the limit itself, so the reserve is for hosts that
+//! add instances at the same time, and for clusters that merge.
+
+use super::list::{Hash, List, Pool, Size};
+use super::message::Stamp;
+use super::peers::{Peers, Role};
+use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES};
+use crate::text::Text;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use xxhash_rust::xxh64::xxh64;
+
+/// The instances of all hosts.
+#[derive(Debug, Default)]
+pub struct Lists {
+    entries: BTreeMap<Text, Entry>,
+    pool: Pool,
+    total: Size,
+    changes: u64,
+    /// Owners whose instances have changed since they were last taken.
+    pub(super) changed: BTreeSet<Text>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    stamp: Stamp,
+    /// `None` if there was no room. The stamp stays, so that the list is not fetched again and again.
+    list: Option<Arc<List>>,
+    is_compared: bool,
+}
+
+impl Lists {
+    /// What all hosts together may announce.
+    pub const LIMIT: Size = Size { instances: CLUSTER_INSTANCES, bytes: CLUSTER_INSTANCE_BYTES };
+
+    /// The list of a host.
+    pub fn get(&self, owner: &[u8]) -> Option<&Arc<List>> {
+        self.entries.get(owner)?.list.as_ref()
+    }
+
+    /// The version of a host's list; 0 if it has none.
+    pub fn version(&self, owner: &[u8]) -> u64 {
+        self.stamp(owner).version
+    }
+
+    /// The lists that have instances, sorted by owner.
+    pub fn iter(&self) -> impl Iterator<Item = (&Text, &Arc<List>)> {
+        let all = self.entries.iter().filter_map(|(owner, entry)| Some((owner, entry.list.as_ref()?)));
+        all.filter(|(_, list)| !list.instances().is_empty())
+    }
+
+    /// The hosts for whose lists there was no room.
+    pub fn dropped(&self) -> impl Iterator<Item = &Text> {
+        self.entries.iter().filter(|(_, entry)| entry.list.is_none()).map(|(owner, _)| owner)
+    }
+
+    /// Size of all lists together.
+    pub fn total(&self) -> Size {
+        self.total
+    }
+
+    /// A number that grows whenever any instance changes.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub(super) fn stamp(&self, owner: &[u8]) -> Stamp {
+        self.entries.get(owner).map(|entry| entry.stamp).unwrap_or_default()
+    }
+
+    pub(super) fn stamps(&self) -> impl Iterator<Item = (&Text, Stamp)> {
+        self.entries
+            .iter()
+            .filter(|(_, entry)| entry.list.is_some())
+            .map(|(owner, entry)| (owner, entry.stamp))
+    }
+
+    /// Replaces the list of a host. There is always room for the agent's own.
+    pub(super) fn put(&mut self, owner: &Text, version: u64, mut list: List, place: Place) {
+        let stamp = Stamp { version, hash: list.hash() };
+        let others = self.total - self.get(owner).map(|old| old.size()).unwrap_or_default();
+        let has_room = place == Place::Own || (others + list.size()).fits(Lists::LIMIT + Lists::LIMIT);
+        let list = match self.get(owner) {
+            Some(old) if old.hash() == stamp.hash => Some(old.clone()),
+            _ if has_room => {
+                self.pool.share(&mut list);
+                Some(Arc::new(list))
+            }
+            _ => None,
+        };
+        self.set(owner, Some(Entry { stamp, list, is_compared: place != Place::Silent }));
+    }
+
+    fn set(&mut self, owner: &Text, entry: Option<Entry>) {
+        let new = entry.as_ref().and_then(|entry| entry.list.clone());
+        let old = match entry {
+            Some(entry) => self.entries.insert(owner.clone(), entry),
+            None => self.entries.remove(owner),
+        };
+        let [old, new] =
+            [old.and_then(|old| old.list), new].map(|list| list.filter(|list| list.size().instances > 0));
+        let size = |list: &Option<Arc<List>>| list.as_ref().map(|list| list.size()).unwrap_or_default();
+        self.total = self.total - size(&old) + size(&new);
+        if old.map(|list| list.hash()) != new.map(|list| list.hash()) {
+            self.changes += 1;
+            self.changed.insert(owner.clone());
+        }
+    }
+
+    /// Forgets the lists of those who are no longer members.
+    pub(super) fn follow(&mut self, peers: &Peers, own: &Text) {
+        let mut gone = Vec::new();
+        for (owner, entry) in self.entries.iter_mut().filter(|(owner, _)| *owner != own) {
+            match peers.get(owner) {
+                Some(peer) => entry.is_compared = peer.role != Role::Silent,
+                None => gone.push(owner.clone()),
+            }
+        }
+        for owner in &gone {
+            self.set(owner, None);
+        }
+    }
+
+    /// Forgets the stamps of dropped lists once there is room, so that the next comparison fetches them.
+    pub(super) fn retry_dropped(&mut self) {
+        if self.total.fits(Lists::LIMIT) {
+            self.entries.retain(|_, entry| entry.list.is_some());
+        }
+    }
+
+    fn fingerprints(&self) -> impl Iterator<Item = (&Text, u64)> {
+        let compared = self.entries.iter().filter(|(_, entry)| entry.is_compared);
+        compared.map(|(owner, Entry { stamp, .. })| (owner, xxh64(&stamp.hash, xxh64(owner, stamp.version))))
+    }
+
+    pub(super) fn sum(&self) -> Hash {
+        self.fingerprints().fold(0, |sum, (_, fingerprint)| sum ^ fingerprint).to_be_bytes()
+    }
+
+    /// The sums of so many groups of owners.
+    pub(super) fn groups(&self, count: usize) -> Vec<[u8; 4]> {
+        let mut sums = vec![0_u32; count];
+        for (owner, fingerprint) in self.fingerprints() {
+            sums[group(owner, count)] ^= fingerprint as u32;
+        }
+        sums.into_iter().map(u32::to_be_bytes).collect()
+    }
+
+    pub(super) fn owners(&self) -> usize {
+        self.entries.len()
+    }
+}
+
+impl FromIterator<(Text, List)> for Lists {
+    fn from_iter<I: IntoIterator<Item = (Text, List)>>(all: I) -> Lists {
+        let mut lists = Lists::default();
+        for (owner, list) in all {
+            lists.put(&owner, 1, list, Place::Own);
+        }
+        lists
+    }
+}
+
+/// Whose list is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Own,
+    Compared,
+    Silent,
+}
+
+/// The group of an owner, among so many.
+pub(super) fn group(owner: &[u8], count: usize) -> usize {
+    (xxh64(owner, 0) % count as u64) as usize
+}

@@ -1,0 +1,287 @@
+//! The catalog: each host's list of service instances, replicated to all members.
+//!
+//! [`Catalog`] is a state machine beside the node, as [`Leases`](crate::lease::Leases) is. Only its owner changes a list, and
+//! the higher version replaces the whole list, so there are no conflicts and no tombstones. A change is forwarded as a delta,
+//! and [`repair`] finds what was lost. `docs/protocol/catalog.md` has the protocol.
+//!
+//! Invariant: a catalog holds lists only of its own host and of members that it knows.
+
+mod list;
+mod lists;
+mod message;
+mod peers;
+mod repair;
+
+#[cfg(test)]
+mod tests;
+
+pub use self::list::{Definition, Instance, List, Size};
+pub use self::lists::Lists;
+pub use self::peers::{Peer, Role};
+
+use self::lists::Place;
+use self::message::{Datagram, Delta, Message, Stamp, encode};
+use self::peers::Peers;
+use self::repair::Repair;
+use crate::limits::{CATALOG_EARLY, CATALOG_PACKET, CATALOG_PAUSE};
+use crate::rng::Rng;
+use crate::text::Text;
+use crate::time::Instant;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// Highest version that is accepted, so that counting on cannot overflow.
+const VERSION_MAX: u64 = u64::MAX / 2;
+
+/// One agent's copy of all lists. Equal seeds and inputs make equal actions.
+#[derive(Debug)]
+pub struct Catalog {
+    own: Text,
+    now: Instant,
+    rng: Rng,
+    peers: Peers,
+    lists: Lists,
+    repair: Repair,
+    /// Whether this run has published its list. Until then, others keep that of the previous run.
+    is_published: bool,
+    /// The highest stamp that others have of this host's list.
+    heard: Stamp,
+    /// This host's list as it was last sent.
+    sent: Option<Arc<List>>,
+    /// Whether it must be sent, and the earliest time for that.
+    is_unsent: bool,
+    next_send: Instant,
+    /// Deltas that have overtaken the news that their owner has joined, with their senders.
+    early: VecDeque<(Text, Delta)>,
+}
+
+/// Inputs of a [`Catalog`].
+#[derive(Debug)]
+pub enum Input<'a> {
+    /// The [deadline](Catalog::deadline) has passed.
+    Tick,
+    /// These are the members now, sorted by name: see [`Peer::all`].
+    Members(Vec<Peer>),
+    /// The node knows its whole cluster. If that has no other catalog, there is none to wait for.
+    MembersComplete,
+    /// This is the list of this host now.
+    Publish {
+        /// The list.
+        list: List,
+        /// The time of day. A run begins its versions there, so that it is above earlier runs before it has heard of them.
+        /// Nothing depends on it being right.
+        unix_seconds: u64,
+    },
+    /// An earlier run has stored this list of a host, with its version.
+    Restore(Text, u64, List),
+    /// Another catalog has sent these bytes from this address.
+    Datagram(SocketAddr, &'a [u8]),
+    /// The [answer](Catalog::answer) to a request; `None` if there is none.
+    Response(RequestId, Option<&'a [u8]>),
+}
+
+/// What a [`Catalog`] asks of its driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Send a datagram, which may get lost.
+    Send {
+        /// Gossip address of a member.
+        to: SocketAddr,
+        /// The message.
+        bytes: Vec<u8>,
+    },
+    /// Call a member. Exactly one [`Input::Response`] must follow.
+    Request {
+        /// Identifies the response.
+        id: RequestId,
+        /// Name of the member.
+        to: Text,
+        /// The message.
+        bytes: Vec<u8>,
+    },
+}
+
+/// Identifies a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestId(pub u64);
+
+impl Catalog {
+    /// An empty catalog of the member with this name.
+    pub fn new(own: Text, seed: [u8; 32]) -> Catalog {
+        Catalog {
+            own,
+            now: Instant::ORIGIN,
+            rng: Rng::new(seed),
+            peers: Peers::default(),
+            lists: Lists::default(),
+            repair: Repair::default(),
+            is_published: false,
+            heard: Stamp::default(),
+            sent: None,
+            is_unsent: false,
+            next_send: Instant::ORIGIN,
+            early: VecDeque::new(),
+        }
+    }
+
+    /// Handles one input, and appends the resulting actions.
+    pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
+        self.now = self.now.max(now);
+        match input {
+            Input::Tick => {}
+            Input::Members(peers) => self.on_members(peers, out),
+            Input::MembersComplete if self.peers.count() == 0 => self.repair.finish_sync(),
+            Input::MembersComplete => {}
+            Input::Publish { list, unix_seconds } => self.publish(list, unix_seconds),
+            Input::Restore(owner, version, list) => drop(self.store(&owner, version, list)),
+            Input::Datagram(source, bytes) => match postcard::from_bytes(bytes) {
+                Ok(Datagram { from, message: Message::Delta(delta) }) => self.on_delta(from, delta, out),
+                Ok(Datagram { from, message: Message::Digest(digest) }) => {
+                    self.on_digest((source, from), digest, out);
+                }
+                Err(_) => {}
+            },
+            Input::Response(id, bytes) => self.on_response(id, bytes, out),
+        }
+        if self.is_unsent && self.next_send <= self.now {
+            self.send_own(out);
+        }
+        self.on_repair_tick(out);
+    }
+
+    /// Time at which [`Input::Tick`] is wanted next.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.repair.deadline().into_iter().chain(self.is_unsent.then_some(self.next_send)).min()
+    }
+
+    /// All lists, including that of this host.
+    pub fn lists(&self) -> &Lists {
+        &self.lists
+    }
+
+    /// Whether this run has published its own list, and has caught up with another catalog or given up on that. Until
+    /// then, [`lists`](Catalog::lists) may lack instances.
+    pub fn is_complete(&self) -> bool {
+        self.is_published && self.repair.is_synced
+    }
+
+    /// Whether it still waits for another catalog.
+    pub fn is_syncing(&self) -> bool {
+        !self.repair.is_synced
+    }
+
+    /// The owners whose instances have changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<Text> {
+        std::mem::take(&mut self.lists.changed)
+    }
+
+    fn on_members(&mut self, peers: Vec<Peer>, out: &mut Vec<Action>) {
+        let before = std::mem::replace(&mut self.peers, Peers::new(peers, &self.own));
+        self.lists.follow(&self.peers, &self.own);
+        let arrived = self.peers.others().filter(|peer| !before.is_live(&peer.name));
+        let arrived: Vec<SocketAddr> = arrived.map(|peer| peer.addr).collect();
+        if !arrived.is_empty() {
+            self.greet(&arrived, out);
+            // Most members are new to this one, so they have not heard what it has sent.
+            if arrived.len() > before.count() && self.is_published && self.lists.version(&self.own) > 0 {
+                (self.sent, self.is_unsent, self.next_send) = (None, true, self.now);
+            }
+        }
+        for (from, delta) in std::mem::take(&mut self.early) {
+            self.on_delta(from, delta, out);
+        }
+    }
+
+    fn publish(&mut self, list: List, unix_seconds: u64) {
+        let is_first = !std::mem::replace(&mut self.is_published, true);
+        let known = self.lists.stamp(&self.own).max(self.heard);
+        let is_needless = match known.version {
+            0 => list.instances().is_empty(),
+            _ => !is_first && known.hash == list.hash(),
+        };
+        if !is_needless {
+            let floor = if self.sent.is_none() { unix_seconds.saturating_mul(1000) } else { 0 };
+            self.lists.put(&self.own, (known.version + 1).max(floor.min(VERSION_MAX / 2)), list, Place::Own);
+            self.is_unsent = true;
+        }
+    }
+
+    fn send_own(&mut self, out: &mut Vec<Action>) {
+        (self.is_unsent, self.next_send) = (false, self.now + CATALOG_PAUSE);
+        let Some(list) = self.lists.get(&self.own).cloned() else { return };
+        let base = self.sent.replace(list.clone());
+        let (owner, stamp) = (self.own.clone(), self.lists.stamp(&self.own));
+        let mut delta =
+            Delta { owner, stamp, is_whole: base.is_none(), changes: base.unwrap_or_default().diff(&list) };
+        if encode(&delta).len() > CATALOG_PACKET {
+            (delta.is_whole, delta.changes) = (false, Vec::new());
+        }
+        self.forward(delta, &self.own, out);
+        self.follow_up();
+    }
+
+    fn on_delta(&mut self, from: Text, delta: Delta, out: &mut Vec<Action>) {
+        if delta.owner != self.own && self.peers.get(&delta.owner).is_none() {
+            self.early.push_back((from, delta));
+            self.early.drain(..self.early.len().saturating_sub(CATALOG_EARLY));
+            return;
+        }
+        if !self.is_news(&delta.owner, delta.stamp) {
+            return;
+        }
+        let (known, empty) = (self.lists.get(&delta.owner), List::default());
+        let list = match known {
+            Some(known) if known.hash() == delta.stamp.hash => Some((**known).clone()),
+            Some(known) if !delta.is_whole => known.apply(&delta.changes),
+            _ => empty.apply(&delta.changes),
+        };
+        match list.filter(|list| list.hash() == delta.stamp.hash) {
+            Some(list) => {
+                self.store(&delta.owner, delta.stamp.version, list);
+                self.forward(delta, &from, out);
+            }
+            None => self.want(delta.owner, delta.stamp, from, out),
+        }
+    }
+
+    /// Whether this is a later state of another member's list. A later one of this host's list is from an earlier run, and is
+    /// superseded at once.
+    fn is_news(&mut self, owner: &Text, stamp: Stamp) -> bool {
+        if stamp <= self.lists.stamp(owner) || !(1..=VERSION_MAX).contains(&stamp.version) {
+            return false;
+        }
+        if *owner != self.own {
+            return self.peers.get(owner).is_some();
+        }
+        self.heard = self.heard.max(stamp);
+        if self.is_published {
+            let list = self.lists.get(owner).map(|list| (**list).clone()).unwrap_or_default();
+            self.lists.put(owner, stamp.version + 1, list, Place::Own);
+            (self.sent, self.is_unsent) = (None, true);
+        }
+        false
+    }
+
+    /// Stores a list if it is news. Returns whether it was.
+    fn store(&mut self, owner: &Text, version: u64, list: List) -> bool {
+        if !self.is_news(owner, Stamp { version, hash: list.hash() }) {
+            return false;
+        }
+        let is_silent = self.peers.get(owner).is_some_and(|peer| peer.role == Role::Silent);
+        self.lists.put(owner, version, list, if is_silent { Place::Silent } else { Place::Compared });
+        self.follow_up();
+        true
+    }
+
+    fn forward(&self, delta: Delta, sender: &Text, out: &mut Vec<Action>) {
+        let owner = delta.owner.clone();
+        let bytes = self.datagram(Message::Delta(delta));
+        let successors = self.peers.successors().filter(|peer| peer.name != *sender && peer.name != owner);
+        out.extend(successors.map(|peer| Action::Send { to: peer.addr, bytes: bytes.clone() }));
+    }
+
+    fn datagram(&self, message: Message) -> Vec<u8> {
+        encode(&Datagram { from: self.own.clone(), message })
+    }
+}
