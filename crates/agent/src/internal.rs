@@ -4,12 +4,18 @@
 
 pub mod agent {
     pub use crate::agent::begin;
+    pub use crate::agent::catalog::CATALOG_MARK;
     pub use crate::agent::new_extended;
+    pub use crate::agent::{knows_instances, lists};
 }
 
 pub mod client {
     pub mod drain {
         pub use crate::client::drain::*;
+    }
+
+    pub mod instances {
+        pub use crate::client::instances::*;
     }
 
     pub mod exec {
@@ -132,6 +138,10 @@ pub mod model {
     pub mod service {
         pub use crate::model::service::*;
 
+        pub mod endpoint {
+            pub use crate::model::service::endpoint::*;
+        }
+
         pub mod instance {
             pub use crate::model::service::instance::*;
         }
@@ -143,6 +153,10 @@ pub mod model {
 }
 
 pub mod ops {
+    pub mod catalog_watch {
+        pub use crate::ops::catalog_watch::decode;
+    }
+
     pub mod catch_up {
         pub use crate::ops::catch_up::decode;
     }

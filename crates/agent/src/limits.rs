@@ -1,5 +1,9 @@
 //! Bounds of the crate, each with the reason for its number. The agent logs a line when one is reached.
 
+mod instances;
+
+pub(crate) use self::instances::*;
+
 use villein_core::time::Duration;
 
 /// Log lines kept for monitors that connect later (agent.md 7).

@@ -218,7 +218,9 @@ fn a_template_that_prints_whole_hosts_has_their_distances() {
 #[test]
 fn a_drain_returns_when_it_is_true() {
     let mut cluster = site(&[(BOTH, None)]);
-    assert!(answer(&mut cluster, 1, &drain("www", false, 0)).contains("no service \"www\": it has web, db"));
+    assert!(
+        answer(&mut cluster, 1, &drain("www", false, 0)).contains("no service \"www\": it has db and web")
+    );
     answer(&mut cluster, 1, &drain("web", false, 0));
     assert!(!answer(&mut cluster, 1, &heed("web", false)).contains("What"));
     assert_eq!(file(&cluster, 0), "s2:80 |s1:5432 s2:5432 |");

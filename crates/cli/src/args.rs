@@ -5,16 +5,19 @@
 //! must follow `=` is a boolean. The arguments of a command are a single list: commands count them.
 
 mod hosts;
+mod instances;
 mod kinds;
 mod lock;
 
 pub use self::hosts::{DrainArgs, ExecArgs};
+pub(crate) use self::instances::{DeregisterArgs, RegisterArgs};
 use self::kinds::Kinds;
 pub use self::lock::LockArgs;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
@@ -28,37 +31,33 @@ use crate::mistyped::is_key;
 /// Name of the binary. Help texts use the name that it was invoked as.
 pub const PROGRAM: &str = "villein";
 
-/// Defines the commands. Each has a help text, a variant with its flags, and a name.
+/// Defines an enum of commands, each with a help text, its flags, and a name.
 macro_rules! commands {
-    ($(#[doc = $about:literal] $variant:ident $(($args:ty))? = $name:literal,)+) => {
-        /// Command with its flags and arguments.
+    ($(#[$about_enum:meta])* $visibility:vis enum $enum:ident { $(#[doc = $about:literal] $variant:ident $(($args:ty))? = $name:literal,)+ }) => {
+        $(#[$about_enum])*
         #[derive(Debug)]
-        pub enum Invocation {
+        $visibility enum $enum {
             $(#[doc = $about] $variant $(($args))?,)+
         }
 
-        /// Names of all commands.
-        pub(crate) const NAMES: &[&str] = &[$($name),+];
+        impl $enum {
+            const NAMES: &[&str] = &[$($name),+];
 
-        /// Definition of one command; `None` if there is none with this name. Only this definition is made, which saves
-        /// the time and memory for those of the other commands.
-        pub(crate) fn command(name: &str) -> Option<Command> {
-            let (command, about) = match name {
-                $($name => {
-                    let command = Command::new($name);
-                    $(let command = <$args>::augment_args(command);)?
-                    (command, $about)
-                })+
-                _ => return None,
-            };
-            Some(command.about(about.trim_start()).disable_help_flag(true).args_override_self(true))
-        }
+            fn command(name: &str) -> Option<Command> {
+                let (command, about) = match name {
+                    $($name => {
+                        let command = Command::new($name);
+                        $(let command = <$args>::augment_args(command);)?
+                        (command, $about)
+                    })+
+                    _ => return None,
+                };
+                Some(command.about(about.trim_start()).disable_help_flag(true).args_override_self(true))
+            }
 
-        impl Invocation {
-            /// Reads the flags that clap found for this command.
-            pub(crate) fn read(name: &str, matches: &ArgMatches) -> Result<Invocation, clap::Error> {
+            fn read(name: &str, matches: &ArgMatches) -> Result<$enum, clap::Error> {
                 match name {
-                    $($name => Ok(Invocation::$variant $((<$args>::from_arg_matches(matches)?))?),)+
+                    $($name => Ok($enum::$variant $((<$args>::from_arg_matches(matches)?))?),)+
                     _ => unreachable!("no command is called {name}"),
                 }
             }
@@ -66,61 +65,106 @@ macro_rules! commands {
     };
 }
 
+/// Any command with its flags and arguments.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
+pub(crate) enum AnyInvocation {
+    Released(Invocation),
+    Added(Added),
+}
+
+impl AnyInvocation {
+    /// Reads the flags that clap found for this command.
+    pub(crate) fn read(name: &str, matches: &ArgMatches) -> Result<AnyInvocation, clap::Error> {
+        if Added::NAMES.contains(&name) {
+            Added::read(name, matches).map(AnyInvocation::Added)
+        } else {
+            Invocation::read(name, matches).map(AnyInvocation::Released)
+        }
+    }
+}
+
+/// Names of all commands, sorted.
+pub(crate) static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let mut names = [Invocation::NAMES, Added::NAMES].concat();
+    names.sort_unstable();
+    names
+});
+
+/// Definition of one command; `None` if there is none with this name. Only this definition is made, which saves the time
+/// and memory for those of the other commands.
+pub(crate) fn command(name: &str) -> Option<Command> {
+    Invocation::command(name).or_else(|| Added::command(name))
+}
+
 commands! {
-    /// Run an agent
-    Agent(Box<AgentArgs>) = "agent",
-    /// Diagnose cluster problems and suggest fixes
-    Doctor(AskArgs) = "doctor",
-    /// Take this host out of service for maintenance
-    Drain(DrainArgs) = "drain",
-    /// List duties and locks: leaders, standbys and voters
-    Duties(DutiesArgs) = "duties",
-    /// Send a custom event to the cluster
-    Event(EventArgs) = "event",
-    /// Run a command on other hosts
-    Exec(ExecArgs) = "exec",
-    /// Force a failed member into the "left" state
-    ForceLeave(ForceLeaveArgs) = "force-leave",
-    /// Show agent statistics
-    Info(InfoArgs) = "info",
-    /// Join the agent to a cluster
-    Join(JoinArgs) = "join",
-    /// Generate a new encryption key
-    Keygen = "keygen",
-    /// List, change or rotate the cluster's encryption keys
-    Keys(KeysArgs) = "keys",
-    /// Leave the cluster gracefully and stop the agent
-    Leave(LeaveArgs) = "leave",
-    /// Run a command under a cluster-wide lock
-    Lock(LockArgs) = "lock",
-    /// List the members of the cluster
-    Members(MembersArgs) = "members",
-    /// Stream the agent's log and events
-    Monitor(MonitorArgs) = "monitor",
-    /// Send a query to the cluster and print the responses
-    Query(QueryArgs) = "query",
-    /// Test whether every live member is reachable
-    Reachability(ReachabilityArgs) = "reachability",
-    /// Generate a file from a template or a built-in format
-    Render(RenderArgs) = "render",
-    /// Replay an agent's recording and show its log
-    Replay(ReplayArgs) = "replay",
-    /// Estimate the round-trip time between two members
-    Rtt(RttArgs) = "rtt",
-    /// List services and the health of their instances
-    Services(ServicesArgs) = "services",
-    /// Show cluster health
-    Status(AskArgs) = "status",
-    /// Change the tags of a running agent
-    Tags(TagsArgs) = "tags",
-    /// Check configuration files without starting an agent
-    Validate(ValidateArgs) = "validate",
-    /// Print the version
-    Version = "version",
-    /// Wait until enough members match a filter
-    Wait(WaitArgs) = "wait",
-    /// Explain why a member was marked as failed
-    Why(AskArgs) = "why",
+    /// The commands that were added after release 0.3.0, which froze [`Invocation`].
+    pub(crate) enum Added {
+        /// Remove a registered service instance
+        Deregister(DeregisterArgs) = "deregister",
+        /// Register a service instance on this host
+        Register(Box<RegisterArgs>) = "register",
+    }
+}
+
+commands! {
+    /// Command with its flags and arguments.
+    pub enum Invocation {
+        /// Run an agent
+        Agent(Box<AgentArgs>) = "agent",
+        /// Diagnose cluster problems and suggest fixes
+        Doctor(AskArgs) = "doctor",
+        /// Take this host out of service for maintenance
+        Drain(DrainArgs) = "drain",
+        /// List duties and locks: leaders, standbys and voters
+        Duties(DutiesArgs) = "duties",
+        /// Send a custom event to the cluster
+        Event(EventArgs) = "event",
+        /// Run a command on other hosts
+        Exec(ExecArgs) = "exec",
+        /// Force a failed member into the "left" state
+        ForceLeave(ForceLeaveArgs) = "force-leave",
+        /// Show agent statistics
+        Info(InfoArgs) = "info",
+        /// Join the agent to a cluster
+        Join(JoinArgs) = "join",
+        /// Generate a new encryption key
+        Keygen = "keygen",
+        /// List, change or rotate the cluster's encryption keys
+        Keys(KeysArgs) = "keys",
+        /// Leave the cluster gracefully and stop the agent
+        Leave(LeaveArgs) = "leave",
+        /// Run a command under a cluster-wide lock
+        Lock(LockArgs) = "lock",
+        /// List the members of the cluster
+        Members(MembersArgs) = "members",
+        /// Stream the agent's log and events
+        Monitor(MonitorArgs) = "monitor",
+        /// Send a query to the cluster and print the responses
+        Query(QueryArgs) = "query",
+        /// Test whether every live member is reachable
+        Reachability(ReachabilityArgs) = "reachability",
+        /// Generate a file from a template or a built-in format
+        Render(RenderArgs) = "render",
+        /// Replay an agent's recording and show its log
+        Replay(ReplayArgs) = "replay",
+        /// Estimate the round-trip time between two members
+        Rtt(RttArgs) = "rtt",
+        /// List services and the health of their instances
+        Services(ServicesArgs) = "services",
+        /// Show cluster health
+        Status(AskArgs) = "status",
+        /// Change the tags of a running agent
+        Tags(TagsArgs) = "tags",
+        /// Check configuration files without starting an agent
+        Validate(ValidateArgs) = "validate",
+        /// Print the version
+        Version = "version",
+        /// Wait until enough members match a filter
+        Wait(WaitArgs) = "wait",
+        /// Explain why a member was marked as failed
+        Why(AskArgs) = "why",
+    }
 }
 
 /// The agent's address and RPC token.
@@ -464,7 +508,7 @@ pub struct WaitArgs {
     /// Only members whose tag KEY matches REGEX. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
-    /// Only count healthy instances of this service. If repeated, each service needs -count instances
+    /// Only count hosts with a healthy instance of this service. If repeated, each service needs -count hosts
     #[arg(long, text = "NAME")]
     pub service: Option<Text>,
     /// All values of `-service`. The released field has only the last one.

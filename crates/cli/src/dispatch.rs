@@ -12,7 +12,7 @@ use villein_agent::internal::config::extension::NewKeys;
 use clap::{Arg, Command};
 use villein_agent::config::decode::nearest;
 
-use crate::args::{self, Invocation};
+use crate::args::{self, Added, AnyInvocation, Invocation};
 use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
@@ -141,7 +141,7 @@ fn unknown(word: Option<&OsString>) -> String {
     let Some(word) = word.to_str().filter(is_name).filter(|word| word.len() <= NAME_MAX) else {
         return "The first argument is not a command.".to_owned();
     };
-    match nearest(word, args::NAMES) {
+    match nearest(word, &args::NAMES) {
         Some(meant) => format!("unknown command '{word}'; did you mean {meant}?"),
         None => format!("unknown command '{word}'"),
     }
@@ -223,11 +223,20 @@ impl Shell {
     }
 
     fn perform(
-        invocation: Invocation,
+        invocation: AnyInvocation,
         new_flags: &NewKeys,
         is_classic: bool,
         out: &mut impl Write,
     ) -> Result<u8, Failure> {
+        let invocation = match invocation {
+            AnyInvocation::Released(invocation) => invocation,
+            AnyInvocation::Added(Added::Register(args)) => {
+                return commands::register::register(&args, out).map(|()| 0);
+            }
+            AnyInvocation::Added(Added::Deregister(args)) => {
+                return commands::register::deregister(&args, out).map(|()| 0);
+            }
+        };
         match invocation {
             Invocation::Agent(flags) => return Ok(agent::run(&flags, new_flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
@@ -276,7 +285,7 @@ impl Shell {
 }
 
 /// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
-fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<String>), Fault> {
+fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, NewKeys, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
@@ -290,7 +299,7 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<
     let (mut invocation, matches) = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
-        .and_then(|matches| Ok((Invocation::read(command, &matches)?, matches)))
+        .and_then(|matches| Ok((AnyInvocation::read(command, &matches)?, matches)))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
             None => Fault::Refused(error.to_string().trim_end().to_owned()),
@@ -301,10 +310,12 @@ fn parse(command: &str, words: &[OsString]) -> Result<(Invocation, NewKeys, Vec<
     let of_words =
         extra_args::lint(command, words, &rewritten, Terminal::is_watched()).map_err(Fault::Refused)?;
     let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
-    if let Invocation::Drain(args::DrainArgs { services, .. })
-    | Invocation::Exec(args::ExecArgs { services, .. })
-    | Invocation::Render(args::RenderArgs { services, .. })
-    | Invocation::Wait(args::WaitArgs { services, .. }) = &mut invocation
+    if let AnyInvocation::Released(
+        Invocation::Drain(args::DrainArgs { services, .. })
+        | Invocation::Exec(args::ExecArgs { services, .. })
+        | Invocation::Render(args::RenderArgs { services, .. })
+        | Invocation::Wait(args::WaitArgs { services, .. }),
+    ) = &mut invocation
     {
         for name in rewritten.values("service").map(Into::into) {
             if !services.contains(&name) {

@@ -29,7 +29,7 @@ pub(crate) fn lint(
     let own = match command {
         "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
         // Another agent would be asked, or all hosts instead of some.
-        "status" | "services" | "doctor" | "why" if !line.late.is_empty() => {
+        "status" | "services" | "doctor" | "why" | "deregister" if !line.late.is_empty() => {
             return Err(misplaced(&line.late));
         }
         "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
@@ -73,7 +73,12 @@ pub(crate) fn commands(command: &str, line: &Rewritten) -> Vec<String> {
         let flaw = command_flaw(text).or_else(|| without_draft(text, out?))?;
         Some(flaw.at("").in_file(&format!("-{flag}")))
     };
-    ["check", "reload", "stop", "fence"].into_iter().filter_map(told).collect()
+    // The check of a registration is never a command.
+    ["check", "reload", "stop", "fence"]
+        .into_iter()
+        .filter(|_| command != "register")
+        .filter_map(told)
+        .collect()
 }
 
 fn misplaced(flags: &[String]) -> String {

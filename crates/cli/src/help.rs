@@ -103,6 +103,14 @@ host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
   villein exec -node=web1 -- villein drain
   villein exec -node=web1 -all -- villein drain -off";
 
+/// Text of `register -help` below its flags.
+pub(crate) const REGISTER_NOTES: &str = "\
+The instance gets traffic once its check passes. It survives a restart of the
+agent, and ends with 'deregister', its TTL, or a reboot. Registering the same ID
+again replaces it.
+
+  villein register -service=web -id=blue -port=8081 -check=/health";
+
 /// Text of `exec -help` below its flags.
 pub(crate) const EXEC_NOTES: &str = "\
 A host runs only the commands that exec.allow in its configuration permits. No

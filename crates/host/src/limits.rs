@@ -290,3 +290,6 @@ pub const TRIM_AFTER: Duration = Duration::from_secs(3);
 
 /// Number of connections that count as large work.
 pub const TRIM_CONNECTIONS: usize = 100;
+
+/// Time for which a probe waits whether a connection stays open. Docker's proxy closes it within milliseconds.
+pub(crate) const PROBE_LINGER: Duration = Duration::from_millis(300);

@@ -7,8 +7,10 @@ use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
 use crate::request::{RequestHeader, StatusOf};
-use crate::response::{FromReply, Reply, Status};
+use crate::response::{FromReply, Member, Reply, Status};
+use crate::table::records;
 use crate::text::Text;
+use std::collections::BTreeMap;
 
 /// Sends a request whose reply has no body, and waits for as long as that takes.
 pub fn perform(client: &mut Client, request: &crate::Request) -> Result<(), RpcError> {
@@ -38,7 +40,91 @@ macro_rules! replies {
     };
 }
 
-replies! {}
+replies! {
+    /// Reply to `instances`.
+    Instances(Instances),
+}
+
+records! {
+    derive(Debug, Eq);
+
+    /// Body of `instances`.
+    pub struct InstancesOf {
+        /// Names of the services that are wanted; empty for all.
+        pub services: Vec<Text> = "Services",
+    }
+
+    /// Body of the reply to `instances`.
+    pub struct Instances {
+        /// All members. Their tags carry further instances.
+        pub members: Vec<Member> = "Members",
+        /// The instances of the catalog, sorted by member.
+        pub instances: Vec<Listed> = "Instances",
+        /// Live members that cannot see these: agents of Serf and of releases before 0.4.
+        pub unaware: Vec<Text> = "Unaware",
+        /// Empty, or why members or instances may be missing.
+        pub incomplete: Text = "Incomplete",
+    }
+
+    /// An instance in the catalog.
+    pub struct Listed {
+        /// Name of its member.
+        pub node: Text = "Node",
+        /// Unique on that member.
+        pub id: Text = "ID",
+        /// Name of its service.
+        pub service: Text = "Service",
+        /// Its own address; empty for that of the member.
+        pub address: Text = "Address",
+        /// Its port.
+        pub port: u16 = "Port",
+        /// Its own tags.
+        pub tags: BTreeMap<Text, Text> = "Tags",
+        /// `healthy`, `unhealthy`, `drained` or `starting`, whatever the state of its host is.
+        pub state: Text = "State",
+    }
+
+    /// Body of `register`. Empty texts and zeros mean the default.
+    pub struct Register {
+        /// Name of the service.
+        pub name: Text = "Name",
+        /// Unique on this host; the default is the name.
+        pub id: Text = "ID",
+        /// Port of the instance.
+        pub port: u64 = "Port",
+        /// Its IP address; the default is that of the host.
+        pub address: Text = "Address",
+        /// Its tags.
+        pub tags: BTreeMap<Text, Text> = "Tags",
+        /// An HTTP path, `tcp` or `none`.
+        pub check: Text = "Check",
+        /// Interval of the check, such as `5s`.
+        pub every: Text = "Every",
+        /// Time limit of the check.
+        pub timeout: Text = "Timeout",
+        /// Failures in a row that make it unhealthy.
+        pub failures: u64 = "Failures",
+        /// Successes in a row that make it healthy.
+        pub successes: u64 = "Successes",
+        /// Headers of an HTTP check.
+        pub headers: BTreeMap<Text, Text> = "Headers",
+        /// Statuses that an HTTP check accepts, such as `200-399`.
+        pub statuses: Text = "Statuses",
+        /// Time after which it is removed unless it is registered again.
+        pub ttl: Text = "TTL",
+    }
+
+    /// Body of `deregister`.
+    pub struct Deregister {
+        /// ID of a registered instance.
+        pub id: Text = "ID",
+    }
+}
+
+/// Sends any request whose reply has no body, and waits for as long as that takes.
+pub fn perform_any(client: &mut Client, request: &AnyRequest) -> Result<(), RpcError> {
+    client.call(request, None)
+}
 
 impl From<Reply> for AnyReply {
     fn from(body: Reply) -> AnyReply {

@@ -184,7 +184,14 @@ requests! {
         GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
     }
     // New commands go here. Their bodies belong in `crate::internal`.
-    extensions {}
+    extensions {
+        /// `instances`: all members, and the instances that their tags do not carry.
+        Instances(crate::internal::InstancesOf) = "instances" => Body,
+        /// `register`: add or replace an instance on the agent's host.
+        Register(crate::internal::Register) = "register" => Header,
+        /// `deregister`: remove such an instance.
+        Deregister(crate::internal::Deregister) = "deregister" => Header,
+    }
 }
 
 records! {

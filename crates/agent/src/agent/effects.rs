@@ -4,10 +4,11 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
-use crate::features::{cluster, duties, exec, handlers, health};
+use crate::features::{cluster, duties, exec, handlers, health, instances};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
 use villein_core::command::{Command, CommandId};
+use villein_core::internal::catalog;
 use villein_core::io as node_io;
 
 impl Agent {
@@ -25,6 +26,11 @@ impl Agent {
                 }
                 Effect::PublishHealth(reply_to, change) => {
                     self.send(cluster::Input::PublishHealth(reply_to, change), out);
+                }
+                Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
+                Effect::PublishInstances(list) => {
+                    let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
+                    self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
                 }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
@@ -72,6 +78,9 @@ impl Agent {
                 if departure.ending != Ending::Restart {
                     self.send(health::Input::StopsForGood, out);
                 }
+                if departure.ending == Ending::Shutdown {
+                    self.send(instances::Input::HostShutsDown, out);
+                }
                 self.send(duties::Input::Depart(departure), out);
                 self.propagate_duties_stopped(out);
             }
@@ -94,6 +103,7 @@ impl Agent {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
             self.catch_up.close(cx);
+            self.catalog_watch.flush(cx);
             self.history_file.flush(&self.history, &self.journal, cx);
             self.http.close_all(cx);
         });

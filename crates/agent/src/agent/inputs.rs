@@ -3,7 +3,7 @@
 use super::Agent;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
-use crate::features::{cluster, dns, duties, handlers, health};
+use crate::features::{cluster, dns, duties, handlers, health, instances};
 use crate::io::extension::ExtInput;
 use crate::io::{Conn, ConnEvent, Input, Outbox, Printed, Signal, Socket};
 use crate::text::escape;
@@ -67,6 +67,8 @@ impl Agent {
     pub(super) fn on_extension(&mut self, input: ExtInput, out: &mut Outbox) {
         match input {
             ExtInput::Enable => (self.has_extensions, out.has_extensions) = (true, true),
+            ExtInput::UnixData(id, bytes) => self.send(instances::Input::DockerData(id, &bytes.0), out),
+            ExtInput::UnixEnd(id, error) => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
             ExtInput::Unwritable(files) => self.local.on_unwritable(files, self.clock.now),
         }
     }
@@ -81,6 +83,8 @@ impl Agent {
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
         with_cx!(self, out, |cx| self.catch_up.start(cx));
+        with_cx!(self, out, |cx| self.catalog_watch.start(cx));
+        self.send(instances::Input::ProcessStarted, out);
         with_cx!(self, out, |cx| self.history_file.start(cx));
         with_cx!(self, out, |cx| self.local.check_writable(cx));
         self.send(cluster::Input::NodeStarted, out);

@@ -26,6 +26,7 @@ use crate::io::extension::AnyInput;
 use crate::io::{Clock, Input, Outbox};
 use crate::model::records;
 use crate::model::service::changes::Changes;
+use crate::ops::catalog_watch::CatalogWatch;
 use crate::ops::catch_up::CatchUp;
 use crate::ops::doctor::Doctor;
 use crate::ops::drain::DrainBarrier;
@@ -38,7 +39,8 @@ use crate::ops::why::journal::Journal;
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
-use villein_core::internal::{Snapshot, new_node};
+use villein_core::internal::catalog::{Catalog, Lists};
+use villein_core::internal::{Snapshot, new_node, new_node_with_catalog};
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -57,6 +59,7 @@ pub struct Agent {
     settings: Settings,
     clock: Clock,
     node: Node,
+    catalog: Catalog,
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
@@ -92,6 +95,8 @@ pub struct Agent {
     shared: Shared,
     service_changes: Changes,
     catch_up: CatchUp,
+    catalog_watch: CatalogWatch,
+    link: catalog::Link,
     reloader: Reloader,
     overflow: Throttle,
     notifier: Option<Notifier>,
@@ -113,6 +118,8 @@ macro_rules! with_cx {
             settings: &$agent.settings,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
+            lists: $agent.catalog.lists(),
+            knows_instances: $agent.knows_instances(),
             member_cache: &mut $agent.member_cache,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
@@ -140,6 +147,7 @@ macro_rules! view {
 }
 
 // They use the macros above.
+pub(crate) mod catalog;
 mod claim;
 mod effects;
 mod inputs;
@@ -156,12 +164,13 @@ impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
     pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        Agent::create(config, None, seed, restored.into(), now)
+        Agent::create(config, None, false, seed, restored.into(), now)
     }
 
-    fn create(
+    pub(crate) fn create(
         config: Config,
         extension: Option<SourcesExtension>,
+        has_catalog: bool,
         seed: [u8; 32],
         mut snapshot: Snapshot,
         now: Instant,
@@ -169,13 +178,13 @@ impl Agent {
         let notifier = config.service_manager.map(Notifier::new);
         let reloader = Reloader::new(config.sources.clone(), extension.clone());
         let SourcesExtension { merged, machine_id, .. } = extension.unwrap_or_default();
-        let mut settings = Settings::parse(config, &merged);
+        let mut settings = Settings { has_catalog, ..Settings::parse(config, &merged) };
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
         }
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
-        let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed] =
+        let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed, catalog_seed] =
             std::array::from_fn(|_| rng.seed());
         let features = Features::new(
             &mut settings,
@@ -183,9 +192,11 @@ impl Agent {
             &Seeds { discovery, healing, events, leases },
             now,
         );
+        let new_node = if has_catalog { new_node_with_catalog } else { new_node };
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node: new_node(settings.node.clone(), node_seed, snapshot, now),
+            catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
@@ -211,6 +222,8 @@ impl Agent {
             shared: Shared::default(),
             service_changes: Changes::default(),
             catch_up: CatchUp::default(),
+            catalog_watch: CatalogWatch::default(),
+            link: catalog::Link::default(),
             history: History::default(),
             history_file: HistoryFile::default(),
             reloader,
@@ -353,6 +366,16 @@ pub fn begin(agent: &mut Agent, clock: Clock, input: AnyInput<'_>, out: &mut Out
     agent.begin_any(clock, input, out);
 }
 
+/// The instances that the tags of an agent's members do not carry.
+pub fn lists(agent: &Agent) -> &Lists {
+    agent.catalog.lists()
+}
+
+/// Whether an agent that has started has caught up with the catalog.
+pub fn knows_instances(agent: &Agent) -> bool {
+    agent.knows_instances()
+}
+
 /// Does what [`Agent::new`] does, for an agent that supports the configuration keys that [`Config`] does not have.
 pub fn new_extended(
     config: Config,
@@ -361,7 +384,7 @@ pub fn new_extended(
     snapshot: Snapshot,
     now: Instant,
 ) -> Agent {
-    Agent::create(config, Some(extension), seed, snapshot, now)
+    Agent::create(config, Some(extension), true, seed, snapshot, now)
 }
 
 #[cfg(test)]

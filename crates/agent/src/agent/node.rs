@@ -124,11 +124,17 @@ impl Agent {
         {
             let changes = self.service_changes.on_members(*kind, members);
             self.catch_up.on_reported(*kind, members, !changes.is_empty());
-            self.report_services(&changes, true, out);
+            self.report_tagged(changes, true, out);
         }
     }
 
-    fn report_services(&mut self, changes: &[Instance], is_for_handlers: bool, out: &mut Outbox) {
+    /// Reports changes of the services in tags, except those that the catalog speaks for.
+    fn report_tagged(&mut self, mut changes: Vec<Instance>, is_for_handlers: bool, out: &mut Outbox) {
+        changes.retain(|change| !self.catalog_watch.covers(change));
+        self.report_services(&changes, is_for_handlers, out);
+    }
+
+    pub(super) fn report_services(&mut self, changes: &[Instance], is_for_handlers: bool, out: &mut Outbox) {
         if changes.is_empty() {
             return;
         }
@@ -148,7 +154,7 @@ impl Agent {
                 }
                 with_cx!(self, out, |cx| self.http.on_event(event, view!(self), cx));
             }
-            self.report_services(&missed.services, missed.is_for_handlers, out);
+            self.report_tagged(missed.services, missed.is_for_handlers, out);
         }
     }
 }

@@ -4,7 +4,8 @@ use super::Agent;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::request::{Request, RequestId, Response};
-use crate::features::{cluster, duties, exec, health};
+use crate::features::instances::Change;
+use crate::features::{cluster, duties, exec, health, instances};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
 use crate::ops::doctor::Examination;
@@ -26,6 +27,12 @@ impl Agent {
             Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
             Body::DrainService(body) => {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
+            }
+            Body::Register(body) => {
+                self.send(instances::Input::Request(id, Change::Register(body.into())), out);
+            }
+            Body::Deregister(body) => {
+                self.send(instances::Input::Request(id, Change::Deregister(body.id)), out);
             }
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
             Body::Heed(body) => self.drain.begin(id, &body, self.clock.now),

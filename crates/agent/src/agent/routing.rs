@@ -1,18 +1,20 @@
 //! Gives the outcome of a child, a file operation, a call, a fan-out or a command of the node to whoever started it.
 
 use super::Agent;
+use super::catalog::CATALOG_MARK;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::fanout::FanOut;
 use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
 use crate::cx::request::Response;
 use crate::features::duties::LEASE_MARK;
-use crate::features::{cluster, duties, exec, files, handlers, health};
+use crate::features::{cluster, duties, exec, files, handlers, health, instances};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
 use villein_core::command::{CommandError, Reply};
+use villein_core::internal::catalog;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 
@@ -48,6 +50,12 @@ impl Agent {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::Instances => self.send(instances::Input::File(id, result), out),
+            FileOwner::Catalog => {
+                for (owner, version, list) in self.catalog_watch.on_file(id, &result) {
+                    self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
+                }
+            }
             FileOwner::CatchUp => self.catch_up.on_file(id, &result),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.history_file.on_file(id, &result, &mut self.history, &mut self.journal, cx);
@@ -62,7 +70,11 @@ impl Agent {
             CallNews::Heard { body, .. } => Some(*self.ids.calls.entry(call).or_insert_with(|| callee(body))),
         };
         let Some(owner) = owner else { return };
+        if owner == CallOwner::Catalog {
+            return self.on_catalog_call(call, news, out);
+        }
         with_cx!(self, out, |cx| match owner {
+            CallOwner::Catalog => {}
             CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
             CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
             CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
@@ -78,12 +90,19 @@ impl Agent {
         if let Some(message) = body.strip_prefix(&LEASE_MARK) {
             return self.send(duties::Input::Datagram(from, message), out);
         }
+        if let Some(message) = body.strip_prefix(&CATALOG_MARK) {
+            return self.drive_catalog(catalog::Input::Datagram(from, message), out);
+        }
         with_cx!(self, out, |cx| self.doctor.on_datagram(from, body, cx));
     }
 
     pub(super) fn on_fan_out_ended(&mut self, fan_out: &FanOut, out: &mut Outbox) {
         let FanOut { owner, number, answers, .. } = fan_out;
+        if *owner == FanOutOwner::Catalog {
+            return self.on_catalog_answers(*number, answers, out);
+        }
         with_cx!(self, out, |cx| match owner {
+            FanOutOwner::Catalog => {}
             FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
             FanOutOwner::Status =>
                 self.status.on_answers(*number, answers, &mut self.doctor, view!(self), cx),
@@ -140,6 +159,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         }
         Some(PeerMessage::ListLeases | PeerMessage::ListDuties) => CallOwner::Duties,
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
+        Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. }) => CallOwner::Status,
         // It hangs up on everything but a command.

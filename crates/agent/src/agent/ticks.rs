@@ -13,8 +13,10 @@ use villein_core::time::{Duration, Instant};
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shared {
     member_changes: u64,
+    catalog_changes: u64,
     is_partitioned: bool,
     stale_for_files: Option<StaleReason>,
+    knows_instances: bool,
     is_awaited: bool,
     is_in_service: bool,
 }
@@ -23,6 +25,11 @@ impl Agent {
     pub(super) fn parts_deadline(&self) -> Option<Instant> {
         let features = Feature::ALL.iter().map(|feature| self.features.deadline(*feature));
         let others = [
+            self.catalog_deadline(),
+            // The catalog also changes by effects, which follow the ticks.
+            (self.shared.catalog_changes != self.catalog.lists().changes()
+                || self.has_started && self.shared.knows_instances != self.knows_instances())
+            .then_some(self.clock.now),
             self.drain_expiry(),
             self.doctor.deadline(),
             self.local.deadline(),
@@ -46,6 +53,7 @@ impl Agent {
         if self.features.cluster.report().silence_limit.is_some_and(|due| due <= now) {
             self.features.wake(Feature::Cluster);
         }
+        self.tick_catalog(out);
         self.propagate(out);
         for &feature in Feature::ALL {
             if self.features.needs_tick(feature, now) {
@@ -75,12 +83,18 @@ impl Agent {
         let cluster = self.features.cluster.report();
         let now = Shared {
             member_changes: self.node.changes(),
+            catalog_changes: self.catalog.lists().changes(),
+            knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
             stale_for_files: cluster.stale_for_files,
             is_awaited: self.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
         };
         let before = std::mem::replace(&mut self.shared, now);
+        if (now.catalog_changes, now.knows_instances) != (before.catalog_changes, before.knows_instances) {
+            self.send(files::Input::KnowsInstances(now.knows_instances), out);
+            self.features.wake(Feature::Instances);
+        }
         if now.member_changes != before.member_changes {
             for &feature in Feature::ALL {
                 self.features.wake(feature);

@@ -16,6 +16,8 @@ pub(crate) enum Need {
     Read,
     /// To change something, or to read what the journal keeps for root.
     Change,
+    /// To register instances, which attract traffic.
+    Register,
     /// To use the keys of the cluster, or to run commands on its hosts.
     Keys,
 }
@@ -37,6 +39,7 @@ impl Need {
             | Request::Stream(_)
             | Request::Doctor(_)
             | Request::Duties
+| Request::Instances(_)
             | Request::Status(_)
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.
@@ -55,7 +58,8 @@ impl Need {
             | Request::Lock(_)
             | Request::LockState(_)
             | Request::Monitor(_) => Need::Change,
-            Request::ListKeys
+            Request::Register(_) | Request::Deregister(_) => Need::Register,
+Request::ListKeys
             | Request::InstallKey(_)
             | Request::UseKey(_)
             | Request::RemoveKey(_)
@@ -83,7 +87,7 @@ impl Who {
         match need {
             Need::Nothing | Need::Read => true,
             Need::Change => changes == Changes::Anybody || self != Who::Anybody,
-            Need::Keys => self == Who::Trusted,
+            Need::Register | Need::Keys => self == Who::Trusted,
         }
     }
 }

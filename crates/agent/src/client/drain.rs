@@ -2,7 +2,8 @@
 //!
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
-use crate::model::service::instance::{self, state};
+use crate::model::drain::INSTANCE_MARK;
+use crate::model::service::instance::{self, Instance, state};
 use villein_rpc::Text;
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
 use villein_rpc::response::{Finding, Member, refusal};
@@ -14,8 +15,30 @@ pub enum Target {
     Host,
     /// One of its services.
     Service(Text),
+    /// One of its instances, by its ID.
+    Instance(Text),
     /// The host, until its next boot.
     Shutdown,
+}
+
+impl Target {
+    /// What requests call it; empty for the host.
+    fn name(&self) -> Text {
+        match self {
+            Target::Service(name) => name.clone(),
+            Target::Instance(id) => format!("{INSTANCE_MARK}{id}").into(),
+            Target::Host | Target::Shutdown => Text::default(),
+        }
+    }
+
+    /// Whether it takes this instance of the agent's host out of service.
+    pub fn covers(&self, one: &Instance) -> bool {
+        match self {
+            Target::Service(name) => *name == *one.service,
+            Target::Instance(id) => *id == *instance::id(one),
+            Target::Host | Target::Shutdown => true,
+        }
+    }
 }
 
 /// A drain, or the end of one.
@@ -93,7 +116,9 @@ impl DrainClient {
         let Order { off, seconds, .. } = order;
         let change = match &order.target {
             Target::Host => Request::Drain(Drain { off, seconds }),
-            Target::Service(name) => Request::DrainService(DrainService { name: name.clone(), off, seconds }),
+            Target::Service(_) | Target::Instance(_) => {
+                Request::DrainService(DrainService { name: order.target.name(), off, seconds })
+            }
             Target::Shutdown => Request::Retire,
         };
         (DrainClient { order, stage: Stage::Changing }, Step::Change(change))
@@ -128,25 +153,22 @@ impl DrainClient {
 
     fn barrier(&self) -> Heed {
         let Order { target, off, timeout_ns, .. } = &self.order;
-        let service = if let Target::Service(name) = target { name.clone() } else { Text::default() };
+        let service = target.name();
         // At a shutdown, the end of duties may have to wait for the end of this command.
         let duties = !off && *target == Target::Host;
         Heed { service, work: *off, duties, timeout: *timeout_ns }
     }
 }
 
-/// The services whose last healthy instance is on this host, and is among the targets.
-pub fn last_healthy(members: &[Member], host: &Text, targets: &[Target]) -> Vec<String> {
-    let mut healthy = instance::of(members);
-    healthy.retain(|one| one.state == state::WELL);
-    let is_meant = |service: &str| {
-        targets.iter().any(|target| !matches!(target, Target::Service(name) if *name != service))
-    };
-    let last = |instances: &[instance::Instance]| match instances {
-        [one] if one.host == *host && is_meant(&one.service) => Some(one.service.clone()),
-        _ => None,
-    };
-    healthy.chunk_by(|one, other| one.service == other.service).filter_map(last).collect()
+/// The services whose healthy instances are all on this host, and among the targets. `all` is sorted by service.
+pub fn last_healthy(all: &[Instance], host: &Text, targets: &[Target]) -> Vec<String> {
+    let healthy: Vec<&Instance> = all.iter().filter(|one| one.state == state::WELL).collect();
+    let is_meant = |one: &&Instance| one.host == *host && targets.iter().any(|target| target.covers(one));
+    let services = healthy.chunk_by(|one, other| one.service == other.service);
+    services
+        .filter(|instances| instances.iter().all(is_meant))
+        .map(|instances| instances[0].service.clone())
+        .collect()
 }
 
 #[cfg(test)]
@@ -194,10 +216,10 @@ mod tests {
             member("a", &[("api", State::Well), ("db", State::Well), ("web", State::Well)]),
             member("b", &[("api", State::Ill), ("web", State::Well)]),
         ];
-        assert_eq!(last_healthy(&members, &"a".into(), &[Target::Host]), ["api", "db"]);
+        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &[Target::Host]), ["api", "db"]);
         let some = ["db", "web"].map(|name| Target::Service(name.into()));
-        assert_eq!(last_healthy(&members, &"a".into(), &some), ["db"]);
-        assert_eq!(last_healthy(&members, &"b".into(), &[Target::Host]), [""; 0]);
+        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &some), ["db"]);
+        assert_eq!(last_healthy(&instance::of(&members), &"b".into(), &[Target::Host]), [""; 0]);
     }
 
     #[test]

@@ -3,3 +3,4 @@
 
 pub(crate) mod drain;
 pub(crate) mod exec;
+pub(crate) mod instances;

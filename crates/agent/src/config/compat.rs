@@ -48,6 +48,9 @@ impl Test {
         let (request, url) = match Method::of_service(check, port)? {
             Method::Command(line) => return Ok(Test::Command(line)),
             Method::Listens(port) => return Ok(Test::Listens(port)),
+            Method::Accepts(_) | Method::Nothing => {
+                unreachable!("only registrations and containers have these")
+            }
             Method::Tcp(url) => (String::new(), url),
             Method::Http(url, _) => {
                 let (slash, path) = (if url.path.starts_with('/') { "" } else { "/" }, &url.path);

@@ -280,6 +280,9 @@ impl Decoder {
         self.decoded.lines.insert(name.to_owned(), line);
         match (slot, value) {
             (Slot::Text(place), Json::Text(text)) => *place = Some(self.readable((line, name), text).into()),
+            (Slot::Text(place), Json::Bool(value)) if name == "docker" => {
+                *place = Some(value.to_string().into());
+            }
             (Slot::Secret(place), Json::Text(text)) => {
                 *place = Some(self.readable((line, name), text).into_bytes().into());
             }
@@ -302,20 +305,7 @@ impl Decoder {
             // Empty text means not given.
             (Slot::Duration(_), Json::Text(text)) if text.is_empty() => {}
             (Slot::Duration(place), Json::Text(text)) => {
-                let text = self.readable((line, name), text);
-                match parse_duration(&text) {
-                    Ok(nanos) => *place = Some(nanos),
-                    Err(reason) => {
-                        self.bad_durations.push((name.to_owned(), reason.clone()));
-                        let remedy = duration_remedy(&text);
-                        self.problems.push(Problem {
-                            line: Some(line),
-                            key: name.to_owned(),
-                            reason,
-                            remedy,
-                        });
-                    }
-                }
+                *place = self.duration((line, name), text).or(*place);
             }
             (Slot::Tags(place), Json::Map(entries)) => {
                 let full = |tag: &str| format!("{name}[{tag}]");
@@ -342,6 +332,18 @@ impl Decoder {
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.reject_type((line, name), &slot, &other),
         }
+    }
+
+    fn duration(&mut self, (line, name): (usize, &str), text: Vec<u8>) -> Option<i64> {
+        let text = self.readable((line, name), text);
+        let reason = match parse_duration(&text) {
+            Ok(nanos) => return Some(nanos),
+            Err(reason) => reason,
+        };
+        self.bad_durations.push((name.to_owned(), reason.clone()));
+        let remedy = duration_remedy(&text);
+        self.problems.push(Problem { line: Some(line), key: name.to_owned(), reason, remedy });
+        None
     }
 
     /// Decodes a list of objects that have keys of their own.

@@ -4,6 +4,7 @@
 //! any other in [`Settings`]. Invariant: nothing in here needs further parsing or validation.
 
 use super::entry::check::{self, CheckRule};
+use super::entry::docker::DockerRule;
 use super::entry::duty::{self, DutyRule, LeaseScope};
 use super::entry::entries;
 use super::entry::exec::Allowed;
@@ -29,6 +30,8 @@ use villein_core::time::Duration;
 pub(crate) struct Settings {
     pub(crate) dynamic: Dynamic,
     pub(crate) node: NodeConfig,
+    /// Whether this agent has a catalog. One that was made through the released interface has only its tag.
+    pub(crate) has_catalog: bool,
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
@@ -46,6 +49,7 @@ pub(crate) struct Settings {
     pub(crate) rpc_auth: Secret,
     pub(crate) answers_http: bool,
     pub(crate) http_read_token: Secret,
+    pub(crate) http_register_token: Secret,
     pub(crate) http_hosts: Vec<String>,
     /// Domain that this agent serves; `None` if it does not answer DNS.
     pub(crate) dns_zone: Option<Domain>,
@@ -81,6 +85,7 @@ pub(crate) struct Dynamic {
     pub(crate) files: Vec<FileRule>,
     pub(crate) checks: Vec<CheckRule>,
     pub(crate) services: Vec<ServiceRule>,
+    pub(crate) docker: Option<DockerRule>,
     pub(crate) duties: Vec<DutyRule>,
     pub(crate) exec: Allowed,
     pub(crate) rpc_changes: Changes,
@@ -112,6 +117,7 @@ impl Settings {
             files: entries(&config.files, extension, file::parse).parsed,
             checks: entries(&config.checks, extension, check::parse).parsed,
             services: entries(&config.services, extension, service::parse).parsed,
+            docker: DockerRule::of(&extension.keys),
             duties: duty::rules(&config.duties, extension, scope),
             exec: config.exec,
             rpc_changes: config.rpc_changes,
@@ -123,6 +129,7 @@ impl Settings {
         Settings {
             dynamic,
             node: config.node,
+            has_catalog: false,
             machine: config.machine,
             host_name: config.host_name,
             process_env: config.surroundings,
@@ -138,6 +145,7 @@ impl Settings {
             rpc_auth: config.rpc_auth,
             answers_http: config.answers_http,
             http_read_token: config.http_read_token,
+            http_register_token: extension.keys.http_register_token.clone().unwrap_or_default(),
             http_hosts: config.http_hosts,
             dns_zone: config.dns_domain.and_then(|domain| Domain::parse(&domain).ok()),
             dns_domain: merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), Text::to_string),
@@ -187,6 +195,7 @@ impl Dynamic {
             files: entries(&merged.files, extension, file::parse).strict()?,
             checks: entries(&merged.checks, extension, check::parse).strict()?,
             services: entries(&merged.services, extension, service::parse).strict()?,
+            docker: DockerRule::of(&extension.keys),
             exec: settings::exec(merged)?,
             rpc_changes: settings::rpc_changes(merged)?,
             duties: duty::validate_merged(merged, extension)

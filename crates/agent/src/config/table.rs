@@ -433,36 +433,50 @@ pub(super) mod added {
             #[cfg(test)]
             example_names: Texts { key: "example.names" },
         }
+        "Addresses": {
+            /// Token that only allows HTTP clients to register and deregister instances
+            http_register_token: Secret {},
+        }
+        "Service discovery": {
+            /// Announce labelled containers: true, or the path of Docker's socket
+            docker: Text { default: "false", reload: true } checked by crate::config::entry::docker::socket,
+            /// Also count the labels and variables that a container inherits from its image
+            docker_image_labels: Flag { default: "false", reload: true },
+        }
     }
 
     settings! {
-        /// Keys of entries that were added after release 0.3.0. Each key begins with the name of its list, and the entry's
-        /// parser checks it.
-        NewEntryKeys:
-        "Files": {
-            /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
-            file_keep_last: Flag { key: "files.keep_last", default: "false" },
+            /// Keys of entries that were added after release 0.3.0. Each key begins with the name of its list, and the entry's
+            /// parser checks it.
+            NewEntryKeys:
+            "Files": {
+                /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
+                file_keep_last: Flag { key: "files.keep_last", default: "false" },
+            }
+            "Checks": {
+                /// Consecutive successes before the host returns to service
+                check_successes: Positive { key: "checks.successes", default: "1" },
+            }
+            "Services": {
+                /// Tells the instances of a host apart
+                service_id: Text { key: "services.id", default: "the name" },
+                /// IP address of the instance
+                service_address: Text { key: "services.address", default: "that of the host" },
+    /// Consecutive successes before the instance is marked healthy again
+                service_successes: Positive { key: "services.successes", default: "1" },
+                /// Request headers for an HTTP check, such as `Host`
+                service_headers: Tags { key: "services.headers" },
+                /// Status codes that an HTTP check accepts, such as "200-399,401"
+                service_statuses: Text { key: "services.statuses", default: "200-299" },
+                /// Do not report a failing check as a problem, because it is expected on this host
+                service_may_fail: Flag { key: "services.may_fail", default: "false" },
+            }
+            "Duties": {
+                /// Example for the unit tests
+                #[cfg(test)]
+                duty_example: Number { key: "duties.example" },
+            }
         }
-        "Checks": {
-            /// Consecutive successes before the host returns to service
-            check_successes: Positive { key: "checks.successes", default: "1" },
-        }
-        "Services": {
-            /// Consecutive successes before the instance is marked healthy again
-            service_successes: Positive { key: "services.successes", default: "1" },
-            /// Request headers for an HTTP check, such as `Host`
-            service_headers: Tags { key: "services.headers" },
-            /// Status codes that an HTTP check accepts, such as "200-399,401"
-            service_statuses: Text { key: "services.statuses", default: "200-299" },
-            /// Do not report a failing check as a problem, because it is expected on this host
-            service_may_fail: Flag { key: "services.may_fail", default: "false" },
-        }
-        "Duties": {
-            /// Example for the unit tests
-            #[cfg(test)]
-            duty_example: Number { key: "duties.example" },
-        }
-    }
 }
 
 impl Slot<'_> {

@@ -6,10 +6,12 @@
 use super::fanout::FanOut;
 use super::ids::CallOwner;
 use super::request::{Request, RequestId, RequestKind, Response};
+use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::catalog::List;
 use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
@@ -33,6 +35,10 @@ pub(crate) enum Effect {
     ChangeTags(ReplyTo, TagChange),
     /// Change the health tags at once. The tags file follows, because bad news must not wait for a disk.
     PublishHealth(ReplyTo, TagChange),
+    /// These are the registrations and containers of this host now.
+    Discovered(Vec<ServiceRule>),
+    /// These are this host's instances in the catalog now.
+    PublishInstances(List),
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.

@@ -27,6 +27,8 @@ pub(crate) enum FileOwner {
     Http,
     CatchUp,
     History,
+    Instances,
+    Catalog,
 }
 
 /// Part that talks in calls.
@@ -39,6 +41,7 @@ pub(crate) enum CallOwner {
     Drain,
     Status,
     Why,
+    Catalog,
 }
 
 /// Part that asks several agents at once.
@@ -47,6 +50,7 @@ pub(crate) enum FanOutOwner {
     Duties,
     Status,
     Why,
+    Catalog,
 }
 
 /// Numbers that were given out, and their owners.
@@ -95,6 +99,8 @@ impl FileOwner {
             FileOwner::Http,
             FileOwner::CatchUp,
             FileOwner::History,
+            FileOwner::Instances,
+            FileOwner::Catalog,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

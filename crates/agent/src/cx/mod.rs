@@ -32,6 +32,7 @@ use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
 use crate::model::peer::PeerMessage;
+use villein_core::internal::catalog::Lists;
 use villein_core::io::StreamId;
 
 use crate::text::escape;
@@ -48,6 +49,10 @@ pub(crate) struct Cx<'a> {
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
+    /// The instances that the tags of the members do not carry.
+    pub(crate) lists: &'a Lists,
+    /// Whether none of them is missing because this agent has just started.
+    pub(crate) knows_instances: bool,
 
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
@@ -60,6 +65,16 @@ pub(crate) struct Cx<'a> {
 }
 
 impl Cx<'_> {
+    /// A number that grows with every change of a member or an instance.
+    pub(crate) fn changes(&self) -> u64 {
+        self.node.changes() + self.lists.changes()
+    }
+
+    /// Why the instances of services may be wrong.
+    pub(crate) fn stale_services(&self) -> Option<StaleReason> {
+        self.stale.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))
+    }
+
     /// Appends a line to the log. The caller escapes the parts of `text` that come from outside.
     pub(crate) fn log(&mut self, level: Level, component: &'static str, text: &str) {
         self.log.write(self.clock, (level, component), text, None, self.out);

@@ -43,6 +43,22 @@ pub(crate) enum Response {
     Exec { records: Vec<ExecRecord>, more: Option<StreamId> },
     /// A change of the lease that the client holds or waits for.
     Lease(LeaseRecord),
+    /// A registration or its removal has failed, for this reason.
+    Unregistered(RegisterError, String),
+}
+
+/// Kinds of failures of a registration, which HTTP tells apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RegisterError {
+    Invalid,
+    /// There is no such registration.
+    Unknown,
+    /// Another instance has its ID or its address.
+    Conflict,
+    /// The host or the cluster has too many instances.
+    Full,
+    /// It is in force, but would not survive a restart.
+    NotStored,
 }
 
 /// Kind of request that waits for the node.

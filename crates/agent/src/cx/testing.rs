@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::Node;
 use villein_core::config::Config as NodeConfig;
+use villein_core::internal::catalog::Lists;
 use villein_core::member::WireAddr;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
@@ -30,6 +31,7 @@ pub(crate) struct TestCx {
     pub(crate) counters: Counters,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) out: Outbox,
+    pub(crate) lists: Lists,
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
@@ -59,6 +61,7 @@ impl TestCx {
             effects: VecDeque::new(),
             out,
             node: Node::new(settings.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
+            lists: Lists::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             ids: Ids::default(),
@@ -74,6 +77,8 @@ impl TestCx {
             settings: &self.settings,
             node: &self.node,
             stale: None,
+            lists: &self.lists,
+            knows_instances: true,
             member_cache: &mut self.member_cache,
             counters: &mut self.counters,
             faults: &mut self.faults,

@@ -16,6 +16,7 @@ pub(crate) mod exec;
 pub(crate) mod files;
 pub(crate) mod handlers;
 pub(crate) mod health;
+pub(crate) mod instances;
 
 use crate::config::Settings;
 use crate::cx::Cx;
@@ -103,6 +104,7 @@ features! {
     cluster::Cluster<'a>,
     handlers::Handlers<'a>,
     files::Files<'a>,
+    instances::Instances<'a>,
     health::Health<'a>,
     exec::Exec<'a>,
     duties::Duties<'a>,
@@ -129,6 +131,7 @@ impl Features {
             handlers: handlers::Handlers::new(&settings.dynamic.handlers, seeds.events),
             files: files::Files::new(restored),
             health,
+            instances: instances::Instances::default(),
             exec: exec::Exec::default(),
             duties: duties::Duties::new(seeds.leases),
             dns: dns::Dns::new(settings),

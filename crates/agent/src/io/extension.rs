@@ -5,9 +5,11 @@
 //!
 //! Invariant: an agent emits an [`ExtAction`] only after [`ExtInput::Enable`], which the released functions cannot send.
 
-use super::{Action, ChildId, Input};
+use super::{Action, ChildId, FileContents, Input};
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
+use std::net::SocketAddr;
+use villein_core::time::Duration;
 
 /// Input that the released [`Input`] cannot express.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,6 +18,10 @@ pub enum ExtInput {
     Enable,
     /// The answer to [`ExtAction::CheckWritable`]: the paths that cannot be written, each with the error.
     Unwritable(Vec<(Vec<u8>, String)>),
+    /// The next bytes of the response to the [`ExtAction::UnixRequest`] with this number.
+    UnixData(u64, FileContents),
+    /// That response has ended, or has failed with this error. Nothing follows it.
+    UnixEnd(u64, Option<String>),
 }
 
 /// Action that the released [`Action`] cannot express.
@@ -31,6 +37,27 @@ pub enum ExtAction {
     },
     /// Test whether the files at these paths could be written, without changing them.
     CheckWritable(Vec<Vec<u8>>),
+    /// Connect over TCP, and wait a moment. It ends like a [`Probe`](super::Probe), and fails if the other side closes the
+    /// connection without a word.
+    ProbeAccepts {
+        /// Identifies the answer.
+        id: ChildId,
+        /// Where to connect.
+        addr: SocketAddr,
+        /// Time for all of it.
+        longest: Duration,
+    },
+    /// Connect to a Unix socket, send a request, and report what comes back until the other side closes.
+    UnixRequest {
+        /// Identifies the response. No number is used twice.
+        id: u64,
+        /// Path of the socket.
+        socket: Vec<u8>,
+        /// The bytes to send.
+        request: String,
+    },
+    /// Close the connection of such a request. Inputs for it that are under way still arrive.
+    UnixClose(u64),
 }
 
 /// Any input of an agent.

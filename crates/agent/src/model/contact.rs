@@ -19,6 +19,8 @@ pub(crate) enum StaleReason {
     AwaitingMembers,
     /// A partition has just ended, and the members are still finding each other.
     Rejoining,
+    /// The members are known, but the catalog of their instances is not complete yet.
+    AwaitingInstances,
 }
 
 impl StaleReason {
@@ -45,6 +47,7 @@ impl StaleReason {
                 "this agent cannot send packets, so it may wrongly mark members as failed"
             }
             StaleReason::AwaitingMembers => "members known before the restart have not responded yet",
+            StaleReason::AwaitingInstances => "this agent is still loading the service catalog",
             StaleReason::Rejoining => "this agent is rejoining its cluster after a partition",
         }
     }

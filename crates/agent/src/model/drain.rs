@@ -8,6 +8,9 @@ const DAY: i64 = 24 * 3600;
 /// The word with which the text of a drain begins.
 pub(crate) const DRAINED: &str = "drained";
 
+/// Precedes the ID of an instance where a request names the service to drain. No name of a service has it.
+pub const INSTANCE_MARK: char = '@';
+
 /// A drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Drain {

@@ -61,8 +61,8 @@ pub(crate) enum PeerMessage<'a> {
     /// The answer to such a question.
     Recalled(Recalled),
     /// Say when your files and your names have followed what this node says of its work. Only for members that
-    /// [can](villein_core::member::Versions::can_heed). If only one service is meant, its name is the
-    /// [trailer](PeerMessage::trailer).
+    /// [can](villein_core::member::Versions::can_heed). The [trailer](PeerMessage::trailer) has the service
+    /// that is meant, and the version of the node's list in the catalog.
     AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
@@ -93,6 +93,8 @@ pub(crate) enum PeerMessage<'a> {
     },
     /// The answer to that.
     Reported(Box<HostReport>),
+    /// A request of the catalog, or its response. Only for members that have one.
+    Catalog(#[serde(serialize_with = "raw")] &'a [u8]),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

@@ -4,6 +4,7 @@
 //! if they do not fit.
 
 use super::drain::is_drain;
+use crate::model::service::endpoint::INSTANCE_TAG;
 use crate::model::service::{self, SERVICES, Service};
 use std::collections::BTreeMap;
 use villein_core::limits::META;
@@ -16,7 +17,7 @@ pub(crate) const SHORT: &str = "yes";
 
 /// Whether only the agent sets the tag with this name.
 pub fn is_reserved(name: &[u8]) -> bool {
-    name == UNAVAILABLE_TAG.as_bytes() || name == SERVICES.as_bytes()
+    [UNAVAILABLE_TAG, SERVICES, INSTANCE_TAG].iter().any(|tag| name == tag.as_bytes())
 }
 
 /// The agent's tags, as far as they fit.

@@ -2,6 +2,7 @@
 //!
 //! They read the reports of features and make the sentences for people. No feature knows of them.
 
+pub(crate) mod catalog_watch;
 pub(crate) mod catch_up;
 pub(crate) mod doctor;
 pub(crate) mod drain;

@@ -45,8 +45,13 @@ impl<'a> Replay<'a> {
         // The recorded peers were talking to an agent of that release.
         config.node.takes_calls = !header.build.version.starts_with("0.1.");
         let snapshot = Snapshot::parse(header.snapshot, config.node.rejoin_after_leave);
-        let agent = crate::agent::new_extended(config, extension, header.seed, snapshot, header.clock.now);
         let next = next_entry(&mut reader);
+        // A program that drives `Agent::new` by itself has no catalog, and gives no extension input.
+        let has_catalog =
+            !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
+                && matches!(next, Ok(AnyEntry { input: AnyInput::Extension(_), .. }));
+        let agent =
+            Agent::create(config, Some(extension), has_catalog, header.seed, snapshot, header.clock.now);
         Ok(Replay {
             agent,
             outbox: Outbox::new(),

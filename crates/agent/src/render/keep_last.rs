@@ -7,13 +7,19 @@
 
 use super::selector::{Choice, Chosen};
 use crate::model::host::Host;
-use crate::model::service::{self, Service, State};
+use crate::model::service::{State, endpoint};
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::{BTreeMap, BTreeSet};
+use villein_core::internal::catalog::Lists;
 use villein_rpc::response::Member;
 
 /// The instances to keep, by service. They look as if they were in service.
-pub(crate) fn instances(choice: &Choice, chosen: &Chosen, members: &[Member]) -> BTreeMap<String, Vec<Host>> {
+pub(crate) fn instances(
+    choice: &Choice,
+    chosen: &Chosen,
+    members: &[Member],
+    lists: &Lists,
+) -> BTreeMap<String, Vec<Host>> {
     let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
     let mut served: BTreeSet<&[u8]> = in_service.map(|(name, _)| name.as_bytes()).collect();
     if chosen.members.iter().any(Host::takes_work) {
@@ -27,13 +33,13 @@ pub(crate) fn instances(choice: &Choice, chosen: &Chosen, members: &[Member]) ->
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
             continue;
         }
-        for service in service::of(&member.tags) {
-            if matches!(service.state, State::Well | State::Ill) && !served.contains(service.name.as_bytes())
-            {
-                let mut member = Service { state: State::Well, ..service.clone() }.on(member);
+        for mut one in endpoint::of(member, lists, |name| !served.contains(name)) {
+            if matches!(one.service.state, State::Well | State::Ill) {
+                one.service.state = State::Well;
+                let mut member = one.on(member);
                 member.tags.remove(UNAVAILABLE_TAG.as_bytes());
                 if choice.matches_when_alive(&member) {
-                    kept.entry(service.name).or_default().push(Host { member, rtt_ms: None });
+                    kept.entry(one.service.name).or_default().push(Host { member, rtt_ms: None });
                 }
             }
         }
@@ -88,7 +94,7 @@ mod tests {
         let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
         let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
         let mut chosen = choice.of(&form, &members, |_| None);
-        let kept = instances(&choice, &chosen, &members);
+        let kept = instances(&choice, &chosen, &members, &Lists::default());
         add(&choice, &mut chosen, &kept);
         let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
         String::from_utf8(contents.bytes).expect("it is text")

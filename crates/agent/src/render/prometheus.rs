@@ -2,6 +2,7 @@
 
 use super::{Contents, OWN_PORT, json};
 use crate::model::host::Host;
+use crate::model::service::endpoint::identity;
 use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -10,6 +11,9 @@ use std::net::SocketAddr;
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
 /// no member can pretend to be another target, and no tag hides a label that an alert selects by.
 const RESERVED: [&str; 7] = ["name", "job", "instance", "status", "duty", "fault", "change"];
+
+/// The label that tells the instances of a host apart.
+const INSTANCE_ID: &str = "instance_id";
 
 /// Writes the members with this port.
 pub(super) fn render(members: &[Host], port: u16) -> Contents {
@@ -40,9 +44,19 @@ fn group(host: &Host, port: u16) -> Option<Value> {
         SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
+    let id = identity(&host.member.tags).filter(|(service, id)| service != id).map(|(_, id)| id);
+    if let Some(id) = id {
+        labels.insert(INSTANCE_ID.to_owned(), id.into());
+    }
     // A label that comes and goes with a drain would reset all series and alerts of the host.
-    for (name, value) in host.member.tags.iter().filter(|(name, _)| !is_reserved(name)) {
-        labels.entry(label(&name.to_string())).or_insert_with(|| value.to_string().into());
+    // Traefik's labels are configuration, which may include credentials, and Prometheus would store them.
+    let is_for_traefik = |name: &[u8]| id.is_some() && name.starts_with(b"traefik.");
+    for (name, value) in
+        host.member.tags.iter().filter(|(name, _)| !is_reserved(name) && !is_for_traefik(name))
+    {
+        let name = label(&name.to_string());
+        let name = if id.is_some() && name == INSTANCE_ID { format!("tag_{name}") } else { name };
+        labels.entry(name).or_insert_with(|| value.to_string().into());
     }
     let mut group = Map::new();
     group.insert("targets".to_owned(), vec![target].into());

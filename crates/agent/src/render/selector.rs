@@ -4,8 +4,10 @@ use super::Form;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::model::service;
+use crate::model::service::endpoint::{self, INSTANCE_TAG};
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::BTreeSet;
+use villein_core::internal::catalog::Lists;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
@@ -62,11 +64,41 @@ impl Choice {
                 && self.filter.matches_record(&Member { status: "alive".into(), ..member.clone() })
     }
 
-    /// Chooses for a file of this form. `rtt_ms` tells the distance to a member.
+    /// The instances of its service on a member that the expressions match; the member itself if it names no service.
+    pub fn instances(&self, member: &Member, lists: &Lists) -> Vec<Member> {
+        let Some(name) = &self.service else { return self.member(member).into_iter().collect() };
+        let all = endpoint::of(member, lists, |service| *service == **name);
+        all.iter().map(|one| one.on(member)).filter(|record| self.filter.matches_record(record)).collect()
+    }
+
+    /// The member once, at its own address, if the expressions match any of its instances.
+    fn host(&self, member: &Member, lists: &Lists) -> Option<Member> {
+        let is_out = |record: &Member| record.tags.contains_key(UNAVAILABLE_TAG.as_bytes());
+        let mut best = self.instances(member, lists).into_iter().min_by_key(is_out)?;
+        best.tags.remove(INSTANCE_TAG.as_bytes());
+        Some(Member { addr: member.addr.clone(), ..best })
+    }
+
+    /// Chooses for a file of this form, by the tags of the members alone. `rtt_ms` tells the distance to a member.
     pub fn of<'a>(
         &self,
         form: &Form,
         members: impl IntoIterator<Item = &'a Member>,
+        rtt_ms: impl FnMut(&Text) -> Option<f64>,
+    ) -> Chosen {
+        let mut chosen = self.among(form, members, &Lists::default(), rtt_ms);
+        for host in chosen.members.iter_mut().chain(chosen.services.iter_mut().map(|(_, host)| host)) {
+            host.member.tags.remove(INSTANCE_TAG.as_bytes());
+        }
+        chosen
+    }
+
+    /// Chooses for a file of this form. Templates and targets list instances, and the other forms hosts.
+    pub fn among<'a>(
+        &self,
+        form: &Form,
+        members: impl IntoIterator<Item = &'a Member>,
+        lists: &Lists,
         mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
     ) -> Chosen {
         let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
@@ -83,9 +115,13 @@ impl Choice {
                 rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
                 member,
             };
-            chosen.members.extend(self.member(member).map(&mut host));
-            for service in if wants_services { service::of(&member.tags) } else { Vec::new() } {
-                let mut member = service.on(member);
+            if matches!(form, Form::Template(_) | Form::Prometheus { .. }) {
+                chosen.members.extend(self.instances(member, lists).into_iter().map(&mut host));
+            } else {
+                chosen.members.extend(self.host(member, lists).map(&mut host));
+            }
+            for one in if wants_services { endpoint::of(member, lists, |_| true) } else { Vec::new() } {
+                let (mut member, service) = (one.on(member), one.service);
                 if self.filter.matches_record(&member) {
                     chosen.services.push((service.name, host(member)));
                 } else if wants_all && self.matches_when_alive(&member) {

@@ -16,6 +16,9 @@ pub struct DrainArgs {
     /// All values of `-service`. The released field has only the last one.
     #[arg(skip)]
     pub(crate) services: Vec<Text>,
+    /// Drain only the instance with this ID, such as the name of a container. May be repeated
+    #[arg(long = "instance", text = "ID")]
+    pub(crate) instances: Vec<Text>,
     /// End the drain and go back into service
     #[arg(long, switch = false)]
     pub off: bool,

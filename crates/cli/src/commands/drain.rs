@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::service::host_of;
+use villein_agent::internal::model::service::instance::{self, Instance};
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::response::Finding;
-use villein_rpc::{Client, RpcError};
+use villein_rpc::{Client, RpcError, Text};
 
+use super::catalog::Catalog;
 use super::{Failure, Outcome, connect, connect_quietly, failed, warn};
 use crate::args::DrainArgs;
 
@@ -21,11 +22,14 @@ use crate::args::DrainArgs;
 /// the old agent is still running.
 const UNASKED: Duration = Duration::from_secs(3);
 
+/// Time for the agent to find a container that has only just been started.
+const DISCOVERY: Duration = Duration::from_secs(2);
+
 const NO_ARGUMENTS: &str = "\
 drain takes no arguments: it drains the host of the agent that it connects to.
 To drain another host, run 'ssh HOST villein drain'. If that host's exec.allow
 permits it, 'villein exec -node=HOST -- villein drain' works too.
-To drain one service, use -service=NAME. To end a drain, use -off.";
+To drain one service, use -service=NAME or -instance=ID. To end a drain, use -off.";
 
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let seconds = seconds(args)?;
@@ -35,10 +39,13 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     if args.shutdown && !shuts_down() {
         return Ok(());
     }
-    let targets = match &args.services[..] {
-        [] => vec![if args.shutdown { Target::Shutdown } else { Target::Host }],
-        names => names.iter().cloned().map(Target::Service).collect(),
-    };
+    let services = args.services.iter().cloned().map(Target::Service);
+    let mut targets: Vec<Target> =
+        services.chain(args.instances.iter().cloned().map(Target::Instance)).collect();
+    if targets.is_empty() {
+        targets.push(if args.shutdown { Target::Shutdown } else { Target::Host });
+    }
+    let is_whole_host = targets == [Target::Host];
     let mut client = connect(&args.rpc)?;
     // A shutdown must not wait for anything else.
     let name = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
@@ -48,30 +55,66 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
         unconfirmed.extend(drain_one(&mut client, order, host, out)?);
     }
-    if args.services.is_empty() && !args.off && !args.shutdown {
+    if is_whole_host && !args.off {
         warn_of_duties(args);
     }
     if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
 }
 
-/// Rejects a list of services unless this host has them all, and warns if a service is about to lose its last healthy
-/// instance. Returns the host's name, if the agent reports it.
+/// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns the host's name,
+/// if the agent reports it.
 fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Result<Option<String>, Failure> {
-    // If these fail, so does the drain itself, with a better message.
-    let (Ok(members), Ok(stats)) = (client.members(), client.stats()) else { return Ok(None) };
-    let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
-    let Some(own) = members.iter().find(|member| Some(&member.name) == name) else { return Ok(None) };
-    let unknown = args.services.iter().find(|service| host_of(own, service).is_none());
-    if let Some(service) = unknown.filter(|_| args.services.len() > 1) {
-        let text = format!("This host has no service '{}'. Nothing was changed.", escape::line(service));
-        return Err(Failure::Message(text.into()));
+    let began = Instant::now();
+    loop {
+        // If this fails, so does the drain itself, with a better message.
+        let Ok(catalog) = Catalog::fetch(client, &[]) else { return Ok(None) };
+        let Some(host) = catalog.stat("agent", "name") else { return Ok(None) };
+        let all = instance::among(&catalog.members, &catalog.lists, |_| true);
+        let is_there = |target: &Target| all.iter().any(|one| one.host == *host && target.covers(one));
+        let unknown = targets.iter().find_map(|target| described(target).filter(|_| !is_there(target)));
+        let has_docker = catalog.stat("catalog", "docker").is_some_and(|state| *state == "connected");
+        if unknown.is_some() && has_docker && began.elapsed() < DISCOVERY {
+            thread::sleep(DISCOVERY / 40);
+            continue;
+        }
+        if let Some(unknown) = unknown.filter(|_| targets.len() > 1) {
+            return Err(Failure::Message(format!("This host has no {unknown}. Nothing was changed.").into()));
+        }
+        for service in drain::last_healthy(&all, host, targets).iter().filter(|_| !args.off) {
+            warn(&format!(
+                "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
+            ));
+        }
+        warn_of_unaware(&catalog, host, targets);
+        return Ok(Some(escape::line(host).into_owned()));
     }
-    for service in drain::last_healthy(&members, &own.name, targets).iter().filter(|_| !args.off) {
+}
+
+/// `service 'web'` or `instance 'shop-1'`; `None` for the host.
+fn described(target: &Target) -> Option<String> {
+    match target {
+        Target::Service(name) => Some(format!("service '{}'", escape::line(name))),
+        Target::Instance(id) => Some(format!("instance '{}'", escape::line(id))),
+        Target::Host | Target::Shutdown => None,
+    }
+}
+
+/// Names the older agents, if a target has an instance that is not in the host's tag.
+fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
+    let own = catalog.members.iter().filter(|member| member.name == *host);
+    let (all, tagged) = (instance::among(own.clone(), &catalog.lists, |_| true), instance::of(own));
+    let is_hidden = |one: &&Instance| {
+        !tagged.iter().any(|other| (&other.service, other.addr) == (&one.service, one.addr))
+    };
+    let hidden = all.iter().filter(is_hidden).filter(|one| targets.iter().any(|target| target.covers(one)));
+    let hidden: Vec<Text> = hidden.map(|one| instance::id(one).into()).collect();
+    if !hidden.is_empty() && !catalog.unaware.is_empty() {
+        let (hosts, hidden) = (listed(&catalog.unaware), listed(&hidden));
         warn(&format!(
-            "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
+            "Note: {} cannot see {hidden}. That needs Villein 0.4.",
+            escape::line(hosts.as_bytes())
         ));
     }
-    Ok(Some(escape::line(&own.name).into_owned()))
 }
 
 /// Warns of duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
@@ -94,8 +137,12 @@ fn drain_one(
         Target::Service(name) => {
             (format!("service {} on {host}", escape::line(name)), "Error draining the service")
         }
+        Target::Instance(id) => {
+            (format!("instance {} on {host}", escape::line(id)), "Error draining the instance")
+        }
         Target::Host | Target::Shutdown => (host.to_owned(), "Error draining this host"),
     };
+    let context = if order.off { "Error ending the drain" } else { context };
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
     let (done, state) = if is_off {
         (format!("Ended the drain of {subject}"), "back in service")
@@ -145,8 +192,8 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
             "-shutdown cannot be combined with -for or -off: the drain ends at the next boot",
         )));
     }
-    if args.shutdown && args.service.is_some() {
-        return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service")));
+    if args.shutdown && (args.service.is_some() || !args.instances.is_empty()) {
+        return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service and -instance")));
     }
     if !args.words.is_empty() {
         return Err(Failure::Message(NO_ARGUMENTS.into()));

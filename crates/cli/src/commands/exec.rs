@@ -18,12 +18,13 @@ use villein_agent::internal::client::exec::Dispatcher;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::config::lint::name;
 use villein_core::time::Instant;
-use villein_rpc::Text;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
+use villein_rpc::{Client, RpcError, Text};
 
 use self::driver::Driver;
 use self::results::Printer;
+use super::catalog::Catalog;
 use super::{Failure, Outcome, connect, failed, format_named, members, warn};
 use crate::args::ExecArgs;
 use crate::extra_args;
@@ -61,7 +62,7 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     signal_hook::flag::register(SIGINT, interrupted.clone())?;
     let mut client = connect(&args.rpc)?;
     let Listing { members, incomplete } =
-        client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
+        list_hosts(&mut client, &args.services).map_err(failed("Error retrieving members"))?;
     if let Some(text) = members::incomplete_warning(&incomplete) {
         warn(text);
     }
@@ -103,6 +104,15 @@ fn no_program(word: &Text, members: &[Member]) -> Option<String> {
     let flags: Vec<String> = names.iter().map(|name| format!("-node={}", quoted(name))).collect();
     let what = if names.len() > 1 { "are members" } else { "is a member" };
     Some(format!("{} {what}: write {}.", names.join(", "), flags.join(" ")))
+}
+
+/// All members. Each has these services in its tag, wherever their instances travel.
+fn list_hosts(client: &mut Client, services: &[Text]) -> Result<Listing, RpcError> {
+    if services.is_empty() {
+        return client.members_filtered(MemberFilter::default());
+    }
+    let catalog = Catalog::fetch(client, services)?;
+    Ok(Listing { incomplete: catalog.incomplete.clone(), members: catalog.by_host() })
 }
 
 /// Reads what all commands get on their standard input.

@@ -22,6 +22,7 @@ use self::suggest::unknown_member;
 use crate::args::{RpcArgs, split_tag};
 use crate::terminal::Terminal;
 
+mod catalog;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod duties;
@@ -38,6 +39,7 @@ pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod query;
 pub(crate) mod reachability;
+pub(crate) mod register;
 pub(crate) mod render;
 pub(crate) mod replay;
 mod rotation;

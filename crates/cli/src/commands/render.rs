@@ -17,8 +17,9 @@ use villein_agent::io::ChildStatus;
 use villein_host::internal::fs::files;
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
-use villein_rpc::response::{Listing, Member, incomplete};
+use villein_rpc::response::{Member, incomplete};
 
+use super::catalog::Catalog;
 use super::rtt::distance_of;
 use super::{Failure, Outcome, connect, connect_quietly, failed, tag_filter, warn};
 use crate::args::RenderArgs;
@@ -45,17 +46,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let more: Vec<Choice> =
         args.services.iter().skip(1).map(|service| choice(Some(service))).collect::<Result<_, _>>()?;
     let choice = choice(args.services.first())?;
-    let Listing { mut members, incomplete: doubt } =
-        client.members_filtered(MemberFilter::default()).map_err(failed("Error retrieving members"))?;
+    let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
+    let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
+    let Catalog { mut members, lists, incomplete: doubt, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
             b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
         return Err(Failure::Remark(why.to_vec()));
     }
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    let stats = client.stats().map_err(failed("Error querying agent"))?;
-    let name =
-        stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..])).cloned().unwrap_or_default();
+
     let me = members.iter().find(|member| member.name == name).cloned().unwrap_or_default();
     if matches!(form, Form::Hosts { .. }) && args.status.is_empty() {
         omit_departed(&mut members, args);
@@ -63,8 +62,10 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     // Each distance is a request of its own.
     let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
     let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
-    let mut chosen = choice.of(&form, &members, &mut rtt_ms);
-    chosen.members.extend(more.iter().flat_map(|choice| choice.of(&form, &members, &mut rtt_ms).members));
+    let mut chosen = choice.among(&form, &members, &lists, &mut rtt_ms);
+    chosen
+        .members
+        .extend(more.iter().flat_map(|choice| choice.among(&form, &members, &lists, &mut rtt_ms).members));
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let make = |now: Option<&[u8]>| {
         let contents = form.render_chosen(&chosen, &me, now)?;

@@ -12,6 +12,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, RpcError};
 
+use super::catalog::Catalog;
 use super::{Failure, Outcome, connect, failed, tag_filter};
 use crate::args::WaitArgs;
 
@@ -48,10 +49,12 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
     let mut client: Option<Client> = None;
     loop {
         let counted = if choices.is_empty() {
-            ask(&mut client, args, &filter).map(|members| members.len())
+            ask(&mut client, args, |client| client.members_filtered(filter.clone()))
+                .map(|listing| listing.members.len())
         } else {
             // The agent does not know that tags of a service count too.
-            ask(&mut client, args, &MemberFilter::default()).map(|members| fewest_healthy(&choices, &members))
+            ask(&mut client, args, |client| Catalog::fetch(client, &args.services))
+                .map(|catalog| fewest_healthy(&choices, &catalog))
         };
         if let Ok(count) = counted
             && count >= wanted
@@ -73,23 +76,27 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
 }
 
 /// Number of healthy hosts of the service that has the fewest.
-fn fewest_healthy(choices: &[Choice], members: &[Member]) -> usize {
+fn fewest_healthy(choices: &[Choice], Catalog { members, lists, .. }: &Catalog) -> usize {
+    let is_healthy = |instance: &Member| !instance.tags.contains_key(UNAVAILABLE_TAG.as_bytes());
     let healthy = |choice: &Choice| {
-        let hosts = members.iter().filter_map(|member| choice.member(member));
-        hosts.filter(|host| !host.tags.contains_key(UNAVAILABLE_TAG.as_bytes())).count()
+        members.iter().filter(|member| choice.instances(member, lists).iter().any(is_healthy)).count()
     };
     choices.iter().map(healthy).min().unwrap_or(0)
 }
 
-/// Fetches the matching members. After a lost connection, the next call reconnects.
-fn ask(client: &mut Option<Client>, args: &WaitArgs, filter: &MemberFilter) -> Result<Vec<Member>, Failure> {
+/// Makes a request. After a lost connection, the next call reconnects.
+fn ask<T>(
+    client: &mut Option<Client>,
+    args: &WaitArgs,
+    request: impl FnOnce(&mut Client) -> Result<T, RpcError>,
+) -> Result<T, Failure> {
     let connected = match client {
         Some(connected) => connected,
         None => client.insert(connect(&args.rpc)?),
     };
-    let result = connected.members_filtered(filter.clone());
+    let result = request(connected);
     if matches!(result, Err(ref error) if !matches!(error, RpcError::Refused(_))) {
         *client = None;
     }
-    result.map(|listing| listing.members).map_err(failed("Error retrieving members"))
+    result.map_err(failed("Error retrieving members"))
 }

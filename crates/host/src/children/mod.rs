@@ -146,6 +146,16 @@ impl Children {
         self.start_probe(id, move || probe::listeners(&ports, ToString::to_string))
     }
 
+    /// Finds out whether a server keeps a connection open, as a probe.
+    pub(crate) fn probe_accepts(
+        &self,
+        id: ChildId,
+        addr: std::net::SocketAddr,
+        longest: Duration,
+    ) -> Result<(), String> {
+        self.start_probe(id, move || probe::accepts(addr, longest).map(|()| Vec::new()))
+    }
+
     fn start_probe(
         &self,
         id: ChildId,

@@ -1,6 +1,7 @@
 //! Runs service probes: a connection attempt, or a lookup in the kernel's socket tables. Both may block, so each probe
 //! runs on its own thread.
 
+use crate::limits;
 use crate::net::{listening, resolve};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -22,6 +23,19 @@ pub(crate) fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
             let response = exchange(stream, request, end).map_err(|error| os_words(&error))?;
             response.finish().map_err(str::to_owned)
         }
+    }
+}
+
+/// Connects, and fails if the other side closes the connection at once, as a proxy does that finds nothing behind it.
+pub(crate) fn accepts(addr: SocketAddr, longest: Duration) -> Result<(), String> {
+    let failed = |error: io::Error| format!("{addr}: {}", os_words(&error));
+    let mut stream = TcpStream::connect_timeout(&addr, longest).map_err(failed)?;
+    stream.set_read_timeout(Some(limits::PROBE_LINGER.min(longest / 2))).map_err(failed)?;
+    match stream.read(&mut [0]).map_err(|error| error.kind()) {
+        Ok(0) | Err(ErrorKind::ConnectionReset) => {
+            Err(format!("{addr}: nothing listens behind the published port; does the server bind 0.0.0.0?"))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -89,6 +103,21 @@ mod tests {
             let all = found(&Probe::Listeners { port: addr.port() }).expect("there is /proc");
             assert!(all.lines().any(|ip| ip == addr.ip().to_string()), "{all}");
         }
+    }
+
+    #[test]
+    fn a_connection_that_is_closed_without_a_word_is_no_server() {
+        let listener = TcpListener::bind("127.61.0.5:0").expect("it is free");
+        let addr = listener.local_addr().expect("it is bound");
+        assert_eq!(accepts(addr, Duration::from_mins(3)), Ok(()), "a server may wait for its client");
+        drop(listener.accept());
+        std::thread::spawn(move || {
+            listener.incoming().try_for_each(|stream| stream?.shutdown(std::net::Shutdown::Both))
+        });
+        // A thread that is slow to close looks like a server.
+        let why =
+            std::iter::repeat_with(|| accepts(addr, Duration::from_mins(3))).take(100).find_map(Result::err);
+        assert!(why.is_some_and(|why| why.contains("nothing listens behind the published port")));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use crate::inbox::{AnyArrival, Arrival, ConnArrival, Credit, Inbox, Sender};
 use crate::limits;
 use crate::net::resolve::Resolver;
 use crate::net::sockets::Sockets;
+use crate::net::unix_requests::UnixRequests;
 use crate::os::clock::Clock;
 use crate::port::Port;
 use std::borrow::Cow;
@@ -109,6 +110,7 @@ struct Machine {
     children: Children,
     resolver: Resolver,
     users: Users,
+    unix: UnixRequests,
     console: Console,
     writers: Writers,
 }
@@ -151,6 +153,7 @@ impl Driver {
             conns: BTreeMap::new(),
             children: Children::new(sender.clone()),
             resolver: Resolver::new(sender.clone()),
+            unix: UnixRequests::new(sender.clone()),
             users: Users::new(sender),
             console,
             writers,
@@ -484,16 +487,27 @@ impl Machine {
     fn perform(&mut self, action: &AnyAction<'_>, net: &mut impl Net) -> Option<u8> {
         match *action {
             AnyAction::Released(ref action) => self.perform_released(action, net),
-            AnyAction::Extension(ExtAction::ListListeners { id, ports }) => {
-                if let Err(why) = self.children.list_listeners(*id, ports.clone()) {
-                    self.answers.push(without_output(*id, ChildStatus::NotStarted(why)));
-                }
+            AnyAction::Extension(action) => {
+                self.perform_extension(action);
                 None
             }
-            AnyAction::Extension(ExtAction::CheckWritable(paths)) => {
-                self.writers.check_writable(paths.clone());
-                None
+        }
+    }
+
+    fn perform_extension(&mut self, action: &ExtAction) {
+        let (id, started) = match action {
+            ExtAction::ListListeners { id, ports } => (id, self.children.list_listeners(*id, ports.clone())),
+            ExtAction::ProbeAccepts { id, addr, longest } => {
+                (id, self.children.probe_accepts(*id, *addr, *longest))
             }
+            ExtAction::CheckWritable(paths) => return self.writers.check_writable(paths.clone()),
+            ExtAction::UnixRequest { id, socket, request } => {
+                return self.answers.0.extend(self.unix.start(*id, socket, request).map(AnyArrival::from));
+            }
+            ExtAction::UnixClose(id) => return self.unix.close(*id),
+        };
+        if let Err(why) = started {
+            self.answers.push(without_output(*id, ChildStatus::NotStarted(why)));
         }
     }
 

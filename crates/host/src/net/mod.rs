@@ -16,3 +16,4 @@ mod routes;
 pub(crate) mod sinks;
 pub(crate) mod sockets;
 mod srv_lookup;
+pub(crate) mod unix_requests;

@@ -53,9 +53,10 @@ pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
     (surroundings, warning)
 }
 
-/// Beginning of the paths of this agent's files in the run folder; empty if it has none. Only voters and duties need them.
+/// Beginning of the paths of this agent's files in the run folder; empty if it has none. Voters and duties need them,
+/// and registrations use a folder that was named if there is no snapshot.
 fn run_files(file: &File, name: &Text) -> Result<Text, String> {
-    if file.lease_voters.is_empty() {
+    if file.lease_voters.is_empty() && (file.run_dir.is_none() || file.snapshot_path.is_some()) {
         return Ok(Text::default());
     }
     let folder = run_dir(file);

@@ -15,7 +15,7 @@ use villein_core::text::Secret;
 
 /// Whether a request has a token that is none of this agent's.
 pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
-    let tokens = [&settings.rpc_auth, &settings.http_read_token];
+    let tokens = [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token];
     let mut known = tokens.into_iter().filter(|token| !token.is_empty()).peekable();
     let given = request.token.as_deref().filter(|token| !token.is_empty() && !is_on_socket(peer));
     known.peek().is_some()
@@ -56,17 +56,22 @@ pub(super) fn check(
     match need {
         Need::Nothing => Ok(()),
         Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
-        Need::Change | Need::Keys if may_change => Ok(()),
+        Need::Change | Need::Register | Need::Keys if may_change => Ok(()),
+        Need::Register if knows(&settings.http_register_token) => Ok(()),
+        _ if knows(&settings.http_register_token) => Err(refuse(403, "this token only registers instances")),
+        Need::Register if settings.rpc_auth.is_empty() && settings.http_register_token.is_empty() => {
+            Err(refuse(403, "registering needs the Unix socket or a token: set http_register_token"))
+        }
         Need::Change | Need::Keys if settings.rpc_auth.is_empty() => {
             Err(refuse(403, "write requests need the Unix socket or a token: set rpc_auth"))
         }
         Need::Read if settings.rpc_auth.is_empty() && settings.http_read_token.is_empty() => {
             Err(refuse(403, "remote access needs a token: set http_read_token or rpc_auth"))
         }
-        Need::Change | Need::Keys if knows(&settings.http_read_token) => {
+        Need::Change | Need::Register | Need::Keys if knows(&settings.http_read_token) => {
             Err(refuse(403, "this token is read-only"))
         }
-        Need::Read | Need::Change | Need::Keys => {
+        Need::Read | Need::Change | Need::Register | Need::Keys => {
             Err(refuse(401, "a token is required: send the header 'Authorization: Bearer TOKEN'"))
         }
     }

@@ -23,7 +23,7 @@ use self::routes::Next;
 use self::session::{Doing, Session};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
-use crate::cx::request::{RequestId, RequestKind, Response as Outcome};
+use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{
     HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
@@ -292,6 +292,16 @@ impl Http {
             },
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => routes::duties(&duties),
             Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats),
+            Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()),
+            Outcome::Unregistered(error, why) => {
+                let status = match error {
+                    RegisterError::Invalid => 400,
+                    RegisterError::Unknown => 404,
+                    RegisterError::Conflict | RegisterError::Full => 409,
+                    RegisterError::NotStored => 507,
+                };
+                refuse(status, &why)
+            }
             // The only error is a name that no member has.
             Outcome::Done(Err(why)) => refuse(404, &why),
             other => unreachable!("no route makes a request with the response {other:?}"),
@@ -397,6 +407,7 @@ impl Http {
 
     /// Closes all connections and keeps the journal, before the process ends.
     pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        self.correct_streams(cx);
         if let Some(journal) = &self.journal {
             journal.close(cx);
         }

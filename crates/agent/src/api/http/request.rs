@@ -14,6 +14,8 @@ pub(super) enum Method {
     /// As `Get`, but without the body of the answer.
     Head,
     Post,
+    Put,
+    Delete,
     Other,
 }
 
@@ -68,6 +70,8 @@ impl Request {
                 Some("GET") => Method::Get,
                 Some("HEAD") => Method::Head,
                 Some("POST") => Method::Post,
+                Some("PUT") => Method::Put,
+                Some("DELETE") => Method::Delete,
                 _ => Method::Other,
             },
             path,

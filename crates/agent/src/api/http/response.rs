@@ -96,9 +96,11 @@ fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<
         403 => "Forbidden",
         404 => "Not Found",
         405 => "Method Not Allowed",
+        409 => "Conflict",
         411 => "Length Required",
         413 => "Content Too Large",
         431 => "Request Header Fields Too Large",
+        507 => "Insufficient Storage",
         _ => "Service Unavailable",
     };
     let connection = if is_last { "Connection: close\r\n" } else { "" };

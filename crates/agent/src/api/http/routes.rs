@@ -7,6 +7,7 @@ use super::response::{JSON, Response, refuse};
 use super::services::Selection;
 use super::{access, metrics};
 use crate::api::access::Need;
+use crate::config::entry::registration::from_json;
 use crate::cx::Cx;
 use crate::model::filter::Filter;
 use crate::model::host::Host;
@@ -19,7 +20,7 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{MemberFilter, StatusOf};
 use villein_rpc::response::{Duties, Stats};
 
@@ -62,7 +63,7 @@ pub(super) enum Next {
 }
 
 /// The method of a path, the right that it needs, and its parameters.
-fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
+fn route(path: &[&str], method: Method) -> Option<(Method, Need, &'static [&'static str])> {
     Some(match path {
         ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
         ["metrics"] | ["v1", "info" | "coordinates" | "duties"] => (Method::Get, Need::Read, &[]),
@@ -72,6 +73,8 @@ fn route(path: &[&str]) -> Option<(Method, Need, &'static [&'static str])> {
         ["v1", "services"] | ["v1", "services", _] => (Method::Get, Need::Read, &["state", "reasons"]),
         ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
         ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
+        ["v1", "instances", _] if method == Method::Delete => (Method::Delete, Need::Register, &[]),
+        ["v1", "instances", _] => (Method::Put, Need::Register, &[]),
         ["v1", "queries", _] => (Method::Post, Need::Change, &["timeout", "node", "tag"]),
         _ => return None,
     })
@@ -96,7 +99,7 @@ pub(super) fn next(
 ) -> Next {
     let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
     let path: Vec<&str> = parts.iter().map(String::as_str).collect();
-    let Some((method, need, parameters)) = route(&path) else {
+    let Some((method, need, parameters)) = route(&path, request.method) else {
         return Next::Answer(refuse(404, "no such endpoint"));
     };
     let asked = if request.method == Method::Head { Method::Get } else { request.method };
@@ -148,12 +151,18 @@ pub(super) fn next(
         ["v1", kind, ""] => Err(format!("the name is missing: use /v1/{kind}/NAME")),
         ["v1", "services", ref name @ ..] => return services(name.first().copied(), request, view, cx),
         ["v1", "events", _] => return fire(request, body),
-        _ => match PendingQuery::of(request, &request.path[2], body, cx.node) {
-            Ok((asking, params)) => return Next::Ask(asking, params),
-            Err(why) => Err(why),
-        },
+        ["v1", "instances", id] => return registration(id, method, body).map_or_else(invalid, forward),
+        _ => {
+            let asked = PendingQuery::of(request, &request.path[2], body, cx.node);
+            return asked.map_or_else(invalid, |(asking, params)| Next::Ask(asking, params));
+        }
     };
-    Next::Answer(result.unwrap_or_else(|why| refuse(400, &why)))
+    result.map_or_else(invalid, Next::Answer)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it takes the error of a result")]
+fn invalid(why: String) -> Next {
+    Next::Answer(refuse(400, &why))
 }
 
 fn stream(request: &Request) -> Next {
@@ -171,8 +180,22 @@ fn fire(request: &Request, body: &[u8]) -> Next {
     Next::Fire(Command::UserEvent { name: request.path[2].clone(), payload, coalesce })
 }
 
+/// The request for `PUT` or `DELETE /v1/instances/ID`.
+fn registration(id: &str, method: Method, body: &[u8]) -> Result<AnyRequest, String> {
+    if method == Method::Delete {
+        return Ok(AnyRequest::Deregister(Deregister { id: id.into() }));
+    }
+    let json = serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?;
+    let request = from_json(&json)?;
+    if !request.id.is_empty() && request.id != *id {
+        return Err("'id' differs from the ID in the path: leave it out".to_owned());
+    }
+    Ok(AnyRequest::Register(Register { id: id.into(), ..request }))
+}
+
 fn wrong_method(wanted: Method, path: &[&str]) -> Response {
     let (why, headers) = match (wanted, path) {
+        (Method::Put, _) => ("this endpoint requires PUT or DELETE", "Allow: PUT, DELETE\r\n"),
         (Method::Post, _) => ("this endpoint requires POST", "Allow: POST\r\n"),
         (_, ["v1", "events"]) => {
             ("this endpoint requires GET; POST /v1/events/NAME sends an event", "Allow: GET, HEAD\r\n")
@@ -244,12 +267,12 @@ fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
     let port = port.ok_or("the port to scrape is missing or invalid: add port=9100 or service=NAME")?;
     let choice =
         Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
-    if let Some(reason) = cx.stale {
+    if let Some(reason) = if service.is_some() { cx.stale_services() } else { cx.stale } {
         // After an error Prometheus keeps its targets. A shorter list would resolve alerts.
         return Ok(refuse(503, reason.text()));
     }
     let form = Form::Prometheus { port };
-    let chosen = choice.of(&form, cx.member_cache.records(cx.node).iter(), |_| None);
+    let chosen = choice.among(&form, cx.member_cache.records(cx.node).iter(), cx.lists, |_| None);
     Ok(Response::new(JSON, form.render_chosen(&chosen, &Host::default(), None)?.bytes))
 }
 

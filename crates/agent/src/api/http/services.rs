@@ -7,12 +7,12 @@ use super::records::line;
 use super::request::Request;
 use super::response::{JSON, Response, refuse};
 use crate::cx::Cx;
-use crate::model::problem::kind;
-use crate::model::service::instance::{self, state};
+
+use crate::model::service::instance;
 use crate::ops::View;
 use crate::ops::status::services::STATES;
 use crate::text::time::time;
-use serde_json::json;
+
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
 
@@ -40,28 +40,24 @@ impl Selection {
 
     /// The response. `problems` are those of the cluster's status, if the client wants reasons.
     pub(super) fn respond(&self, problems: &[StatusFault], view: View<'_>, cx: &mut Cx<'_>) -> Response {
-        if let Some(reason) = cx.stale {
+        if let Some(reason) = cx.stale_services() {
             return refuse(503, reason.text());
         }
-        let mut all = instance::of(cx.member_cache.records(cx.node).iter());
-        all.retain(|one| {
-            self.name.as_ref().is_none_or(|name| one.service == *name)
-                && self.state.is_none_or(|state| one.state == state)
-        });
-        for problem in problems.iter().filter(|one| one.kind == *kind::SERVICE && !one.why.is_empty()) {
-            let subject = problem.subject.to_string();
-            let service = subject.strip_prefix("service ").unwrap_or(&subject);
-            let failing = all.iter_mut().filter(|one| one.service == service && one.state == state::ILL);
-            for one in failing.filter(|one| problem.hosts.contains(&one.host)) {
-                one.why = format!("{}: {}", one.why, problem.why);
-            }
-        }
+        let is_wanted = |service: &[u8]| self.name.as_ref().is_none_or(|name| name.as_bytes() == service);
+        let mut all = instance::among(cx.member_cache.records(cx.node).iter(), cx.lists, is_wanted);
+        all.retain(|one| self.state.is_none_or(|state| one.state == state));
+        instance::add_reasons(&mut all, problems);
         let (changes, clock) = (view.history.instance_changes(cx.clock.now), cx.clock);
-        let mut objects = instance::json(&all);
-        for (object, one) in objects.as_array_mut().into_iter().flatten().zip(&all) {
-            let age = changes.last(&one.host, &one.service).map(|at| at.age(clock.now).as_secs());
+        // One at a time, because a tree of all takes twenty times the memory of their text.
+        let mut body = br#"{"services":["#.to_vec();
+        for (index, one) in all.into_iter().enumerate() {
+            let mut object = instance::json([&one])[0].take();
+            let age = changes.last(&one.host, &instance::label(&one)).map(|at| at.age(clock.now).as_secs());
             object["changed"] = age.map(|age| time(clock.unix_seconds.saturating_sub_unsigned(age))).into();
+            body.extend((index > 0).then_some(b','));
+            body.extend(line(&object).trim_ascii_end());
         }
-        Response::new(JSON, line(&json!({"services": objects})))
+        body.extend(b"]}\n");
+        Response::new(JSON, body)
     }
 }

@@ -6,6 +6,7 @@
 use super::session::{Outcome, Session};
 use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
+use crate::client::instances;
 use crate::config::entry::handler::EventFilter;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -18,13 +19,14 @@ use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{self, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::ops::status::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances};
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
@@ -57,6 +59,7 @@ impl Session {
             Request::Event(body) => self.event(seq, body, cx),
             Request::Members => self.members(seq, cx),
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
+            Request::Instances(body) => self.instances(seq, &body.services, cx),
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
             Request::Lock(_) | Request::Duties if cx.settings.lease_voters.is_empty() => {
@@ -183,6 +186,20 @@ impl Session {
                 Outcome::Answered
             }
         }
+    }
+
+    fn instances(&mut self, seq: u64, services: &[Text], cx: &mut Cx<'_>) -> Outcome {
+        let incomplete = match why_incomplete(cx) {
+            "" if !cx.knows_instances => incomplete::AWAITING,
+            reason => reason,
+        };
+        let body = Instances {
+            members: cx.member_cache.records(cx.node).to_vec(),
+            instances: instances::listed(cx.lists, services),
+            unaware: unaware(cx),
+            incomplete: incomplete.into(),
+        };
+        self.accept(seq, Some(&AnyReply::Instances(body)), cx)
     }
 
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {

@@ -74,6 +74,13 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
     if let Some(reason) = cx.stale {
         stats.insert("doubt".into(), section([("reason", reason.text().into())]));
     }
+    // A client that finds no such section need not ask for `instances`, which older agents would hang up on.
+    if cx.lists.total().instances > 0
+        || cx.settings.dynamic.docker.is_some()
+        || !cx.knows_instances && cx.stale.is_none()
+    {
+        stats.insert("catalog".into(), catalog(view, cx));
+    }
     let lists = [
         ("checks", details::checks(view)),
         ("duties", details::duties(view)),
@@ -87,6 +94,23 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
         }
     }
     stats
+}
+
+fn catalog(view: View<'_>, cx: &Cx<'_>) -> TextMap {
+    let (all, own) =
+        (cx.lists.total(), cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default());
+    let docker = match view.features.instances.report().docker.failure() {
+        _ if cx.settings.dynamic.docker.is_none() => "off",
+        Some(_) => "unreachable",
+        None => "connected",
+    };
+    section([
+        ("instances", all.instances.to_string().into()),
+        ("bytes", all.bytes.to_string().into()),
+        ("local_instances", own.instances.to_string().into()),
+        ("local_bytes", own.bytes.to_string().into()),
+        ("docker", docker.into()),
+    ])
 }
 
 fn serf(cx: &Cx<'_>) -> TextMap {

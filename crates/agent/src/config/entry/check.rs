@@ -24,6 +24,11 @@ pub enum Method {
     Http(Url, HttpCheck),
     /// Asks the kernel whether something listens on this port.
     Listens(u16),
+    /// Connects to this port, and fails if the connection is closed at once. Docker's proxy accepts every connection, and
+    /// closes it if nothing listens in the container.
+    Accepts(u16),
+    /// Always passes, and never runs.
+    Nothing,
 }
 
 /// The parts of the URL of a check.
@@ -91,12 +96,17 @@ impl Method {
                     None => Err(format!("nothing is listening on port {port}")),
                 }
             }
-            Method::Command(_) | Method::Tcp(_) => Ok(()),
+            Method::Command(_) | Method::Tcp(_) | Method::Accepts(_) | Method::Nothing => Ok(()),
         }
     }
 }
 
 impl Url {
+    /// The instance's own address at this port.
+    pub(crate) fn own(port: u16) -> Url {
+        Url { authority: String::new(), host: String::new(), port, path: String::new() }
+    }
+
     /// The name or address to connect to.
     pub(crate) fn host(&self, own: IpAddr) -> String {
         if self.host.is_empty() { own.to_string() } else { self.host.clone() }
@@ -175,6 +185,10 @@ pub(crate) struct CheckRule {
     pub(crate) timeout: Duration,
     pub(crate) failures: u32,
     pub(crate) successes: u32,
+    /// What a URL without a host means, if not the address of this host.
+    pub(crate) address: Option<IpAddr>,
+    /// Whether failures do not count for a moment after it begins.
+    pub(crate) warms_up: bool,
 }
 
 impl CheckRule {
@@ -197,7 +211,17 @@ impl CheckRule {
         };
         let failures = count("failures", failures.unwrap_or(3))?;
         let successes = count("successes", successes.unwrap_or(1))?;
-        Ok(CheckRule { target, name, method, every, timeout, failures, successes })
+        Ok(CheckRule {
+            target,
+            name,
+            method,
+            every,
+            timeout,
+            failures,
+            successes,
+            address: None,
+            warms_up: false,
+        })
     }
 }
 

@@ -1,12 +1,14 @@
 //! Parsers for structured configuration entries, one file for each kind.
 
 pub(crate) mod check;
+pub(crate) mod docker;
 pub(crate) mod duty;
 pub(crate) mod exec;
 pub(crate) mod file;
 pub(crate) mod handler;
 pub(crate) mod http_check;
 pub(crate) mod join;
+pub(crate) mod registration;
 pub(crate) mod service;
 
 use super::diagnostic::Diagnostic;
@@ -25,9 +27,16 @@ pub(crate) trait Entry {
     const ID: &'static str = "name";
     /// Whether two such values that differ only in case are duplicates.
     const IGNORES_CASE: bool = false;
+    /// The remedy for a duplicate.
+    const IF_DUPLICATE: &'static str = "change or remove one of them";
 
     /// Value of the key [`ID`](Entry::ID).
     fn id(&self) -> Option<Text>;
+
+    /// What must be unique instead, where a key of a later release says so: that key, and its value.
+    fn own_id(_: &NewEntryKeys) -> Option<(&'static str, Text)> {
+        None
+    }
 }
 
 /// A parsed list.
@@ -48,15 +57,17 @@ pub(crate) fn entries<E: Entry, T>(
     let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, entry) in list.iter().enumerate() {
         let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
-        match parse(entry, &extension.entry(E::LIST, index)) {
+        let new_keys = extension.entry(E::LIST, index);
+        match parse(entry, &new_keys) {
             Ok(value) => parsed.push(value),
             Err(error) => errors.push(Diagnostic { key: full(&error.key), ..error }),
         }
-        let id = entry.id().map(|id| if E::IGNORES_CASE { id.to_ascii_lowercase() } else { id.to_vec() });
+        let (key, id) = E::own_id(&new_keys).map_or_else(|| (E::ID, entry.id()), |(key, id)| (key, Some(id)));
+        let id = id.map(|id| if E::IGNORES_CASE { id.to_ascii_lowercase() } else { id.to_vec() });
         if id.is_some_and(|id| !ids.insert(id)) {
             errors.push(Diagnostic::fatal(
-                full(E::ID),
-                "duplicates an earlier entry: change or remove one of them",
+                full(key),
+                format!("duplicates an earlier entry: {}", E::IF_DUPLICATE),
             ));
         }
     }

@@ -2,21 +2,68 @@
 
 use super::Entry;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::entry::check::{CheckRule, CheckTarget, Method};
+use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use crate::config::entry::http_check::HttpCheck;
 use crate::config::extension::NewEntryKeys;
 use crate::config::table::ServiceSpec;
+use crate::model::service::endpoint::{Endpoint, is_id};
 use crate::model::service::{Service, State, is_name};
 use crate::model::tags::is_reserved;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use villein_core::text::Text;
 
-/// A service of this host, with its health check.
-#[derive(Clone, Debug)]
+/// An instance on this host, with its health check.
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ServiceRule {
-    pub(crate) service: Service,
+    /// Its `state` means nothing here.
+    pub(crate) endpoint: Endpoint,
     pub(crate) check: CheckRule,
     /// Whether a failing check is normal on this host.
     pub(crate) may_fail: bool,
+    pub(crate) source: Source,
+}
+
+/// Where an instance comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    File,
+    Registration,
+    Container {
+        /// Differs for each start of the container.
+        run: String,
+        state: ContainerState,
+    },
+}
+
+/// What Docker says of a container. The check decides only while it is running.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ContainerState {
+    #[default]
+    Running,
+    Starting,
+    Unhealthy(String),
+}
+
+/// The instances that the tag can carry if it has room: of each service the first one at the address of its host.
+pub(crate) fn for_tag<'a>(rules: impl IntoIterator<Item = &'a ServiceRule>) -> Vec<&'a ServiceRule> {
+    let mut names = BTreeSet::new();
+    let plain =
+        rules.into_iter().filter(|rule| rule.source == Source::File && rule.endpoint.address.is_none());
+    let mut plain: Vec<&ServiceRule> = plain.collect();
+    // An entry of the tag has the name of its service as its ID, so the instance with that ID must be the one.
+    let defaults: BTreeSet<&str> = plain
+        .iter()
+        .map(|rule| &rule.endpoint)
+        .filter(|one| one.id == one.service.name)
+        .map(|one| &*one.id)
+        .collect();
+    plain.retain(|ServiceRule { endpoint: Endpoint { id, service, .. }, .. }| {
+        (*id == service.name || !defaults.contains(&*service.name))
+            && names.insert(service.name.to_ascii_lowercase())
+    });
+    plain
 }
 
 impl Entry for ServiceSpec {
@@ -25,8 +72,14 @@ impl Entry for ServiceSpec {
     // Services have names in DNS.
     const IGNORES_CASE: bool = true;
 
+    const IF_DUPLICATE: &'static str = "remove one of them, or give each instance its own 'id'";
+
     fn id(&self) -> Option<Text> {
         self.name.clone()
+    }
+
+    fn own_id(new_keys: &NewEntryKeys) -> Option<(&'static str, Text)> {
+        Some(("id", new_keys.service_id.clone().filter(|id| !id.is_empty())?))
     }
 }
 
@@ -46,12 +99,42 @@ pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<Servi
         let reason = "has a reserved tag: the agent sets port, villein_out and villein_services itself";
         return Err(Diagnostic::fatal("tags", reason));
     }
-    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.service_successes];
-    let check =
-        CheckRule::new(CheckTarget::Service, name.to_string(), method(spec, new_keys, port)?, timing)?;
+    let id = ServiceSpec::own_id(new_keys).map_or_else(|| name.clone(), |(_, id)| id);
+    if !is_id(&id) {
+        return Err(Diagnostic::fatal(
+            "id",
+            "is not a valid ID: write up to 128 letters, digits, '-', '_' and '.'",
+        ));
+    }
+    let address =
+        new_keys.service_address.as_ref().filter(|text| !text.is_empty()).map(address).transpose()?;
     let tags = spec.tags.iter().cloned().collect();
     let service = Service { name: name.to_string(), port, tags, state: State::Unknown };
-    Ok(ServiceRule { service, check, may_fail: new_keys.service_may_fail == Some(true) })
+    let endpoint = Endpoint { id: id.to_string(), address, service };
+    let method = match method(spec, new_keys, port)? {
+        // The kernel knows only the sockets of this host.
+        Method::Listens(_) if address.is_some() => Method::Tcp(Url::own(port)),
+        method => method,
+    };
+    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.service_successes];
+    let check =
+        CheckRule { address, ..CheckRule::new(CheckTarget::Service, endpoint.label(), method, timing)? };
+    Ok(ServiceRule {
+        endpoint,
+        check,
+        may_fail: new_keys.service_may_fail == Some(true),
+        source: Source::File,
+    })
+}
+
+fn address(text: &Text) -> Result<IpAddr, Diagnostic> {
+    let ip = text.to_string().parse::<IpAddr>().map(|ip| ip.to_canonical());
+    ip.ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()).ok_or_else(|| {
+        Diagnostic::fatal(
+            "address",
+            "is not the IP address of a machine: write one such as \"10.0.0.21\", without a port",
+        )
+    })
 }
 
 fn method(spec: &ServiceSpec, new_keys: &NewEntryKeys, port: u16) -> Result<Method, Diagnostic> {

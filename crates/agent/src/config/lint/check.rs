@@ -59,7 +59,7 @@ pub fn flaw(text: &str, port: Option<u16>) -> Option<Flaw> {
             let is_valid = match Method::of_service(meant.as_bytes(), port.unwrap_or(1)) {
                 Ok(Method::Command(_)) => Line::read(&meant).flaw.is_none(),
                 Ok(Method::Http(..) | Method::Tcp(_)) => port.is_some(),
-                Ok(Method::Listens(_)) | Err(_) => false,
+                Ok(Method::Listens(_) | Method::Accepts(_) | Method::Nothing) | Err(_) => false,
             };
             return Some(Flaw::new(
                 reason,

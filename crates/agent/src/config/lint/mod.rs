@@ -24,8 +24,10 @@ use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
 use crate::config::extension::Extension;
 use crate::config::table::{Record, Slot};
+use crate::model::service::endpoint;
 use crate::model::tags;
 use villein_core::gotext::duration;
+use villein_core::internal::catalog::Size;
 use villein_core::time::Duration;
 
 /// Remedy that `doctor` gives for each warning: the agent lints its settings only when it loads them.
@@ -175,7 +177,7 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
                 command::in_background(&line.to_string()).map(|flaw| warning(flaw.at(key)))
             }
             // The other tokens and paths get this warning when their file is decoded.
-            ("http_read_token", Slot::Secret(Some(token))) => {
+            ("http_read_token" | "http_register_token", Slot::Secret(Some(token))) => {
                 lint_invisible_ends(key, "it", token.reveal()).map(warning)
             }
             (
@@ -198,7 +200,15 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
 fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
     let rules =
         Some(entries(&file.services, extension, service::parse).parsed).filter(|all| !all.is_empty())?;
-    let services: Vec<_> = rules.into_iter().map(|rule| rule.service).collect();
+    let size = rules.iter().fold(Size::default(), |size, rule| size + Size::of(&rule.endpoint.listed()));
+    if !size.fits(Size::HOST) {
+        return Some(Flaw::new(
+            format!("exceed the limit of {}, so some are not advertised", endpoint::host_limit()),
+            "remove services, or shorten their tags",
+        ));
+    }
+    let services: Vec<_> =
+        service::for_tag(&rules).into_iter().map(|rule| rule.endpoint.service.clone()).collect();
     if file.protocol == Some(2) {
         return Some(Flaw::new(
             "cannot be advertised with protocol 2, which has no tags",
@@ -208,7 +218,7 @@ fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
     let excess = tags::excess(&crate::config::settings::tags(file).ok()?, &services, 5);
     (excess > 0).then(|| {
         Flaw::new(
-            format!("and tags together exceed the size limit by {excess} bytes, so some services are not advertised"),
+            format!("and tags together exceed the size limit by {excess} bytes, so Serf and releases before 0.4 do not see all services"),
             tags::TAGS_TOO_LONG_REMEDY,
         )
     })

@@ -6,7 +6,7 @@
 //!
 //! Invariant: only an agent with a complete member list answers NXDOMAIN.
 
-use super::index::{Host, Index};
+use super::index::{Host, Index, SERVICE};
 use super::message::{Answer, IN, Name, Outcome, Question, Section, kind};
 use crate::limits::DNS_RECORDS;
 use crate::model::domain::{Domain, is_label};
@@ -86,6 +86,9 @@ impl Zone {
         }
         let Some(index) = index else { return Outcome::Unsure };
         let exists = match subject {
+            Subject::Tag { name, .. } if index.lacks_instances && name.eq_ignore_ascii_case(SERVICE) => {
+                return Outcome::Unsure;
+            }
             Subject::Member(label) => {
                 let host = index.named(label);
                 if let Some(host) = host {
@@ -164,7 +167,7 @@ impl Zone {
 /// of them fit, the best ones do.
 fn add_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, answer: &mut Answer<'_>) {
     if asked != kind::SRV {
-        for host in hosts.filter(|host| is_asked(asked, host.ip)).take(DNS_RECORDS) {
+        for host in once_each(hosts).filter(|host| is_asked(asked, host.ip)).take(DNS_RECORDS) {
             if !add_address(Section::Answer, Name::Asked, asked, host, answer) {
                 answer.is_cut = true;
                 return;
@@ -185,12 +188,19 @@ fn add_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, answ
             return;
         }
     }
-    for (host, label, _) in services {
+    let targets = once_each(services.map(|(host, ..)| host));
+    for (host, label) in targets.filter_map(|host| Some((host, host.label.as_deref()?))) {
         // Resolvers ask for the addresses that are missing.
         if !add_address(Section::Additional, Name::Below(label), kind::ANY, host, answer) {
             return;
         }
     }
+}
+
+/// Skips the further instances at the address of a host.
+fn once_each<'a>(hosts: impl Iterator<Item = &'a Host>) -> impl Iterator<Item = &'a Host> {
+    let mut last = None;
+    hosts.filter(move |host| last.replace((host.ip, &host.label)) != Some((host.ip, &host.label)))
 }
 
 /// Whether a question for these records wants such an address. To a question for any records, an address is enough (RFC

@@ -5,12 +5,14 @@
 //! most, so that a member cannot get what is meant for another one.
 
 use crate::model::domain::is_label;
-use crate::model::service::{self, SERVICES, State};
+use crate::model::service::endpoint::{self, Endpoint};
+use crate::model::service::{SERVICES, State};
 use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::Node;
+use villein_core::internal::catalog::Lists;
 use villein_core::member::{Absence, Member, Status, Tags};
 use villein_core::time::Duration;
 
@@ -18,7 +20,7 @@ use villein_core::time::Duration;
 const PORT: &str = "port";
 
 /// Label below which services have their names, as if it were a tag.
-const SERVICE: &[u8] = b"service";
+pub(super) const SERVICE: &[u8] = b"service";
 
 /// A live member, or one of its services.
 #[derive(Debug, PartialEq)]
@@ -40,6 +42,8 @@ pub(super) struct Index {
     /// Members that are in service, by the name and then by the value of each tag.
     by_tag: BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<usize>>>,
     by_ip: BTreeMap<IpAddr, Vec<usize>>,
+    /// Whether the catalog is still being loaded.
+    pub(super) lacks_instances: bool,
 }
 
 /// A member's claim to a name.
@@ -54,7 +58,7 @@ struct Claim {
 
 impl Index {
     /// Makes the index of the members that a node knows.
-    pub(super) fn of(node: &Node) -> Index {
+    pub(super) fn of(node: &Node, lists: &Lists) -> Index {
         let own = node.coordinate(node.name());
         let distance = |name: &[u8]| match (own, node.coordinate(name)) {
             _ if name == node.name() => Duration::ZERO,
@@ -62,10 +66,10 @@ impl Index {
             _ => Duration::MAX,
         };
         let members = node.members().map(|member| (distance(&member.name), member)).collect();
-        Index::new(members, |name| node.absence(name) == Some(Absence::Away))
+        Index::new(members, lists, |name| node.absence(name) == Some(Absence::Away))
     }
 
-    fn new(mut members: Vec<(Duration, Member)>, is_away: impl Fn(&[u8]) -> bool) -> Index {
+    fn new(mut members: Vec<(Duration, Member)>, lists: &Lists, is_away: impl Fn(&[u8]) -> bool) -> Index {
         let alive = members.iter().filter(|(_, member)| member.status == Status::Alive);
         let taken: BTreeSet<IpAddr> = alive.map(|(_, member)| member.addr.ip()).collect();
         members.retain(|(_, member)| {
@@ -77,14 +81,16 @@ impl Index {
         let mut index = Index { by_name: names(&members), ..Index::default() };
         let (count, mut services) = (members.len(), Vec::new());
         for (place, (_, mut member)) in members.into_iter().enumerate() {
-            let offered = service::of(&member.tags);
+            let mut offered = endpoint::outline(&member.name, &member.tags, lists);
+            // Instances at one address follow each other, so that an answer has the address once.
+            offered.sort_by_key(|one| one.address);
             member.tags.remove(SERVICES.as_bytes());
             let label = label(&member.name).filter(|label| index.by_name.get(&lower(label)) == Some(&place));
             if member.status == Status::Alive && !member.tags.contains_key(UNAVAILABLE_TAG.as_bytes()) {
                 // A service counts instead of a tag that says the same.
                 let is_service = |name: &[u8], value: &[u8]| {
                     name.eq_ignore_ascii_case(SERVICE)
-                        && offered.iter().any(|one| value.eq_ignore_ascii_case(one.name.as_bytes()))
+                        && offered.iter().any(|one| value.eq_ignore_ascii_case(one.service.name.as_bytes()))
                 };
                 for (name, value) in member
                     .tags
@@ -93,15 +99,18 @@ impl Index {
                 {
                     slot(slot(&mut index.by_tag, &lower(name)), &lower(value)).push(place);
                 }
-                for service in offered.iter().filter(|service| service.state == State::Well) {
-                    slot(slot(&mut index.by_tag, SERVICE), &lower(service.name.as_bytes()))
-                        .push(count + services.len());
-                    services.push(Host {
-                        label: label.map(Box::from),
-                        ip: member.addr.ip(),
-                        port: Some(service.port),
-                        tags: Tags::new(),
-                    });
+                for Endpoint { address, service, .. } in
+                    offered.iter().filter(|one| one.service.state == State::Well)
+                {
+                    let place = count + services.len();
+                    let label = match address.filter(|ip| *ip != member.addr.ip()) {
+                        Some(ip) if can_be_reached(ip) => index.name_address(ip, place, count),
+                        Some(_) => continue,
+                        None => label.map(Box::from),
+                    };
+                    slot(slot(&mut index.by_tag, SERVICE), &lower(service.name.as_bytes())).push(place);
+                    let ip = address.unwrap_or(member.addr.ip());
+                    services.push(Host { label, ip, port: Some(service.port), tags: Tags::new() });
                 }
             }
             let ip = member.addr.ip();
@@ -113,6 +122,16 @@ impl Index {
         }
         index.hosts.append(&mut services);
         index
+    }
+
+    /// Gives the address of the instance at this place a name for SRV records, unless one of the first `members` has it.
+    fn name_address(&mut self, ip: IpAddr, place: usize, members: usize) -> Option<Box<[u8]>> {
+        let label = match ip {
+            IpAddr::V4(ip) => format!("addr-{:08x}", ip.to_bits()),
+            IpAddr::V6(ip) => format!("addr-{:032x}", ip.to_bits()),
+        };
+        (*self.by_name.entry(label.clone().into()).or_insert(place) >= members)
+            .then(|| label.as_bytes().into())
     }
 
     /// The member with this name.
@@ -213,7 +232,9 @@ pub(super) mod tests {
     /// Index of members, each one farther away than the one before.
     pub(in crate::features::dns) fn index(members: impl IntoIterator<Item = Member>) -> Index {
         let at = |(place, member)| (Duration::from_millis(place as u64), member);
-        Index::new(members.into_iter().enumerate().map(at).collect(), |name| name.starts_with(b"away"))
+        Index::new(members.into_iter().enumerate().map(at).collect(), &Lists::default(), |name| {
+            name.starts_with(b"away")
+        })
     }
 
     fn last(host: &Host) -> u8 {

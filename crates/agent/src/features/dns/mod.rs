@@ -22,7 +22,7 @@ use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_INDEX_PAUSE};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_core::Node;
+
 use villein_core::note::Level;
 use villein_core::time::Instant;
 
@@ -88,7 +88,7 @@ impl Dns {
     }
 
     fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], is_complete: bool, cx: &mut Cx<'_>) {
-        self.refresh(cx.node, cx.clock.now);
+        self.refresh(cx);
         let index = is_complete.then_some(&self.index);
         let Some(zone) = &self.zone else { return };
         if let Some(question) = Question::read(bytes) {
@@ -128,7 +128,7 @@ impl Dns {
     }
 
     fn serve(&mut self, conn: u64, is_complete: bool, cx: &mut Cx<'_>) {
-        self.refresh(cx.node, cx.clock.now);
+        self.refresh(cx);
         let index = is_complete.then_some(&self.index);
         let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
         let answer =
@@ -176,20 +176,25 @@ impl Dns {
     fn renew(&mut self, cx: &Cx<'_>) {
         // Before the first question there is nothing to renew.
         if self.made.is_some() {
-            (self.index, self.made) = (Index::of(cx.node), Some((cx.node.changes(), cx.clock.now)));
+            self.rebuild(cx);
         }
     }
 
-    fn refresh(&mut self, node: &Node, now: Instant) {
-        let changes = node.changes();
+    fn refresh(&mut self, cx: &Cx<'_>) {
         let is_fresh = |(then, at): (u64, Instant)| {
-            let lasts = if then == changes { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
-            now < at + lasts
+            let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
+            cx.clock.now < at + lasts
         };
-        if !self.made.is_some_and(is_fresh) {
-            self.index = Index::of(node);
-            self.made = Some((changes, now));
+        if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.knows_instances {
+            self.rebuild(cx);
         }
+    }
+
+    fn rebuild(&mut self, cx: &Cx<'_>) {
+        // The old index goes first, because it may be large.
+        self.index = Index::default();
+        self.index = Index::of(cx.node, cx.lists);
+        (self.index.lacks_instances, self.made) = (!cx.knows_instances, Some((cx.changes(), cx.clock.now)));
     }
 }
 

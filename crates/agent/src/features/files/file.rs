@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
+use villein_core::internal::catalog::Lists;
 use villein_core::member::{Member, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
@@ -107,10 +108,10 @@ impl GeneratedFile {
             (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
         };
         let node = cx.node;
-        let mut chosen = self
-            .rule
-            .choice
-            .of(&form, cx.member_cache.records(node).iter(), |name| Host::distance(name, node));
+        let mut chosen =
+            self.rule.choice.among(&form, cx.member_cache.records(node).iter(), cx.lists, |name| {
+                Host::distance(name, node)
+            });
         if self.rule.omits_departed() {
             chosen.members.retain(|Host { member, .. }| {
                 member.status != Status::Left.name() || departed::may_return(&member.name, node)
@@ -123,7 +124,7 @@ impl GeneratedFile {
             back.for_each(|member| _ = lost.remove(&member.name.to_string()));
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
-        (self.members, self.made_of) = (contents.members, cx.node.changes());
+        (self.members, self.made_of) = (contents.members, cx.changes());
         self.log_warnings(&contents, cx);
         if contents.members < self.rule.at_least {
             // A template that fails for too many members is broken, so it is retried in case someone fixes it.
@@ -151,7 +152,7 @@ impl GeneratedFile {
         let me = Host::of(&node.local_member(), node);
         let mut kept = BTreeMap::new();
         if self.rule.keep_last {
-            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..]);
+            kept = keep_last::instances(choice, chosen, &cx.member_cache.records(node)[..], cx.lists);
         }
         kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
         let services = chosen.services.iter_mut().map(|(_, host)| host);
@@ -289,12 +290,13 @@ impl GeneratedFile {
     }
 
     /// Whether the file routes traffic, and this member may be among its targets, now or still.
-    pub(super) fn routes_to(&self, member: &Member) -> bool {
-        let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes());
+    pub(super) fn routes_to(&self, member: &Member, lists: &Lists) -> bool {
+        let has_services = member.tags.contains_key(crate::model::service::SERVICES.as_bytes())
+            || lists.get(&member.name).is_some();
         let may_ask = self.template.as_ref().is_none_or(|template| template.text.contains("services"));
         matches!(self.rule.source, Source::Template(_))
             && (has_services && may_ask
-                || self.rule.choice.member(&crate::model::records::of_member(member)).is_some()
+                || !self.rule.choice.instances(&crate::model::records::of_member(member), lists).is_empty()
                 || self.loaded.may_have(member))
     }
 

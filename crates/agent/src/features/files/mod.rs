@@ -33,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use villein_core::internal::catalog::List;
 use villein_core::member::Member;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -47,6 +48,8 @@ pub(crate) struct Files {
     is_running: bool,
     /// Why no file may be written from the member list.
     stale: Option<StaleReason>,
+    /// Whether the catalog is still being loaded.
+    lacks_instances: bool,
     seen: Seen,
     /// Time of the next look at it, if it has changed.
     glance: Option<Instant>,
@@ -63,6 +66,8 @@ pub(crate) enum Input<'a> {
     Tick,
     /// The member list can no longer be trusted, or can be trusted again.
     Stale(Option<StaleReason>),
+    /// The catalog has changed, and is complete or not.
+    KnowsInstances(bool),
     /// Another host waits until the files that route to this member are up to date.
     Hurry(&'a Member),
     File(FileId, Result<Option<FileContents>, &'a str>),
@@ -80,6 +85,7 @@ struct Seen {
     out: BTreeSet<Text>,
     /// The tag with the services of each host.
     services: BTreeMap<Text, Text>,
+    lists: BTreeMap<Text, Arc<List>>,
 }
 
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
@@ -99,11 +105,15 @@ impl Files {
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start => self.begin(cx),
+            Input::Start => {
+                self.lacks_instances = !cx.knows_instances;
+                self.begin(cx);
+            }
             Input::Reload => self.reload(cx),
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,
+            Input::KnowsInstances(knows) => self.lacks_instances = !knows,
             Input::Hurry(member) => self.hurry(member, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
             Input::Child(id, status, output) => {
@@ -155,7 +165,8 @@ impl Files {
     }
 
     fn may_begin(&self) -> bool {
-        self.is_running && self.manifest.is_read()
+        // While the member list is stale, a round only says that it is held.
+        self.is_running && self.manifest.is_read() && (self.stale.is_some() || !self.lacks_instances)
     }
 
     /// Schedules the hosts files when the grace period of a member that has left is over.
@@ -173,7 +184,7 @@ impl Files {
 
     /// Looks for changes of the members.
     fn poll(&mut self, cx: &mut Cx<'_>) {
-        let (now, changes) = (cx.clock.now, cx.node.changes());
+        let (now, changes) = (cx.clock.now, cx.changes());
         if self.seen.changes == changes || !self.has_files() {
             return;
         }
@@ -194,9 +205,11 @@ impl Files {
         // A host that failed or was drained serves nobody, so it is not worth waiting for other changes.
         let is_bad = failed > self.seen.failed
             || !out.is_subset(&self.seen.out)
-            || self.seen.services.iter().any(has_lost);
+            || self.seen.services.iter().any(has_lost)
+            || self.seen.lists.iter().any(|(host, before)| has_lost_instance(before, cx.lists.get(host)));
+        let lists = cx.lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect();
         let urgency = if is_bad { Urgency::Bad } else { Urgency::Usual };
-        (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services }, None);
+        (self.seen, self.glance) = (Seen { at: now, changes, failed, out, services, lists }, None);
         self.expiry = departed::next_expiry(cx);
         self.groups.change(|group| group.change(urgency, now));
     }
@@ -204,7 +217,7 @@ impl Files {
     /// Expedites the files that route to this member, because another host is waiting for them.
     fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         let is_behind =
-            |file: &GeneratedFile| file.routes_to(member) && !file.is_right_for(cx.node.changes());
+            |file: &GeneratedFile| file.routes_to(member, cx.lists) && !file.is_right_for(cx.changes());
         self.groups.change(|group| {
             if group.files.iter().any(is_behind) {
                 group.change(Urgency::Awaited, cx.clock.now);
@@ -235,6 +248,16 @@ impl Files {
 fn healthy_services(tag: &[u8]) -> BTreeSet<(String, u16)> {
     let well = service::read(tag).into_iter().filter(|service| service.state == State::Well);
     well.map(|service| (service.name, service.port)).collect()
+}
+
+/// Whether an instance that was healthy is no longer healthy at its place.
+fn has_lost_instance(before: &Arc<List>, now: Option<&Arc<List>>) -> bool {
+    let healthy = |list: &List| -> BTreeSet<_> {
+        let healthy = list.instances().iter().filter(|one| one.state == State::Well.sign());
+        healthy.map(|one| (one.address, one.port)).collect()
+    };
+    !now.is_some_and(|now| Arc::ptr_eq(before, now))
+        && !healthy(before).is_subset(&now.map(|now| healthy(now)).unwrap_or_default())
 }
 
 #[cfg(test)]

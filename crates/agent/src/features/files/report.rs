@@ -5,6 +5,7 @@ use super::file::GeneratedFile;
 use crate::io::Clock;
 use crate::model::contact::StaleReason;
 use std::fmt;
+use villein_core::internal::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::time::Instant;
 
@@ -77,12 +78,20 @@ impl<'a> Report<'a> {
 
     /// Why a file that routes to this member does not reflect this version of the member list yet; `None` if all do.
     /// With a service, the files of other services do not count.
-    pub(crate) fn blocker(self, member: &Member, service: &[u8], changes: u64) -> Option<Blocker<'a>> {
+    pub(crate) fn blocker(
+        self,
+        member: &Member,
+        service: &[u8],
+        changes: u64,
+        lists: &Lists,
+    ) -> Option<Blocker<'a>> {
         if !self.0.may_begin() {
             return Some(Blocker::NotRunning);
         }
         let mut files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
-        files.find(|file| file.routes_to(member) && !file.is_right_for(changes)).map(GeneratedFile::blocker)
+        files
+            .find(|file| file.routes_to(member, lists) && !file.is_right_for(changes))
+            .map(GeneratedFile::blocker)
     }
 }
 

@@ -6,11 +6,11 @@
 
 use super::listeners::Listeners;
 use super::probe::Run;
-use crate::config::entry::check::{CheckRule, CheckTarget};
+use crate::config::entry::check::{CheckRule, CheckTarget, Method};
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::io::{ChildId, ChildStatus, Clock};
-use crate::limits::{CHECK_AWAITED, CHECK_FLAPPING};
+use crate::limits::{CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -34,6 +34,10 @@ pub(super) struct Check {
     is_outdated: bool,
     /// Whether its last success is a stored one. The service may have died long ago, so a failure is verified quickly.
     is_inherited: bool,
+    /// Until then, failures before the first success only mean that the instance is starting.
+    warm_until: Instant,
+    /// Whether it does not run, because Docker has decided its result.
+    pub(super) is_held: bool,
     pub(super) last: Option<CheckResult>,
 }
 
@@ -82,15 +86,47 @@ impl Check {
             is_pending: false,
             is_outdated: false,
             is_inherited: false,
+            warm_until: Instant::ORIGIN,
+            is_held: false,
             last: None,
         }
     }
 
     /// A check of an agent that starts. `was_failing` is the stored result, if that still holds.
     pub(super) fn restored(rule: CheckRule, was_failing: Option<bool>, now: Instant) -> Check {
+        let was_failing = if rule.method == Method::Nothing { Some(false) } else { was_failing };
         let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
         let (is_pending, is_inherited) = (was_failing.is_none(), has_succeeded);
-        Check { has_succeeded, is_failing, is_pending, is_inherited, ..Check::new(rule, now) }
+        let warm_until = if rule.warms_up { now + INSTANCE_WARM_UP } else { Instant::ORIGIN };
+        Check { has_succeeded, is_failing, is_pending, is_inherited, warm_until, ..Check::new(rule, now) }
+    }
+
+    /// Begins anew, for an instance of which nothing is known.
+    pub(super) fn restart(&mut self, abandoned: &mut Vec<Command>, now: Instant) {
+        self.abandon(abandoned);
+        *self = Check::restored(self.rule.clone(), None, now);
+    }
+
+    /// Stops running until the next [`restart`](Check::restart). It fails for this reason, or has no result.
+    pub(super) fn hold(&mut self, failure: Option<&String>, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
+        self.abandon(abandoned);
+        let was_failing = std::mem::replace(&mut self.is_failing, failure.is_some());
+        (self.is_held, self.is_pending) = (true, failure.is_none());
+        let result = failure.cloned().map(Err);
+        if let Some(result) = result.as_ref().filter(|_| !was_failing) {
+            self.log(result, cx);
+        }
+        self.last =
+            result.map(|result| CheckResult { at: cx.clock, outcome: self.outcome(result, cx.clock.now) });
+    }
+
+    /// Whether it occupies one of the places for the checks of discovered instances.
+    pub(super) fn is_rationed(&self) -> bool {
+        self.rule.warms_up && self.running.is_some()
+    }
+
+    fn may_start(&self) -> bool {
+        !self.is_held && self.rule.method != Method::Nothing
     }
 
     /// Applies the rule of a reloaded configuration. If it differs, the present state holds until its first result.
@@ -99,6 +135,9 @@ impl Check {
             self.abandon(abandoned);
             self.rule = rule;
             self.forget_runs(now);
+            if self.rule.method == Method::Nothing {
+                self.restart(abandoned, now);
+            }
         }
     }
 
@@ -113,7 +152,7 @@ impl Check {
     /// Discards earlier results, and waits for a success.
     pub(super) fn reset(&mut self, now: Instant) {
         self.forget_runs(now);
-        (self.is_pending, self.is_outdated) = (true, self.running.is_some());
+        (self.is_pending, self.is_outdated) = (self.rule.method != Method::Nothing, self.running.is_some());
     }
 
     fn forget_runs(&mut self, now: Instant) {
@@ -141,15 +180,15 @@ impl Check {
         if is_awaited && self.running.is_none() && (self.is_pending || self.is_failing) {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
-        if may_run && !was_running && self.next <= cx.clock.now {
+        if may_run && self.may_start() && !was_running && self.next <= cx.clock.now {
             self.next = cx.clock.now + self.rule.every;
-            self.running = Some(Run::start(&self.rule.method, self.rule.timeout, listeners, cx));
+            self.running = Some(Run::start(&self.rule, listeners, cx));
         }
         has_changed
     }
 
     pub(super) fn deadline(&self, may_run: bool) -> Option<Instant> {
-        self.running.as_ref().map_or(may_run.then_some(self.next), Run::deadline)
+        self.running.as_ref().map_or((may_run && self.may_start()).then_some(self.next), Run::deadline)
     }
 
     /// Handles the exit of a child, which may be its run. Returns whether the state has changed.
@@ -176,6 +215,10 @@ impl Check {
         self.running = None;
         if std::mem::take(&mut self.is_outdated) {
             self.next = cx.clock.now;
+            return false;
+        }
+        if result.is_err() && self.is_pending && cx.clock.now < self.warm_until {
+            (self.next, self.successes) = (cx.clock.now + INSTANCE_WARM_UP_PAUSE, 0);
             return false;
         }
         let (was_failing, was_pending) = (self.is_failing, self.is_pending);

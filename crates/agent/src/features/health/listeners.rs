@@ -14,6 +14,8 @@ use villein_core::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Listeners {
+    /// The ports that are asked for.
+    ports: Vec<u16>,
     /// The latest query, until it is answered.
     awaited: Option<ChildId>,
     queried_at: Option<Instant>,
@@ -22,12 +24,20 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
+    /// Sets the ports. A query that is under way may lack some, so no further check joins it.
+    pub(super) fn watch(&mut self, ports: Vec<u16>) {
+        if ports.iter().any(|port| !self.ports.contains(port)) {
+            self.queried_at = None;
+        }
+        self.ports = ports;
+    }
+
     /// Starts a query, or joins one that has just started. `None` if the driver is too old for it.
     pub(super) fn query(&mut self, cx: &mut Cx<'_>) -> Option<ChildId> {
         let now = cx.clock.now;
         if cx.out.has_extensions && (self.awaited.is_none() || self.queried_at != Some(now)) {
             let id = cx.ids.new_child(ChildOwner::Health);
-            let ports = cx.settings.dynamic.services.iter().map(|rule| rule.service.port).collect();
+            let ports = self.ports.clone();
             cx.out.extension(ExtAction::ListListeners { id, ports }).ok()?;
             (self.awaited, self.queried_at) = (Some(id), Some(now));
         }
@@ -37,7 +47,7 @@ impl Listeners {
     /// Starts a query if the last one is old. It needs no deadline, because the checks cause ticks.
     pub(super) fn refresh(&mut self, cx: &mut Cx<'_>) {
         let is_old = self.queried_at.is_none_or(|at| at + LISTENERS_PAUSE <= cx.clock.now);
-        if is_old && !cx.settings.dynamic.services.is_empty() {
+        if is_old && !self.ports.is_empty() {
             self.query(cx);
         }
     }

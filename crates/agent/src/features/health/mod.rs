@@ -1,13 +1,15 @@
 //! Whether this host and its services are in service: not while they are drained, not while a check fails, and not while
 //! the machine shuts down.
 //!
-//! The host stays a member. Its reasons travel in the tag [`UNAVAILABLE_TAG`], and its services in [`SERVICES`]. Agents of
-//! Serf and of older releases carry both. Only this feature sets them: commands and the configuration cannot.
+//! The host stays a member. Its reasons travel in the tag [`UNAVAILABLE_TAG`], and its services in [`SERVICES`] and the catalog. Agents of
+//! Serf and of older releases carry the tags. Only this feature sets them: commands and the configuration cannot.
 //!
 //! Invariants: the tags match the state here, unless the node refuses them. A request that is refused has changed nothing.
 
+mod announcement;
 mod check;
 mod checks;
+mod drains;
 mod listeners;
 mod probe;
 mod report;
@@ -24,16 +26,18 @@ use self::listeners::Listeners;
 use self::saved::{SavedDrain, SavedHealth, SavedService};
 use self::services::Services;
 use crate::config::Settings;
+use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestId, Response};
 use crate::cx::{Cx, child};
 use crate::io::{ChildId, ChildStatus};
-use crate::limits::HEALTH_PUBLISH_RETRY;
-use crate::model::drain::Drain;
+use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
+use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::service::{self, SERVICES, State};
-use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
+use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use crate::text::escape;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::catalog::List;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
@@ -53,7 +57,9 @@ pub(crate) struct Health {
     checks: Checks,
     services: Services,
     listeners: Listeners,
-    /// Services for which the tags have no room.
+    /// The instances that were last given to the catalog.
+    list: Option<List>,
+    /// Services for which there is no room.
     excess: Option<Excess>,
     /// Whether checks run: the agent has started, and does not leave.
     is_running: bool,
@@ -80,8 +86,10 @@ pub(crate) enum Input<'a> {
     BootKnown,
     /// A client drains the host, or ends its drain.
     DrainHost(RequestId, Option<Drain>),
-    /// The same for one service.
+    /// The same for one service, or for the instance whose ID follows [`INSTANCE_MARK`].
     DrainService(RequestId, &'a Text, Option<Drain>),
+    /// These are the registrations and containers of this host now.
+    Discovered(&'a [ServiceRule]),
     /// A client takes the host out of service until the next boot.
     HostShutsDown(RequestId),
     /// The agent is about to end, and not for a restart.
@@ -125,13 +133,14 @@ impl Health {
         match input {
             Input::Start => {
                 self.is_running = true;
-                self.check_room(cx);
+                self.listeners.watch(self.services.ports());
+                self.publish_list(cx);
             }
             Input::Reload => {
                 self.checks.reload(&mut self.abandoned, cx);
-                self.services.reload(&mut self.abandoned, cx);
-                self.publish(cx);
+                self.update_services(None, cx);
             }
+            Input::Discovered(rules) => self.update_services(Some(rules), cx),
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::BootKnown => self.restore_results(cx),
@@ -177,9 +186,10 @@ impl Health {
     /// The expiry of a drain is not included, because it is a time of day: see [`Report::next_drain_expiry`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let checks = self.checks.0.iter().chain(self.services.checks());
+        let has_place = self.free_places() > 0;
         let abandoned = self.abandoned.iter().map(child::Command::deadline);
         checks
-            .map(|check| check.deadline(self.is_running))
+            .map(|check| check.deadline(self.is_running && (has_place || !check.rule.warms_up)))
             .chain(abandoned)
             .chain([self.retry])
             .flatten()
@@ -192,6 +202,17 @@ impl Health {
 
     fn all_checks(&mut self) -> impl Iterator<Item = &mut Check> {
         self.checks.0.iter_mut().chain(self.services.checks_mut())
+    }
+
+    fn update_services(&mut self, discovered: Option<&[ServiceRule]>, cx: &mut Cx<'_>) {
+        self.services.update(discovered, &mut self.abandoned, cx);
+        self.listeners.watch(self.services.ports());
+        self.publish(cx);
+    }
+
+    /// Number of checks of discovered instances that may still start.
+    fn free_places(&self) -> usize {
+        INSTANCE_CHECKS.saturating_sub(self.services.checks().filter(|check| check.is_rationed()).count())
     }
 
     /// Restores the last results of the checks, if this host has not been booted since.
@@ -254,7 +275,7 @@ impl Health {
             return cx.respond(client, Response::Done(Err(why)));
         }
         let state = drain.map_or_else(|| "no longer drained".to_owned(), |drain| drain.to_string());
-        cx.log(Level::Info, "agent", &format!("service '{name}' is {state}"));
+        cx.log(Level::Info, "agent", &format!("{} is {state}", described(&name.to_string())));
         self.persist(cx);
         self.publish_for(client, cx);
     }
@@ -273,13 +294,17 @@ impl Health {
             cx.log(
                 Level::Info,
                 "agent",
-                &format!("service '{name}' is no longer drained: its drain has expired"),
+                &format!("{} is no longer drained: its drain has expired", described(name)),
             );
         }
         let mut has_changed = has_expired || !expired.is_empty();
         let (may_run, is_awaited) = (self.is_running, self.is_awaited);
+        let mut places = self.free_places();
         for check in self.checks.0.iter_mut().chain(self.services.checks_mut()) {
+            places += usize::from(check.is_rationed());
+            let may_run = may_run && (places > 0 || !check.rule.warms_up);
             has_changed |= check.on_tick(may_run, is_awaited, &mut self.listeners, cx);
+            places -= usize::from(check.is_rationed());
         }
         if may_run {
             self.listeners.refresh(cx);
@@ -331,7 +356,7 @@ impl Health {
     /// Changes the tags if they do not match the state.
     fn publish(&mut self, cx: &mut Cx<'_>) {
         self.persist(cx);
-        self.check_room(cx);
+        self.publish_list(cx);
         let (change, _) = self.change(cx);
         if !is_published(&change, &cx.node.local_member().tags) {
             self.publishing += 1;
@@ -340,42 +365,18 @@ impl Health {
     }
 
     /// Changes the tags, and answers the client when the change has been broadcast.
-    fn publish_for(&self, client: RequestId, cx: &mut Cx<'_>) {
+    fn publish_for(&mut self, client: RequestId, cx: &mut Cx<'_>) {
+        self.publish_list(cx);
         let (change, _) = self.change(cx);
         cx.emit(Effect::PublishHealth(ReplyTo::Drained(client), change));
     }
+}
 
-    /// Finds the services for which the tags have no room, and logs them when they change.
-    fn check_room(&mut self, cx: &mut Cx<'_>) {
-        let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
-        let all = self.services.announced();
-        let left_out = &all[self.fitted(&tags, protocol).services..];
-        let services: Vec<String> = left_out.iter().map(|service| service.name.clone()).collect();
-        if services.is_empty() {
-            self.excess = None;
-        } else if self.excess.as_ref().is_none_or(|known| known.services != services) {
-            let excess = Excess { services, bytes: tags::excess(&tags, &all, protocol), since: cx.clock.now };
-            let text = format!("services not advertised: {excess}. Remedy: {TAGS_TOO_LONG_REMEDY}");
-            cx.log(Level::Warn, "agent", &text);
-            self.excess = Some(excess);
-        }
-    }
-
-    fn fitted(&self, tags: &Tags, protocol: u8) -> Fitted {
-        tags::fit(tags, self.unavailable_tag().as_deref(), &self.services.announced(), protocol)
-    }
-
-    /// The change that makes the tags match the state, and the bytes by which the result is too long.
-    fn change(&self, cx: &Cx<'_>) -> (TagChange, usize) {
-        let fitted = self.fitted(&cx.node.local_member().tags, cx.settings.node.protocol);
-        (TagChange { delete: vec![UNAVAILABLE_TAG.into(), SERVICES.into()], set: fitted.tags }, fitted.excess)
-    }
-
-    /// Value of [`UNAVAILABLE_TAG`]; `None` if the host is in service.
-    fn unavailable_tag(&self) -> Option<String> {
-        let reasons: Vec<String> = self.report().unavailable().map(|reason| reason.to_string()).collect();
-        (!reasons.is_empty()).then(|| reasons.join("; "))
-    }
+/// The target of a drain, for the log.
+fn described(target: &str) -> String {
+    target
+        .strip_prefix(INSTANCE_MARK)
+        .map_or_else(|| format!("service '{target}'"), |id| format!("instance '{id}'"))
 }
 
 fn is_published(change: &TagChange, tags: &Tags) -> bool {

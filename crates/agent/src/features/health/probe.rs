@@ -1,14 +1,15 @@
 //! One run of a health check: a command or a probe, with its timeout.
 
 use super::listeners::Listeners;
-use crate::config::entry::check::Method;
+use crate::config::entry::check::{CheckRule, Method};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
 use crate::io::Probe;
+use crate::io::extension::ExtAction;
 use crate::io::{ChildId, ChildStatus};
 use crate::text::escape;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use villein_core::gotext;
 use villein_core::time::{Duration, Instant};
 
@@ -20,14 +21,21 @@ pub(super) enum Run {
 }
 
 impl Run {
-    pub(super) fn start(
-        method: &Method,
-        longest: Duration,
-        listeners: &mut Listeners,
-        cx: &mut Cx<'_>,
-    ) -> Run {
-        let (own, until) = (cx.settings.node.addr.ip(), cx.clock.now + longest);
-        let probe = match method {
+    pub(super) fn start(rule: &CheckRule, listeners: &mut Listeners, cx: &mut Cx<'_>) -> Run {
+        let (own, longest) = (rule.address.unwrap_or(cx.settings.node.addr.ip()), rule.timeout);
+        let until = cx.clock.now + longest;
+        let probe = match &rule.method {
+            Method::Accepts(port) => {
+                let id = cx.ids.new_child(ChildOwner::Health);
+                // Only a driver with extensions finds containers.
+                let _ = cx.out.extension(ExtAction::ProbeAccepts {
+                    id,
+                    addr: SocketAddr::new(own, *port),
+                    longest,
+                });
+                return Run::Probe { id, until, longest };
+            }
+            Method::Nothing => unreachable!("such a check never starts"),
             Method::Command(line) => {
                 return Run::Command(Command::start(ChildOwner::Health, line, longest, cx));
             }

@@ -2,11 +2,14 @@
 
 use super::Health;
 use super::check::{Check, CheckResult};
+use super::services::has_own_socket;
 use crate::config::entry::check::CheckTarget;
 use crate::model::drain::Drain;
+use crate::model::problem::listed;
 use crate::model::service::State;
 use std::fmt;
 use std::net::IpAddr;
+use villein_core::internal::catalog::List;
 use villein_core::time::Instant;
 
 /// State of this host, its checks and its services.
@@ -29,6 +32,8 @@ pub(crate) enum Blocker<'a> {
     Host(Unavailable<'a>),
     /// This service is not healthy.
     Service(&'a str, State),
+    /// The service or instance is not there.
+    NoInstance,
     /// The tags are being changed.
     Publishing,
     /// The client waits for a drain, which has ended meanwhile.
@@ -42,14 +47,15 @@ pub(crate) struct ExpectedCheck<'a> {
     pub(crate) name: &'a str,
     pub(crate) last: &'a CheckResult,
     pub(crate) is_flapping: bool,
+    /// Whether the result is what Docker says of a container.
+    pub(crate) is_held: bool,
 }
 
 /// Services that are not announced, because the tags have no room for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Excess {
     pub(crate) services: Vec<String>,
-    /// Bytes by which tags and services are too long together.
-    pub(crate) bytes: usize,
+    pub(crate) why: String,
     pub(crate) since: Instant,
 }
 
@@ -106,11 +112,17 @@ impl<'a> Report<'a> {
     /// The checks with a result, except those of what is drained, shuts down, or may fail.
     pub(crate) fn expected_checks(self) -> impl Iterator<Item = ExpectedCheck<'a>> {
         let services =
-            self.0.services.undrained().filter_map(|(check, _, may_fail)| (!may_fail).then_some(check));
+            self.0.services.undrained().filter_map(|(check, rule)| (!rule.may_fail).then_some(check));
         let all = self.0.checks.0.iter().chain(services).filter(move |_| !self.is_in_maintenance());
         all.filter_map(|check: &'a Check| {
             let (target, name, is_flapping) = (check.rule.target, &*check.rule.name, check.is_flapping());
-            Some(ExpectedCheck { target, name, last: check.last.as_ref()?, is_flapping })
+            Some(ExpectedCheck {
+                target,
+                name,
+                last: check.last.as_ref()?,
+                is_flapping,
+                is_held: check.is_held,
+            })
         })
     }
 
@@ -121,9 +133,15 @@ impl<'a> Report<'a> {
     ) -> impl Iterator<Item = (&'a str, u16, Vec<IpAddr>)> {
         let is_healthy =
             move |check: &Check| !(check.is_failing || check.is_pending || self.is_in_maintenance());
-        let healthy = self.0.services.undrained().filter(move |(check, ..)| is_healthy(check));
-        let all = healthy
-            .map(move |(check, port, _)| (&*check.rule.name, port, self.0.listeners.elsewhere(port, own)));
+        let healthy = self
+            .0
+            .services
+            .undrained()
+            .filter(move |(check, rule)| is_healthy(check) && has_own_socket(rule));
+        let all = healthy.map(move |(check, rule)| {
+            let port = rule.endpoint.service.port;
+            (&*check.rule.name, port, self.0.listeners.elsewhere(port, own))
+        });
         all.filter(|(.., addresses)| !addresses.is_empty())
     }
 
@@ -131,16 +149,29 @@ impl<'a> Report<'a> {
         self.0.excess.as_ref()
     }
 
-    /// Why this service is not yet `in_service`, or not yet out of service. An empty name means the host.
-    pub(crate) fn blockers(self, service: &[u8], in_service: bool) -> Vec<Blocker<'a>> {
-        let mut services =
-            self.0.services.unhealthy(service).map(|(name, state)| Blocker::Service(name, state));
-        if in_service {
-            let publishing = (self.0.publishing > 0).then_some(Blocker::Publishing);
-            return self.unavailable().map(Blocker::Host).chain(services).chain(publishing).collect();
+    /// Whether the catalog has all that this feature has decided, given this host's list there.
+    pub(crate) fn is_listed(self, list: Option<&List>) -> bool {
+        self.0.list.as_ref().is_some_and(|own| own.instances() == list.map_or(&[][..], List::instances))
+    }
+
+    /// The service that the target of a drain belongs to, if it has an instance.
+    pub(crate) fn service_of(self, target: &'a str) -> Option<&'a str> {
+        self.0.services.service_of(target)
+    }
+
+    /// Why the target of a drain is not yet `in_service`, or not yet out of service. An empty one means the host.
+    pub(crate) fn blockers(self, target: &[u8], in_service: bool) -> Vec<Blocker<'a>> {
+        let target = String::from_utf8_lossy(target);
+        let serves = if target.is_empty() { Some(true) } else { self.0.services.serves(&target) };
+        if !in_service {
+            let is_back = self.is_in_service() && serves == Some(true);
+            return is_back.then_some(Blocker::BackInService).into_iter().collect();
         }
-        let is_back = self.is_in_service() && (service.is_empty() || services.next().is_none());
-        is_back.then_some(Blocker::BackInService).into_iter().collect()
+        let services =
+            self.0.services.unhealthy(&target).into_iter().map(|(name, state)| Blocker::Service(name, state));
+        let others = [(serves.is_none(), Blocker::NoInstance), (self.0.publishing > 0, Blocker::Publishing)];
+        let others = others.into_iter().filter_map(|(applies, blocker)| applies.then_some(blocker));
+        self.unavailable().map(Blocker::Host).chain(services).chain(others).collect()
     }
 }
 
@@ -158,6 +189,11 @@ impl fmt::Display for Unavailable<'_> {
 
 impl fmt::Display for Excess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: tags and services are {} bytes too long", self.services.join(", "), self.bytes)
+        write!(
+            f,
+            "{}: {}",
+            listed(&self.services.iter().map(|name| name.as_str().into()).collect::<Vec<_>>()),
+            self.why
+        )
     }
 }

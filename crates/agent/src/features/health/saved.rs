@@ -7,6 +7,9 @@
 //! service web drained; service web since 1795378096; service web well at 80 in boot ID
 //! ```
 //!
+//! In place of `web` there may be `web:ID` for the result of an instance, `@ID` for its drain, and `*web` for a drain that
+//! outlasts the instances of its service. Releases before 0.4 have no such service, and ignore these.
+//!
 //! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
 
 use crate::model::drain::Drain;
@@ -85,10 +88,6 @@ impl SavedHealth {
         if service.drain.is_some() || service.result.is_some() {
             self.services.push(service);
         }
-    }
-
-    pub(super) fn service(&self, name: &str) -> Option<&SavedService> {
-        self.services.iter().find(|service| service.name == name)
     }
 
     pub(super) fn forget_results(&mut self) {

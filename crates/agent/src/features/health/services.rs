@@ -1,31 +1,39 @@
-//! The services of this host (`services` in the configuration), with their checks and drains.
+//! The instances of this host, with their checks and drains: those of the configuration first, then the discovered ones.
 //!
-//! A service is out of service until its check has passed: after a boot, when it is new, and after a drain.
+//! An instance is out of service until its check has passed: after a boot, when it is new, and after a drain.
 
 use super::check::Check;
-use super::saved::{SavedDrain, SavedHealth, SavedResult, SavedService};
-use crate::config::entry::service::ServiceRule;
+use super::drains::{Drains, covers};
+use super::saved::{SavedHealth, SavedResult, SavedService};
+use crate::config::entry::service::{ContainerState, ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::io::Clock;
-use crate::model::drain::Drain;
+use crate::model::drain::{Drain, INSTANCE_MARK};
+use crate::model::problem::listed;
+use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Service, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
-/// All services of this host.
+/// All instances of this host.
 #[derive(Debug, Default)]
-pub(super) struct Services(Vec<LocalService>);
+pub(super) struct Services {
+    all: Vec<LocalService>,
+    drains: Drains,
+    /// Stored results of checks whose instances may still be discovered; `None` once all sources have been read.
+    unclaimed: Option<Vec<SavedService>>,
+}
 
 #[derive(Debug)]
 struct LocalService {
-    /// Its `state` is not kept up to date: see [`LocalService::state`].
-    service: Service,
+    rule: ServiceRule,
     check: Check,
-    drain: Option<SavedDrain>,
-    /// Whether the end of the host's drain waits for it: it was not failing when the drain began.
+    /// Whether the end of a drain waits for it: it was not failing when the drain began.
     is_expected: bool,
-    may_fail: bool,
 }
 
 impl Services {
@@ -36,135 +44,272 @@ impl Services {
         boot: Option<&str>,
         now: Instant,
     ) -> Services {
-        let restored = |ServiceRule { service, check: rule, may_fail }| {
-            let saved = saved.service(&service.name);
-            let result = saved
-                .and_then(|saved| saved.result.as_ref())
-                .filter(|result| result.port == service.port && Some(&*result.boot) == boot);
-            let check = Check::restored(rule, result.map(|result| result.is_failing), now);
-            LocalService {
-                is_expected: !check.is_failing,
-                service,
-                check,
-                may_fail,
-                drain: saved.and_then(|saved| saved.drain),
-            }
-        };
-        Services(rules.iter().cloned().map(restored).collect())
+        let all =
+            rules.iter().map(|rule| LocalService::new(rule.clone(), &saved.services, boot, now)).collect();
+        let is_unclaimed = |saved: &&SavedService| !rules.iter().any(|rule| rule.check.name == saved.name);
+        let unclaimed = saved
+            .services
+            .iter()
+            .filter(is_unclaimed)
+            .map(|saved| SavedService { drain: None, ..saved.clone() });
+        let mut drains = Drains::restored(&saved.services);
+        drains.follow(&rules.iter(), false);
+        Services { all, drains, unclaimed: Some(unclaimed.collect()) }
+    }
+
+    /// Whether all sources of instances have been read.
+    pub(super) fn is_complete(&self) -> bool {
+        self.unclaimed.is_none()
     }
 
     /// Drains and results of checks, for the next agent.
     pub(super) fn saved(&self, boot: &str) -> Vec<SavedService> {
-        let saved = |LocalService { service, check, drain, .. }: &LocalService| {
-            let result =
-                || SavedResult { is_failing: check.is_failing, port: service.port, boot: boot.to_owned() };
+        let saved = |LocalService { rule, check, .. }: &LocalService| {
+            let port = rule.endpoint.service.port;
+            let result = || SavedResult { is_failing: check.is_failing, port, boot: boot.to_owned() };
             SavedService {
-                name: service.name.clone(),
-                drain: *drain,
+                name: rule.check.name.clone(),
+                drain: None,
                 result: (!check.is_pending).then(result),
             }
         };
-        self.0.iter().map(saved).collect()
+        let mut all: Vec<SavedService> = self.all.iter().map(saved).collect();
+        all.extend(self.unclaimed.iter().flatten().cloned());
+        self.drains.save(&mut all);
+        all
     }
 
-    /// Applies the services of the configuration. One at another port is new, but stays drained.
-    pub(super) fn reload(&mut self, abandoned: &mut Vec<Command>, cx: &Cx<'_>) {
-        let (mut before, now) = (std::mem::take(&mut self.0), cx.clock.now);
-        for ServiceRule { service, check: rule, may_fail } in cx.settings.dynamic.services.iter().cloned() {
-            let Some(at) = before.iter().position(|old| old.service.name == service.name) else {
-                let check = Check::restored(rule, None, now);
-                self.0.push(LocalService { service, check, drain: None, is_expected: true, may_fail });
-                continue;
+    /// Applies the services of the configuration, and the `discovered` ones if they have changed.
+    pub(super) fn update(
+        &mut self,
+        discovered: Option<&[ServiceRule]>,
+        abandoned: &mut Vec<Command>,
+        cx: &mut Cx<'_>,
+    ) {
+        let (files, boot) = (&cx.settings.dynamic.services, Some(&*cx.settings.process_env.boot));
+        let known = self.all.iter().map(|local| &local.rule).filter(|rule| rule.source != Source::File);
+        let mut others: Vec<ServiceRule> = discovered.map_or_else(|| known.cloned().collect(), <[_]>::to_vec);
+        others.retain(|rule| !files.iter().any(|file| file.endpoint.id == rule.endpoint.id));
+        let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
+        self.follow_renames(&others);
+        let mut before: BTreeMap<String, LocalService> =
+            self.all.drain(..).map(|local| (local.rule.check.name.clone(), local)).collect();
+        for rule in files.iter().cloned().chain(others) {
+            let mut local = match before.remove(&rule.check.name) {
+                Some(local) => local.changed(rule, abandoned, cx.clock.now),
+                None => LocalService::new(rule, &stored, boot, cx.clock.now),
             };
-            let mut local = before.remove(at);
-            local.check.reload(rule, abandoned, now);
-            if local.service.port != service.port {
-                local.check.abandon(abandoned);
-                local.check.reset(now);
-                local.check.is_failing = false;
-            }
-            self.0.push(LocalService { service, may_fail, ..local });
+            local.follow_container(abandoned, cx);
+            self.all.push(local);
         }
-        for mut removed in before {
+        for mut removed in before.into_values() {
             removed.check.abandon(abandoned);
         }
+        self.drains.follow(&self.all.iter().map(|local| &local.rule), self.unclaimed.is_none());
+    }
+
+    /// Lets the health and the drain of a container follow `docker rename`.
+    fn follow_renames(&mut self, rules: &[ServiceRule]) {
+        let running: BTreeMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
+        let mut renamed = Vec::new();
+        for local in &mut self.all {
+            let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
+            if new.endpoint.id != local.rule.endpoint.id {
+                renamed.push((
+                    std::mem::replace(&mut local.rule.endpoint.id, new.endpoint.id.clone()),
+                    &*new.endpoint.id,
+                ));
+                local.rule.check.name.clone_from(&new.check.name);
+                local.check.rule.name.clone_from(&new.check.name);
+            }
+        }
+        self.drains.rename(&renamed);
     }
 
     pub(super) fn checks(&self) -> impl Iterator<Item = &Check> {
-        self.0.iter().map(|local| &local.check)
+        self.all.iter().map(|local| &local.check)
     }
 
     pub(super) fn checks_mut(&mut self) -> impl Iterator<Item = &mut Check> {
-        self.0.iter_mut().map(|local| &mut local.check)
+        self.all.iter_mut().map(|local| &mut local.check)
     }
 
-    /// The services that are not drained, each with its check, its port, and whether it may fail.
-    pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, u16, bool)> {
-        let undrained = self.0.iter().filter(|local| local.drain.is_none());
-        undrained.map(|local| (&local.check, local.service.port, local.may_fail))
+    /// The instances that are not drained, each with its check.
+    pub(super) fn undrained(&self) -> impl Iterator<Item = (&Check, &ServiceRule)> {
+        let undrained = self.all.iter().filter(|local| !self.drains.cover(&local.rule.endpoint));
+        undrained.map(|local| (&local.check, &local.rule))
     }
 
-    /// The services as others are to see them.
-    pub(super) fn announced(&self) -> Vec<Service> {
-        self.0.iter().map(|local| Service { state: local.state(), ..local.service.clone() }).collect()
+    /// The ports on which sockets of this host must listen. A container's may be forwarded by the firewall.
+    pub(super) fn ports(&self) -> Vec<u16> {
+        let own = self.all.iter().map(|local| &local.rule).filter(|rule| has_own_socket(rule));
+        own.map(|rule| rule.endpoint.service.port).collect()
     }
 
-    /// The drained services with the start of their drains, where that is known.
+    /// All instances as others are to see them.
+    pub(super) fn announced(&self) -> impl Iterator<Item = Endpoint> {
+        self.all.iter().map(|local| self.announce(local))
+    }
+
+    /// Those of them that the tag carries if it has room.
+    pub(super) fn for_tag(&self) -> Vec<Endpoint> {
+        let ids: BTreeSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
+            .into_iter()
+            .map(|rule| &*rule.endpoint.id)
+            .collect();
+        let chosen = self.all.iter().filter(|local| ids.contains(&*local.rule.endpoint.id));
+        chosen.map(|local| self.announce(local)).collect()
+    }
+
+    fn announce(&self, local: &LocalService) -> Endpoint {
+        let Endpoint { id, address, service } = local.rule.endpoint.clone();
+        Endpoint { id, address, service: Service { state: self.state(local), ..service } }
+    }
+
+    fn state(&self, local: &LocalService) -> State {
+        if self.drains.cover(&local.rule.endpoint) { State::Drained } else { local.health() }
+    }
+
+    /// The drained services and instances with the start of their drains, where that is known.
     pub(super) fn drains(&self) -> impl Iterator<Item = (&str, i64)> {
-        self.0.iter().filter_map(|local| Some((&*local.service.name, local.drain?.since?)))
+        self.drains.iter().filter_map(|(target, saved)| Some((self.name_of(target)?, saved.since?)))
     }
 
-    /// Drains a service, or ends its drain. `Err` says that there is no such service.
-    pub(super) fn drain(&mut self, name: &Text, drain: Option<Drain>, cx: &Cx<'_>) -> Result<(), String> {
-        let names: Vec<&str> = self.0.iter().map(|local| &*local.service.name).collect();
-        let at = names.iter().position(|known| *name == **known).ok_or_else(|| {
-            let others = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-            format!("this host has no service {}: it has {others}", villein_core::gotext::quote(name))
-        })?;
-        let local = &mut self.0[at];
-        let since = local.drain.map_or(Some(cx.clock.unix_seconds), |saved| saved.since);
-        let before = std::mem::replace(&mut local.drain, drain.map(|drain| SavedDrain { drain, since }));
-        if before.is_some() && drain.is_none() {
-            local.check.reset(cx.clock.now);
+    /// The name of a service, or the label of an instance.
+    fn name_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
+        if target.starts_with(INSTANCE_MARK) {
+            Some(&self.meant(target).next()?.rule.check.name)
+        } else {
+            Some(target)
         }
+    }
+
+    /// The service that a target belongs to.
+    pub(super) fn service_of<'a>(&'a self, target: &'a str) -> Option<&'a str> {
+        Some(&self.meant(target).next()?.rule.endpoint.service.name)
+    }
+
+    fn meant<'a>(&'a self, target: &str) -> impl Iterator<Item = &'a LocalService> {
+        self.all.iter().filter(move |local| covers(target, &local.rule.endpoint))
+    }
+
+    /// Drains a service or an instance, or ends its drain. `Err` says that there is none.
+    pub(super) fn drain(&mut self, target: &Text, drain: Option<Drain>, cx: &Cx<'_>) -> Result<(), String> {
+        let name = target.to_string();
+        if self.meant(&name).next().is_none() && !self.drains.has(&name) {
+            return Err(self.unknown(target));
+        }
+        let is_new = drain.is_some() && !self.drains.has(&name);
+        let has_ended = self.drains.set(&name, drain, cx.clock.unix_seconds);
+        for local in self.all.iter_mut().filter(|local| covers(&name, &local.rule.endpoint)) {
+            if has_ended {
+                local.check.reset(cx.clock.now);
+            } else if is_new && local.rule.source != Source::File {
+                local.is_expected = local.health() != State::Ill;
+            }
+        }
+        self.drains.follow(&self.all.iter().map(|local| &local.rule), self.unclaimed.is_none());
         Ok(())
     }
 
+    fn unknown(&self, target: &Text) -> String {
+        let endpoints = self.all.iter().map(|local| &local.rule.endpoint);
+        let (kind, name, known): (_, _, BTreeSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
+            Some(id) => ("instance", id, endpoints.map(|one| &*one.id).collect()),
+            None => ("service", &**target, endpoints.map(|one| &*one.service.name).collect()),
+        };
+        let known: Vec<Text> = known.into_iter().map(Text::from).collect();
+        let others = if known.is_empty() { "none".to_owned() } else { listed(&known) };
+        format!("this host has no {kind} {}: it has {others}", quote(name))
+    }
+
     pub(super) fn on_host_drained(&mut self) {
-        for local in &mut self.0 {
-            local.is_expected = local.state() != State::Ill;
+        for local in &mut self.all {
+            local.is_expected = self.drains.cover(&local.rule.endpoint) || local.health() != State::Ill;
         }
     }
 
-    /// Ends the drains that have expired, and returns the names of their services.
+    /// Ends the drains that have expired, and returns their targets.
     pub(super) fn expire_drains(&mut self, clock: Clock) -> Vec<String> {
-        let expire = |local: &mut LocalService| {
-            local.drain.take_if(|saved| saved.drain.has_expired(clock.unix_seconds))?;
-            local.check.reset(clock.now);
-            Some(local.service.name.clone())
-        };
-        self.0.iter_mut().filter_map(expire).collect()
+        let expired = self.drains.iter().filter(|(_, saved)| saved.drain.has_expired(clock.unix_seconds));
+        let expired: Vec<String> = expired.map(|(target, _)| target.to_owned()).collect();
+        for target in &expired {
+            self.drains.set(target, None, clock.unix_seconds);
+            for local in self.all.iter_mut().filter(|local| covers(target, &local.rule.endpoint)) {
+                local.check.reset(clock.now);
+            }
+        }
+        expired
     }
 
     pub(super) fn next_expiry(&self) -> Option<i64> {
-        self.0.iter().filter_map(|local| local.drain?.drain.until).min()
+        self.drains.iter().filter_map(|(_, saved)| saved.drain.until).min()
     }
 
-    /// This service with its state, unless it is healthy. Without a name: all that the end of the host's drain waits for.
-    pub(super) fn unhealthy<'a>(&'a self, name: &[u8]) -> impl Iterator<Item = (&'a str, State)> {
-        let is_meant = move |local: &&LocalService| {
-            local.service.name.as_bytes() == name
-                || name.is_empty() && local.is_expected && local.drain.is_none()
-        };
-        let states = self.0.iter().filter(is_meant).map(|local| (&*local.service.name, local.state()));
-        states.filter(|(_, state)| *state != State::Well)
+    /// The instances that the end of a drain still waits for, with their states. An empty target means the host. A service
+    /// needs one healthy instance, and all that did not fail before.
+    pub(super) fn unhealthy(&self, target: &str) -> Vec<(&str, State)> {
+        let meant =
+            || self.all.iter().filter(|local| target.is_empty() || covers(target, &local.rule.endpoint));
+        let is_served = target.is_empty() || meant().any(|local| self.state(local) == State::Well);
+        let is_awaited =
+            |local: &&LocalService| !is_served || local.is_expected && self.state(local) != State::Drained;
+        let states = meant().filter(is_awaited).map(|local| (&*local.rule.check.name, self.state(local)));
+        states.filter(|(_, state)| *state != State::Well).collect()
+    }
+
+    /// Whether any instance of this target is healthy, if it has one.
+    pub(super) fn serves(&self, target: &str) -> Option<bool> {
+        self.meant(target).map(|local| self.state(local) == State::Well).max()
     }
 }
 
+/// Whether a socket of this host serves the instance.
+pub(super) fn has_own_socket(rule: &ServiceRule) -> bool {
+    rule.endpoint.address.is_none() && !matches!(rule.source, Source::Container { .. })
+}
+
+/// What identifies an instance of a container, whatever its name.
+fn run_of(rule: &ServiceRule) -> Option<(String, Option<IpAddr>, u16)> {
+    let Source::Container { run, .. } = &rule.source else { return None };
+    Some((format!("{run} {}", rule.endpoint.service.name), rule.endpoint.address, rule.endpoint.service.port))
+}
+
 impl LocalService {
-    fn state(&self) -> State {
-        match &self.check {
-            _ if self.drain.is_some() => State::Drained,
+    fn new(rule: ServiceRule, stored: &[SavedService], boot: Option<&str>, now: Instant) -> LocalService {
+        let result =
+            stored.iter().find(|saved| saved.name == rule.check.name).and_then(|saved| saved.result.as_ref());
+        let result =
+            result.filter(|result| result.port == rule.endpoint.service.port && Some(&*result.boot) == boot);
+        let check = Check::restored(rule.check.clone(), result.map(|result| result.is_failing), now);
+        LocalService { is_expected: !check.is_failing, rule, check }
+    }
+
+    /// The same instance with another rule. At another place, or in another run of its container, it is new.
+    fn changed(mut self, rule: ServiceRule, abandoned: &mut Vec<Command>, now: Instant) -> LocalService {
+        let place = |rule: &ServiceRule| (rule.endpoint.address, rule.endpoint.service.port, run_of(rule));
+        self.check.reload(rule.check.clone(), abandoned, now);
+        if place(&self.rule) != place(&rule) {
+            self.check.restart(abandoned, now);
+            self.is_expected |= rule.source != Source::File;
+        }
+        LocalService { rule, ..self }
+    }
+
+    /// Lets what Docker says override the check.
+    fn follow_container(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
+        match &self.rule.source {
+            Source::Container { state: ContainerState::Unhealthy(why), .. } => {
+                self.check.hold(Some(why), abandoned, cx);
+            }
+            Source::Container { state: ContainerState::Starting, .. } => self.check.hold(None, abandoned, cx),
+            _ if self.check.is_held => self.check.restart(abandoned, cx.clock.now),
+            _ => {}
+        }
+    }
+
+    fn health(&self) -> State {
+        match self.check {
             Check { is_failing: true, .. } => State::Ill,
             Check { is_pending: true, .. } => State::Unknown,
             _ => State::Well,

@@ -3,15 +3,19 @@
 use super::report::Unavailable;
 use super::{Blocker, CheckOutcome, Health, Input};
 use crate::config::Settings;
+use crate::config::entry::registration;
+use crate::config::entry::service::{ContainerState, Source};
 use crate::config::{CheckSpec, Config};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::io::ChildStatus;
-use crate::model::drain::Drain;
+use crate::model::drain::{Drain, INSTANCE_MARK};
+use crate::model::service::State;
 use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::internal::Register;
 
 const EVERY: Duration = Duration::from_secs(10);
 
@@ -100,4 +104,21 @@ fn an_unknown_service_cannot_be_drained() {
     health.handle(Input::DrainService(CLIENT, &"web".into(), Some(Drain { until: None })), &mut test.cx());
     assert!(matches!(test.responses()[..], [Response::Done(Err(_))]));
     assert_eq!(test.effects.len(), 1, "nothing is stored or published");
+}
+
+#[test]
+fn health_and_drain_follow_a_renamed_container() {
+    let container = |id: &str, port: u64| {
+        let request =
+            Register { name: "web".into(), id: id.into(), port, check: "none".into(), ..Register::default() };
+        let source = Source::Container { run: port.to_string(), state: ContainerState::Running };
+        registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0
+    };
+    let (mut health, mut test) = start(config(), "");
+    health.handle(Input::Discovered(&[container("a", 1)]), &mut test.cx());
+    let target = format!("{INSTANCE_MARK}a").into();
+    health.handle(Input::DrainService(CLIENT, &target, Some(Drain { until: None })), &mut test.cx());
+    health.handle(Input::Discovered(&[container("a", 2), container("a.old", 1)]), &mut test.cx());
+    let states: Vec<_> = health.services.announced().map(|one| (one.id, one.service.state)).collect();
+    assert_eq!(states, [("a".to_owned(), State::Well), ("a.old".to_owned(), State::Drained)]);
 }

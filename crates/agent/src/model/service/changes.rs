@@ -5,7 +5,8 @@
 use super::instance::{self, Instance, state};
 use crate::model::records;
 use crate::text::escape;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use villein_core::member::{Member, MemberEventKind};
 use villein_core::text::Text;
 
@@ -28,24 +29,33 @@ impl Changes {
                 Some(now) => self.0.insert(member.name.clone(), now.clone()),
                 None => self.0.remove(&member.name),
             };
-            let (before, now) = (instances(before.as_ref()), instances(now));
-            changes.extend(gone(&before, &now));
-            changes.extend(
-                now.into_iter()
-                    .filter(|new| !before.iter().any(|old| is_same(old, new) && old.state == new.state)),
-            );
+            changes.extend(between(&instances(before.as_ref()), instances(now), |_| false));
         }
         changes
     }
 }
 
-fn is_same(one: &Instance, other: &Instance) -> bool {
-    (&one.service, one.addr) == (&other.service, other.addr)
+/// The changes that lead from some instances of a host to others. Those that `has_changed` selects count in any case.
+pub(crate) fn between(
+    before: &[Instance],
+    now: Vec<Instance>,
+    has_changed: impl Fn(&Instance) -> bool,
+) -> Vec<Instance> {
+    let mut changes = gone(before, &now);
+    let states: BTreeMap<_, _> = before.iter().map(|old| (key(old), old.state)).collect();
+    changes
+        .extend(now.into_iter().filter(|new| states.get(&key(new)) != Some(&new.state) || has_changed(new)));
+    changes
+}
+
+fn key(one: &Instance) -> (SocketAddr, String) {
+    (one.addr, instance::label(one))
 }
 
 /// The instances of one host that it no longer has, as an event shows them.
 pub(crate) fn gone(before: &[Instance], now: &[Instance]) -> Vec<Instance> {
-    let gone = before.iter().filter(|old| !now.iter().any(|new| is_same(old, new)));
+    let present: BTreeSet<_> = now.iter().map(key).collect();
+    let gone = before.iter().filter(|old| !present.contains(&key(old)));
     gone.map(|old| Instance { state: state::GONE, why: String::new(), ..old.clone() }).collect()
 }
 

@@ -1,9 +1,10 @@
 //! The services of all members: how they are announced, and how a member appears as an instance of one.
 //!
-//! A host announces its services in the one tag [`SERVICES`], which the health feature sets. Everything else is derived from
-//! the member list, so it needs no message of its own, and Serf's agents pass it on.
+//! A host announces the services of its configuration in the tag [`SERVICES`], which Serf and all releases carry. All other
+//! instances travel in the catalog; [`endpoint`] joins the two.
 
 pub(crate) mod changes;
+pub(crate) mod endpoint;
 pub(crate) mod instance;
 mod tag;
 

@@ -45,6 +45,14 @@ const SIGNS: [(State, u8); 4] =
     [(State::Well, b'+'), (State::Ill, b'!'), (State::Drained, b'-'), (State::Unknown, b'?')];
 
 impl State {
+    /// The byte for this state, in the tag and in the catalog.
+    pub(crate) fn sign(self) -> u8 {
+        SIGNS.iter().find(|(state, _)| *state == self).map_or(b'?', |(_, sign)| *sign)
+    }
+
+    pub(crate) fn of_sign(sign: u8) -> State {
+        SIGNS.iter().find(|(_, known)| *known == sign).map_or(State::Unknown, |(state, _)| *state)
+    }
     /// Why a service in this state gets no traffic, as the predicate of a sentence. It becomes part of a tag value.
     pub fn reason(self) -> Option<&'static str> {
         match self {
@@ -64,8 +72,7 @@ pub fn is_name(name: &[u8]) -> bool {
 /// Makes the value of the tag.
 pub fn write(services: &[Service]) -> String {
     let entry = |service: &Service| {
-        let sign = SIGNS.iter().find(|(state, _)| *state == service.state).map_or(b'?', |(_, sign)| *sign);
-        let mut entry = format!("{}{}:{}", char::from(sign), service.name, service.port);
+        let mut entry = format!("{}{}:{}", char::from(service.state.sign()), service.name, service.port);
         for text in service.tags.iter().flat_map(<[&Text; 2]>::from) {
             entry.push(':');
             for &byte in text.iter() {
@@ -90,7 +97,7 @@ pub fn read(tag: &[u8]) -> Vec<Service> {
 
 fn entry(entry: &[u8]) -> Option<Service> {
     let (sign, rest) = entry.split_first().filter(|(sign, _)| sign.is_ascii_punctuation())?;
-    let state = SIGNS.iter().find(|(_, known)| known == sign).map_or(State::Unknown, |(state, _)| *state);
+    let state = State::of_sign(*sign);
     let mut parts = rest.split(|byte| *byte == b':');
     let name = str::from_utf8(parts.next().filter(|name| is_name(name))?).ok()?.to_owned();
     let port = str::from_utf8(parts.next()?).ok()?.parse().ok().filter(|port| *port > 0)?;

@@ -13,9 +13,10 @@ use crate::features::health;
 use crate::io::Conn;
 use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_RETRY, DRAIN_UNCONFIRMED};
 use crate::model::contact::StaleReason;
+use crate::model::drain::INSTANCE_MARK;
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::is_snapshot_behind;
@@ -43,11 +44,15 @@ struct Client {
     wants_in_service: bool,
     /// Whether it also waits for the end of duties.
     wants_duties: bool,
+    /// The version of this host's list with which its wish came true. Later changes of other instances do not delay it.
+    version: Option<u64>,
 }
 
 /// Questions to all members about one thing that this host says.
 #[derive(Debug)]
 struct Inquiry {
+    /// What its clients have named.
+    target: Text,
     announcement: Announcement,
     /// State of the member table when it was last looked at.
     changes: Option<u64>,
@@ -87,6 +92,7 @@ impl Barrier {
             service: wanted.service.clone(),
             wants_in_service: wanted.work,
             wants_duties: wanted.duties,
+            version: None,
         };
         self.clients.insert(client, client_of);
     }
@@ -141,21 +147,40 @@ impl Barrier {
             return;
         }
         let tags = super::health_tags(&cx.node.local_member());
-        let services: BTreeSet<Text> = self.clients.values().map(|client| client.service.clone()).collect();
-        let is_obsolete = |service: &Text, inquiry: &mut Inquiry| {
-            !services.contains(service) || inquiry.announcement.tags != tags
+        let mut versions = BTreeMap::<Text, u64>::new();
+        for client in self.clients.values_mut() {
+            let version = versions.entry(client.service.clone()).or_default();
+            *version = client.version(features, cx).max(*version);
+        }
+        let is_obsolete = |service: &Text, Inquiry { announcement, .. }: &mut Inquiry| {
+            versions.get(service) != Some(&announcement.version) || announcement.tags != tags
         };
         for (_, inquiry) in self.inquiries.extract_if(.., is_obsolete) {
             hang_up(&inquiry.others, cx);
         }
-        for service in &services {
-            self.advance(service, &tags, features, cx);
+        for (service, version) in &versions {
+            self.advance((service, *version), &tags, features, cx);
         }
     }
 
-    /// Goes on with the inquiry about one service, and answers its clients if it is over.
-    fn advance(&mut self, service: &Text, tags: &HealthTags, features: &mut Features, cx: &mut Cx<'_>) {
-        let new = || Inquiry::new(Announcement::new(cx.node.name().into(), service.clone(), tags.clone()));
+    /// Goes on with the inquiry about one service or instance, and answers its clients if it is over.
+    fn advance(
+        &mut self,
+        (service, version): (&Text, u64),
+        tags: &HealthTags,
+        features: &mut Features,
+        cx: &mut Cx<'_>,
+    ) {
+        let new = || {
+            let target = service.to_string();
+            // The files of all services follow an instance that has gone meanwhile.
+            let unknown = if target.starts_with(INSTANCE_MARK) { "" } else { &target };
+            let followed = features.health.report().service_of(&target).unwrap_or(unknown).into();
+            Inquiry::new(
+                service.clone(),
+                Announcement::new(cx.node.name().into(), (followed, version), tags.clone()),
+            )
+        };
         let (inquiry, now) = (self.inquiries.entry(service.clone()).or_insert_with(new), cx.clock.now);
         let blockers = inquiry.blockers(features, cx);
         inquiry.next = inquiry.next_poll(now);
@@ -183,6 +208,20 @@ impl Barrier {
 }
 
 impl Client {
+    /// The version of this host's list that members must have.
+    fn version(&mut self, features: &Features, cx: &Cx<'_>) -> u64 {
+        let (health, own) = (features.health.report(), cx.node.name());
+        if self.service.is_empty() && !self.wants_in_service {
+            return 0;
+        }
+        if !health.blockers(&self.service, self.wants_in_service).is_empty() {
+            self.version = None;
+        } else if self.version.is_none() && health.is_listed(cx.lists.get(own).map(|list| &**list)) {
+            self.version = Some(cx.lists.version(own));
+        }
+        self.version.unwrap_or_else(|| cx.lists.version(own))
+    }
+
     /// Whether the drain that it waits for has expired, or was ended by another command.
     fn is_overtaken(&self, features: &Features) -> bool {
         let blockers = features.health.report().blockers(&self.service, self.wants_in_service);
@@ -196,6 +235,7 @@ impl Client {
             health::Blocker::Service(name, state) => {
                 format!("service {name} {}", state.reason().unwrap_or_default())
             }
+            health::Blocker::NoInstance => "has no such instance at the moment".to_owned(),
             health::Blocker::Publishing => "is still announcing the change".to_owned(),
             health::Blocker::BackInService => "the drain has already ended".to_owned(),
         };
@@ -209,8 +249,8 @@ impl Client {
 }
 
 impl Inquiry {
-    fn new(announcement: Announcement) -> Inquiry {
-        Inquiry { announcement, changes: None, others: BTreeMap::new(), applied_at: None, next: None }
+    fn new(target: Text, announcement: Announcement) -> Inquiry {
+        Inquiry { target, announcement, changes: None, others: BTreeMap::new(), applied_at: None, next: None }
     }
 
     /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
@@ -280,8 +320,8 @@ impl Inquiry {
             other.step = Step::Calling;
             let [out, services] = self.announcement.tags.each_ref().map(Option::as_deref);
             let body = PeerMessage::AwaitDrain { node: &self.announcement.node, out, services }.encode();
-            let service = self.announcement.service.clone();
-            let body = [&body[..], &service].concat().into();
+            let (service, body) =
+                (self.target.clone(), [&body[..], &self.announcement.trailer()].concat().into());
             cx.command(
                 ReplyTo::Drain { service, member: name.clone() },
                 Command::Call { to: other.to, body },
@@ -306,6 +346,9 @@ fn agent_blocker(features: &Features, cx: &Cx<'_>) -> Option<String> {
     // Awaited members are named one by one.
     if let Some(reason) = cx.stale.filter(|reason| *reason != StaleReason::AwaitingMembers) {
         return Some(reason.to_string());
+    }
+    if !cx.knows_instances {
+        return Some(StaleReason::AwaitingInstances.to_string());
     }
     let unwritten = [
         (is_snapshot_behind(cx.node), "snapshot"),

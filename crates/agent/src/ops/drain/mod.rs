@@ -25,6 +25,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_core::wire::native;
 use villein_rpc::request;
 
 /// Both sides of this agent.
@@ -86,31 +87,41 @@ struct Announcement {
     /// The service whose files must follow; empty for all.
     service: Text,
     tags: HealthTags,
+    /// The version of its list in the catalog that has the change; 0 if the tags have it all.
+    version: u64,
     /// State of the member table in which this agent knew it first.
     known: Option<u64>,
 }
 
 impl Announcement {
-    fn new(node: Text, service: Text, tags: HealthTags) -> Announcement {
-        Announcement { node, service, tags, known: None }
+    fn new(node: Text, (service, version): (Text, u64), tags: HealthTags) -> Announcement {
+        Announcement { node, service, tags, version, known: None }
+    }
+
+    /// What follows the question. Releases before 0.4 ignore it, and send none.
+    fn trailer(&self) -> Vec<u8> {
+        let mut trailer = Vec::new();
+        native::append(&(&self.service, self.version), &mut trailer);
+        trailer
     }
 
     /// Why this agent has not followed yet; `None` if it has.
     fn blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
-        let Some(member) = member.filter(|member| health_tags(member) == self.tags) else {
+        let has_list = !cx.settings.has_catalog || cx.lists.version(&self.node) >= self.version;
+        let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not received the change yet".to_owned());
         };
         let known = *self.known.get_or_insert_with(|| {
             features.handle(dns::Input::Refresh, cx);
             features.handle(files::Input::Hurry(&member), cx);
-            cx.node.changes()
+            cx.changes()
         });
         let blocker = features
             .files
             .report()
-            .blocker(&member, &self.service, known)
+            .blocker(&member, &self.service, known, cx.lists)
             .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
             files::Blocker::NotRunning => "its agent is starting or stopping".to_owned(),

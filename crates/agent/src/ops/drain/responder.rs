@@ -29,7 +29,7 @@ impl Responder {
         {
             let saying = Announcement::new(
                 node.into(),
-                PeerMessage::trailer(body).into(),
+                postcard::from_bytes(PeerMessage::trailer(body)).unwrap_or_default(),
                 [out, services].map(|tag| tag.map(Into::into)),
             );
             self.questions.push(Question { call, announcement: saying, sent: String::new() });

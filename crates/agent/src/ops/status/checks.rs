@@ -39,6 +39,9 @@ fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
         CheckTarget::Host => {
             (kind::CHECK, "fix what it checks; the host returns to service when the check passes")
         }
+        CheckTarget::Service if check.is_held => {
+            (kind::SERVICE, "see 'docker logs', then restart or remove the container")
+        }
         CheckTarget::Service => {
             (kind::SERVICE, "fix the service; it gets traffic again when its check passes")
         }

@@ -26,6 +26,7 @@ pub(super) fn judge(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) ->
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed));
     problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
+    problems.extend(super::instances::of_unaware(cx).map(|problem| (cx.node.name().into(), problem)));
     (problems, services)
 }
 

@@ -5,7 +5,7 @@
 //! Invariant: the history is bounded, and in the order of time.
 
 use crate::cx::Cx;
-use crate::limits::{HISTORY, HISTORY_TOGETHER, WHY_DAY};
+use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
 use crate::model::moment::Moment;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::UNAVAILABLE_TAG;
@@ -87,7 +87,10 @@ impl ChangeKind {
                     Some(State::Unknown) => format!("{name} starting"),
                     None => format!("{name} removed"),
                 };
-                format!("reported service {}", changes.iter().map(describe).collect::<Vec<_>>().join(", "))
+                let named: Vec<String> = changes.iter().take(PROBLEM_NAMES).map(describe).collect();
+                let more = changes.len() - named.len();
+                let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+                format!("reported service {}{more}", named.join(", "))
             }
             ChangeKind::InService => "returned to service".to_owned(),
             ChangeKind::OutOfService(why) => format!("went out of service: {why}"),
@@ -103,6 +106,32 @@ impl History {
 
     pub(crate) fn on_restarted(&mut self, name: &[u8], now: Instant) {
         self.add(name, ChangeKind::Restarted, now);
+    }
+
+    /// Records the new states of instances in the catalog, by their labels. Those of one deployment share an entry, so that
+    /// they do not push everything else out.
+    pub(crate) fn on_instances(
+        &mut self,
+        name: &[u8],
+        mut changes: Vec<(String, Option<State>)>,
+        now: Instant,
+    ) {
+        if changes.is_empty() {
+            return;
+        }
+        if let Some(Change { at, name: host, what: ChangeKind::Services(earlier) }) = self.changes.back_mut()
+            && **host == *name
+            && at.age(now) < HISTORY_MERGE
+        {
+            let is_repeated = |label: &String| changes.iter().any(|(other, _)| other == label);
+            earlier.retain(|(label, state)| *state != Some(State::Unknown) || !is_repeated(label));
+            if !earlier.iter().any(|(label, _)| is_repeated(label)) {
+                earlier.append(&mut changes);
+                self.revision += 1;
+                return;
+            }
+        }
+        self.add(name, ChangeKind::Services(changes), now);
     }
 
     fn add(&mut self, name: &[u8], what: ChangeKind, now: Instant) {
@@ -210,5 +239,29 @@ impl History {
             }
         }
         InstanceChanges(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use villein_core::time::Duration;
+
+    #[test]
+    fn a_deployment_is_one_entry_and_a_relapse_another() {
+        let (mut history, mut now) = (History::default(), Instant::ORIGIN);
+        for (label, state) in
+            [("a", State::Unknown), ("b", State::Well), ("a", State::Well), ("a", State::Ill)]
+        {
+            history.on_instances(b"host", vec![(label.to_owned(), Some(state))], now);
+            now = now + Duration::from_secs(1);
+        }
+        let entry = |all: &[(&str, State)]| {
+            ChangeKind::Services(
+                all.iter().map(|(label, state)| ((*label).to_owned(), Some(*state))).collect(),
+            )
+        };
+        let found: Vec<_> = history.changes.into_iter().map(|change| change.what).collect();
+        assert_eq!(found, [entry(&[("b", State::Well), ("a", State::Well)]), entry(&[("a", State::Ill)])]);
     }
 }

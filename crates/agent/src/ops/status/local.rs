@@ -1,6 +1,6 @@
 //! The problems of this host, made from the reports of its features. Its metrics count them, and other agents ask for them.
 
-use super::{checks, connectivity, duties};
+use super::{checks, connectivity, duties, instances};
 use crate::cx::Cx;
 use crate::cx::faults::{Fault, StateFile};
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
@@ -97,6 +97,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let now = cx.clock.now;
     let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age)).collect();
     all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
+    all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(refused_reload(view, now));
     all.extend(of_files(view, now));
     all.extend(of_handlers(view, now));

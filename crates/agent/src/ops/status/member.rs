@@ -55,7 +55,7 @@ pub(super) fn describe(
     let (_, checks): (_, Vec<StatusItem>) = details(title::SERVICES);
     let lists = [
         ("About", about(member, known, view, cx)),
-        (title::SERVICES, services(member, &checks)),
+        (title::SERVICES, services(member, &checks, cx)),
         details(title::CHECKS),
         details(title::FILES),
         details(title::DUTIES),
@@ -83,16 +83,25 @@ pub(super) fn describe(
 }
 
 /// The services of a member, with what it has said of their `checks`. The web UI shows what follows the semicolon.
-fn services(member: &Member, checks: &[StatusItem]) -> Vec<StatusItem> {
+fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusItem> {
     let line = |one: Instance| {
+        let label = instance::label(&one);
         let check = checks
             .iter()
-            .find(|check| check.name == *one.service)
+            .find(|check| check.name == *label)
             .map(|check| format!("; its check {}", check.text));
         let state = STATES.iter().find(|(state, _)| one.state == *state).map_or(one.state, |(_, word)| word);
-        item(one.service.clone(), format!("port {}, {state}{}", one.addr.port(), check.unwrap_or_default()))
+        let place = if one.addr.ip() == member.addr.ip() {
+            format!("port {}", one.addr.port())
+        } else {
+            one.addr.to_string()
+        };
+        item(label, format!("{place}, {state}{}", check.unwrap_or_default()))
     };
-    instance::of([&crate::model::records::of_member(member)]).into_iter().map(line).collect()
+    instance::among([&crate::model::records::of_member(member)], cx.lists, |_| true)
+        .into_iter()
+        .map(line)
+        .collect()
 }
 
 fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {

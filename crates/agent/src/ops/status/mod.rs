@@ -12,6 +12,7 @@ mod connectivity;
 pub(crate) mod details;
 mod duties;
 pub(crate) mod history;
+pub(crate) mod instances;
 mod json;
 pub(crate) mod local;
 mod member;

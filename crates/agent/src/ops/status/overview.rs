@@ -9,7 +9,7 @@ use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETH
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
 use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
-use crate::model::service::{self, instance};
+use crate::model::service::{self, endpoint, instance};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -257,26 +257,41 @@ fn drained_services(
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<StatusItem> {
-    let age = |name: &str| {
-        let (all, later) = if *host.name == *cx.node.name() {
-            (&super::report::drained_services(view, cx), 0)
-        } else {
-            let gathered = gathered?;
-            (
-                &gathered.reports.get(&host.name)?.as_ref().ok()?.drained_services,
-                cx.clock.now.since(gathered.at).as_secs(),
+    let reported: BTreeMap<String, u64> = if *host.name == *cx.node.name() {
+        super::report::drained_services(view, cx).into_iter().collect()
+    } else {
+        let of_report = |gathered: &Gathered| {
+            let (report, later) =
+                (gathered.reports.get(&host.name)?.as_ref().ok()?, cx.clock.now.since(gathered.at).as_secs());
+            Some(
+                report
+                    .drained_services
+                    .iter()
+                    .map(|(name, seconds)| (name.clone(), seconds.saturating_add(later)))
+                    .collect(),
             )
         };
-        all.iter().find(|(known, _)| known == name).map(|(_, seconds)| seconds.saturating_add(later))
+        gathered.and_then(of_report).unwrap_or_default()
     };
-    let drained = service::of(&host.tags)
-        .into_iter()
-        .filter(|one| one.state == service::State::Drained && host.status == State::Alive);
-    drained
-        .map(|one| {
-            item(host.name.clone(), format!("service {} {}", one.name, with_age(DRAINED, age(&one.name))))
-        })
-        .collect()
+    // A drained service is one line, however many instances it has, and also while it has none.
+    let all = endpoint::outline(&host.name, &host.tags, cx.lists);
+    let drained = all.iter().filter(|one| one.service.state == service::State::Drained);
+    let mut names: BTreeSet<String> =
+        drained
+            .map(|one| {
+                if reported.contains_key(&one.service.name) { one.service.name.clone() } else { one.label() }
+            })
+            .collect();
+    names.extend(
+        reported
+            .keys()
+            .filter(|name| !all.iter().any(|one| one.service.name == endpoint::service_of(name)))
+            .cloned(),
+    );
+    let line = |name: &String| {
+        item(host.name.clone(), format!("service {name} {}", with_age(DRAINED, reported.get(name).copied())))
+    };
+    names.iter().filter(|_| host.status == State::Alive).map(line).collect()
 }
 
 fn service_item((name, service): (&String, &Service)) -> StatusItem {

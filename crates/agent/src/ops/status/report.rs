@@ -10,6 +10,7 @@ use crate::features::duties::{Listing, Summary};
 use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
 use crate::model::peer::{HostReport, PeerMessage};
 use crate::model::problem::kind;
+use crate::model::service::endpoint::is_id;
 use crate::ops::View;
 use std::collections::BTreeMap;
 use villein_core::member::{Member, Status};
@@ -62,7 +63,7 @@ impl HostReport {
     fn bounded(mut self) -> HostReport {
         self.problems.sort_by_key(|finding| finding.severity);
         self.problems.truncate(REPORT_PROBLEMS);
-        self.drained_services.retain(|(name, _)| crate::model::service::is_name(name.as_bytes()));
+        self.drained_services.retain(|(name, _)| name.splitn(2, ':').all(|part| is_id(part.as_bytes())));
         self.drained_services.truncate(REPORT_PROBLEMS);
         self.drained_services.shrink_to_fit();
         let texts = self

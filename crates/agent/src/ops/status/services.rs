@@ -8,6 +8,7 @@ use crate::limits::{SERVICE_MISSED, SERVICES_MISSED};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::records;
 use crate::model::service::SERVICES;
+use crate::model::service::endpoint;
 use crate::model::service::instance::{self, Instance, state};
 use crate::ops::View;
 use crate::text::suggest::nearest;
@@ -45,11 +46,18 @@ pub(crate) struct Services(pub(crate) BTreeMap<String, Service>);
 
 #[derive(Default)]
 pub(crate) struct Service {
-    pub(crate) instances: Vec<Instance>,
+    pub(crate) instances: Vec<Summary>,
     /// Seconds since an instance has last gone, if that was recently.
     gone_for: Option<u64>,
     /// Hosts with a generated file that names it.
     pub(crate) wanted_by: Vec<Text>,
+}
+
+/// As much of an instance as a judgement needs. There may be 200,000.
+pub(crate) struct Summary {
+    pub(crate) host: Text,
+    label: String,
+    state: &'static str,
 }
 
 impl Service {
@@ -66,13 +74,20 @@ impl Services {
     /// An agent that cannot know its members judges no service.
     pub(crate) fn new(view: View<'_>, cx: &Cx<'_>) -> Services {
         let mut all = BTreeMap::<String, Service>::new();
-        if cx.stale.is_some() {
+        if cx.stale_services().is_some() {
             return Services(all);
         }
-        let hosts: Vec<_> =
-            cx.node.tagged(SERVICES.as_bytes()).map(|member| records::of_member(&member)).collect();
-        for one in instance::of(&hosts) {
-            all.entry(one.service.clone()).or_default().instances.push(one);
+        let tagged = cx
+            .node
+            .tagged(SERVICES.as_bytes())
+            .filter(|member| cx.lists.get(&member.name).is_none_or(|list| list.instances().is_empty()));
+        let listed = cx.lists.iter().filter_map(|(name, _)| cx.node.member(name));
+        for member in tagged.chain(listed).map(|member| records::of_member(&member)) {
+            for one in endpoint::outline(&member.name, &member.tags, cx.lists) {
+                let Some((state, _)) = instance::judge(&member, one.service.state) else { continue };
+                let summary = Summary { host: member.name.clone(), label: one.label(), state };
+                all.entry(one.service.name).or_default().instances.push(summary);
+            }
         }
         let ages = view.departures.0.iter().map(|(name, time)| (name, cx.clock.now.since(*time)));
         for (name, age) in ages.filter(|(_, age)| *age < SERVICE_MISSED) {
@@ -107,7 +122,11 @@ impl Services {
     /// Whether this is the problem of an instance that is drained. Releases before 0.4 report those.
     pub(super) fn is_of_drained(&self, (host, problem): &Placed) -> bool {
         let mut instances = self.service_of(problem).into_iter().flat_map(|service| &service.instances);
-        instances.any(|one| one.host == *host && one.state == state::DRAINED)
+        instances.any(|one| {
+            one.host == *host
+                && one.state == state::DRAINED
+                && problem.subject.ends_with(&format!(" {}", one.label))
+        })
     }
 
     /// Whether this problem of a host is only a part of a service's outage, which has an alert of its own.
@@ -119,7 +138,7 @@ impl Services {
 
     fn service_of(&self, problem: &Problem) -> Option<&Service> {
         let name = problem.subject.strip_prefix("service ").filter(|_| problem.kind == kind::SERVICE)?;
-        self.0.get(name)
+        self.0.get(endpoint::service_of(name))
     }
 
     fn problem(&self, name: &str, service: &Service) -> Problem {

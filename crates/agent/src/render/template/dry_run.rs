@@ -5,6 +5,7 @@
 use super::{KEYS, Scope, Template, VARIABLES, member, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
+use crate::model::service::endpoint::INSTANCE_TAG;
 use std::sync::Arc;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Value};
@@ -28,8 +29,8 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
         return Err(template.describe(&fault));
     }
     let mut remarks = template.warnings(&compiled);
-    let me = made_up(1);
-    let both = vec![me.clone(), made_up(2)];
+    // The entry may name a service, and then its members are instances.
+    let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
     let members = both.iter().map(|host| (None, host.clone())).collect();
     match compiled.fill(&values(members, &Scope { me, unknown: both, ..Scope::default() }), TEMPLATE_STEPS) {
         Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
@@ -51,12 +52,13 @@ fn is_misspelt(fault: &Fault) -> bool {
     first.split_once('.').is_some_and(|(of, key)| is_word(of) && is_word(key) && !KEYS.contains(&key))
 }
 
-fn made_up(number: u8) -> Value {
+fn made_up(number: u8, is_instance: bool) -> Value {
     let mut host = Host { rtt_ms: Some(0.5), ..Host::default() };
     host.member.name = format!("example{number}").as_str().into();
     host.member.addr = vec![192, 0, 2, number];
     host.member.port = 7946;
     host.member.status = "alive".into();
+    host.member.tags.extend(is_instance.then(|| (INSTANCE_TAG.into(), "web:web".into())));
     member(&host, &Value::from_object(EveryTag))
 }
 

@@ -11,6 +11,7 @@ pub use villein_template::shell_word;
 
 use super::Contents;
 use crate::model::host::Host;
+use crate::model::service::endpoint::{INSTANCE_TAG, identity};
 use crate::model::service::{self, SERVICES};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
@@ -115,13 +116,19 @@ fn suggest(expression: &str) -> Option<&'static str> {
 /// A member as templates see it.
 fn seen(host: &Host) -> Value {
     // With this tag a file that lists all tags would change with the state of every service.
-    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES);
+    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES && **name != *INSTANCE_TAG);
     member(host, &tags.map(|(name, value)| (name.to_string(), value.to_string())).collect())
 }
 
 fn member(host: &Host, tags: &Value) -> Value {
     let (addr, status) = (host.ip().map(|ip| ip.to_string()), host.member.status.to_string());
-    context! { name => host.name(), addr, port => host.member.port, tags, status, rtt_ms => host.rtt_ms }
+    let (name, port, rtt_ms) = (host.name(), host.member.port, host.rtt_ms);
+    let Some((service, id)) = identity(&host.member.tags) else {
+        return context! { name, addr, port, tags, status, rtt_ms };
+    };
+    // Load balancers need a name for each server. No ID has a colon.
+    let unique = if id == service { name.clone() } else { format!("{name}:{id}") };
+    context! { name => unique, addr, port, tags, status, rtt_ms, host => name, id }
 }
 
 /// A host as a template sees it, in the list of this service or else in `members`.
@@ -184,7 +191,9 @@ pub(super) fn render_with(
     }
     let about = |(service, host): (Option<&str>, &Host), why: &str| {
         let service = service.map(|name| format!(" (service {name})")).unwrap_or_default();
-        format!("'{}'{service} {why}", escape::line(&host.member.name))
+        let id = identity(&host.member.tags).filter(|(service, id)| service != id);
+        let id = id.map(|(_, id)| format!(":{}", escape::line(id.as_bytes()))).unwrap_or_default();
+        format!("'{}{id}'{service} {why}", escape::line(&host.member.name))
     };
     let odd =
         odd.iter().map(|host| about(*host, "has no address, or a control character in its name or a tag"));

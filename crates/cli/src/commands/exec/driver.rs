@@ -81,9 +81,9 @@ impl Driver {
         while let Some(action) = self.actions.pop_front() {
             match action {
                 Action::ListMembers => {
-                    answer = Some(Input::Members(
-                        self.client.members().map_err(failed("Error retrieving members"))?,
-                    ));
+                    let listing = super::list_hosts(&mut self.client, &self.dispatcher.targets().services);
+                    answer =
+                        Some(Input::Members(listing.map_err(failed("Error retrieving members"))?.members));
                 }
                 Action::Run(node) => {
                     let request = Exec { node: node.clone(), ..self.request.clone() };

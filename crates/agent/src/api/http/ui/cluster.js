@@ -4,7 +4,7 @@
 // failed host. Loaders only change `cluster`; `redraw` updates the document once per frame.
 
 const EVENTS_MAX = 200;
-const CHECKS_LOADED_MAX = 12; // each instance's check result costs the agent a few calls to other agents
+const CHECKS_LOADED_MAX = 12; // hosts; the check results of each cost the agent a few calls to other agents
 
 const cluster = {
   self: "",
@@ -17,7 +17,7 @@ const cluster = {
   areInstancesCurrent: false,
   duties: { duties: [], voters: [] },
   hostStatus: null,   // of the host that is being viewed
-  checks: new Map(),  // results for the service that is being viewed, by host
+  checks: new Map(),  // results for the service or host that is being viewed, by the `key` of each instance
   info: null,
 };
 
@@ -29,7 +29,11 @@ const ago = (time) => (time ? `${duration((Date.now() - cluster.clockOffset - ne
 const SERVICE_KINDS = ["unavailable", "service"];
 const DUTY_KINDS = ["nobody", "standby", "stuck", "duty"];
 
-const subjectName = ({ subject }) => subject.replace(/^(service|duty) /, "");
+/** The agent names an instance `SERVICE` or `SERVICE:ID`. That label is unique on its host, and has no space. */
+const labelOf = ({ service, id }) => (id === service ? service : `${service}:${id}`);
+
+/** The service or duty that a problem is about, or else its whole subject. */
+const subjectName = ({ subject }) => subject.replace(/^service ([^:]*).*|^duty /, "$1");
 const problemsOf = (kinds, name) => problems().filter((problem) => kinds.includes(problem.kind) && subjectName(problem) === name);
 
 // ---- Loading ----
@@ -99,16 +103,25 @@ async function loadDetails() {
   const { host, service } = view;
   if (host) {
     const status = await getHostStatus(host);
-    if (host === view.host) cluster.hostStatus = status;
+    if (host !== view.host) return;
+    cluster.hostStatus = status;
+    assess();
+    noteChecks(cluster.hosts.get(host)?.instances ?? [], status);
   } else if (service) {
     const reachable = assess().services.get(service)?.instances.filter(({ state }) => state !== "failed") ?? [];
-    await Promise.all(reachable.slice(0, CHECKS_LOADED_MAX).map(async (instance) => {
-      const { lists } = await getHostStatus(instance.host);
-      // The port and the state, which have their own columns, come before the semicolon.
-      const result = lists?.services?.find(({ name }) => name === service)?.text.replace(/^[^;]*(; (its )?|$)/, "");
-      if (service === view.service) cluster.checks.set(instance.host, { state: instance.state, result });
+    const hosts = [...groupBy(reachable, (instance) => instance.host)];
+    await Promise.all(hosts.slice(0, CHECKS_LOADED_MAX).map(async ([name, instances]) => {
+      const status = await getHostStatus(name);
+      if (service === view.service) noteChecks(instances, status);
     }));
   }
+}
+
+/** Takes the check results of instances from the status of their host. A result applies only while the state lasts. */
+function noteChecks(instances, { lists }) {
+  // The address and the state, which have their own columns, come before the semicolon.
+  const results = new Map(lists?.services?.map(({ name, text }) => [name, text.replace(/^[^;]*(; (its )?|$)/, "")]));
+  for (const instance of instances) cluster.checks.set(instance.key, { state: instance.state, result: results.get(labelOf(instance)) });
 }
 
 // ---- Statuses ----
@@ -136,9 +149,10 @@ function assessService(name, listed) {
   const isDown = own.some(({ kind }) => kind === "unavailable");
   const blamed = new Set(own.flatMap(({ hosts }) => hosts));
   const instances = listed.map((instance) => {
+    const key = `${labelOf(instance)} ${instance.host}`;
     const isFailing = instance.state === "ill" && (isDown || blamed.has(instance.host));
     const usual = INSTANCE_LOOKS[instance.state] ?? INSTANCE_LOOKS.out;
-    return { ...instance, isFailing, sortName: sortable(instance.host),
+    return { ...instance, key, isFailing, sortName: sortable(`${instance.host} ${instance.id}`),
       look: isFailing ? look(isDown ? "critical" : "warning", "Unhealthy") : usual };
   });
   // Failed hosts come last: there may be hundreds, and they have no check output.
@@ -151,6 +165,14 @@ function assessService(name, listed) {
     : INSTANCE_LOOKS.ill;
   const changed = instances.reduce((last, instance) => (instance.changed > last ? instance.changed : last), "");
   return { name, instances, healthy, changed, look: status };
+}
+
+/** The instances of one service on one host as a whole: the worst of them if any fails, and else the best. */
+function groupLook(instances) {
+  const sorted = instances.toSorted(byTone);
+  const { look: shown } = sorted[0].isFailing ? sorted[0] : sorted.at(-1);
+  const states = [...groupBy(sorted, (one) => one.look.label)].map(([label, { length }]) => `${length} ${label.toLowerCase()}`);
+  return instances.length > 1 ? { ...shown, label: states.join(", ") } : shown;
 }
 
 /** Returns the services by name, and sets `instances`, `problems` and `look` of each host. */

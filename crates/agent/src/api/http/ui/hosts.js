@@ -2,6 +2,7 @@
 
 const HOSTS_SHOWN = 25;
 const GONE_SHOWN = 3;      // failed or left hosts in the unfiltered table; a scaling group leaves hundreds behind
+const SERVICES_SHOWN = 6;  // those with problems first
 const TAGS_SHOWN = 6;      // the view of a host has all of them, in full
 const TAG_CHARS_MAX = 40;
 
@@ -23,12 +24,12 @@ const SORT_KEYS = {
   trip: (host) => host.trip ?? Infinity,
 };
 
-/** `name=value` matches a whole tag, and `service=NAME` a service. Any other word may match anywhere. */
+/** `name=value` matches a whole tag, and `service=NAME` a service. Any other word may match anywhere, also in the ID of an instance. */
 function matches(host) {
   if (!FILTERS[view.state][1](host)) return false;
   if (!view.words.length) return true;
   const tags = [...host.tags, ...host.instances.map(({ service }) => `service=${service}`)].map((tag) => tag.toLowerCase());
-  const text = [host.name, host.address, host.reason ?? "", ...tags].join(" ").toLowerCase();
+  const text = [host.name, host.address, host.reason ?? "", ...tags, ...host.instances.map(({ id }) => id)].join(" ").toLowerCase();
   return view.words.every((word) => (/.=./.test(word) ? tags.includes(word) : text.includes(word)));
 }
 
@@ -71,7 +72,9 @@ function hostCells(host) {
   const causes = [...host.problems.map((problem) => (problem.subject === name ? problem.kind : subjectName(problem))),
     ...host.instances.filter(({ isFailing }) => isFailing).map(({ service }) => service)];
   const detail = isGone ? ago(host.since) : state === "out" ? localTimes(host.reason) : [...new Set(causes)].join(", ");
-  const services = host.instances.map((instance) => [instance.service, isGone ? look("neutral", "Host failed") : instance.look]);
+  const services = [...groupBy(host.instances, ({ service }) => service)].map(([service, instances]) =>
+    ({ service, number: instances.length, look: isGone ? look("neutral", "Host failed") : groupLook(instances) }))
+    .sort((a, b) => byTone(a, b) || compare(sortable(a.service), sortable(b.service)));
   return { name, status, detail, address, tags, services, trip: name === cluster.self || isGone ? "" : milliseconds(host.trip) };
 }
 
@@ -79,7 +82,9 @@ function hostRow({ folded, state, name, status, detail, address, tags, services,
   if (folded) return wideItem($("hosts"), "more",
     button(`Show ${count(folded)} more ${state === "left" ? "hosts that left" : "failed hosts"}`, () => filter({ state })));
   const chips = [
-    ...services.map(([service, shown]) => chip(serviceUrl(service), service, shown)),
+    ...services.slice(0, SERVICES_SHOWN).map(({ service, number, look: shown }) =>
+      chip(serviceUrl(service), number > 1 ? `${service} ×${number}` : service, shown)),
+    services.length > SERVICES_SHOWN && anchor(hostUrl(name), "chip neutral", `+${plural(services.length - SERVICES_SHOWN, "service")}`),
     ...tags.slice(0, TAGS_SHOWN).map((tag) => make("span", "chip tag", untrusted(truncate(tag, TAG_CHARS_MAX)))),
     tags.length > TAGS_SHOWN && anchor(hostUrl(name), "chip tag", `+${tags.length - TAGS_SHOWN}`),
   ].filter(Boolean);

@@ -49,7 +49,7 @@ function redraw() {
   isRedrawPending = false;
   if (!cluster.hosts.size) return;
   const isOverview = !view.host && !view.service;
-  const parts = { main: true, overview: isOverview, breadcrumb: !isOverview, host: view.host, service: view.service };
+  const parts = { main: true, overview: isOverview, breadcrumb: !isOverview, host: view.host, service: !isOverview };
   for (const [id, isShown] of Object.entries(parts)) $(id).hidden = !isShown;
   write($("here"), visible(view.host ? `Host ${view.host}` : `Service ${view.service}`));
   const { services } = assess();
@@ -67,7 +67,7 @@ function redraw() {
 const refreshStatus = poll(2, async () => {
   const instances = cluster.instances;
   await loadStatus();
-  if (view.service && instances !== cluster.instances) refreshDetails();
+  if ((view.service || view.host) && instances !== cluster.instances) refreshDetails();
 });
 const refreshDetails = poll(5, loadDetails);
 poll(5, loadDuties);

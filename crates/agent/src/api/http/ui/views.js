@@ -1,7 +1,9 @@
 // The headline, problems, services, duties and activity, and the views of one service and of one host.
 
 const PROBLEM_CHARS_MAX = 160; // until the user expands it; a load balancer's error can fill a phone's screen
+const SENTENCE_CHARS_MAX = 160;
 const NAMES_MAX = 4;
+const HOST_INSTANCES_SHOWN = 10; // those with problems first
 
 const hostUrl = (name) => `#${encodeURIComponent(name)}`;
 // A slash in a host name is encoded, so the two kinds of fragments cannot collide.
@@ -43,7 +45,11 @@ const expandedProblems = new Set();
 
 function drawProblems(list) {
   $("problems-card").hidden = !list.length;
-  const sorted = list.map((problem) => ({ ...problem, look: severity(problem) })).sort(byTone);
+  // Thirty failing replicas must not hide another problem, so all but the first of each service come last.
+  const seen = new Set();
+  const isRepeat = (problem) => problem.kind === "service" && seen.size === seen.add(subjectName(problem)).size;
+  const sorted = list.map((problem) => ({ ...problem, look: severity(problem), isRepeat: isRepeat(problem) }))
+    .sort((a, b) => byTone(a, b) || a.isRepeat - b.isRepeat);
   const prepare = (problem) => {
     const id = `${problem.kind} ${problem.subject} ${problem.hosts[0]}`;
     return { ...problem, id, isCut: problem.text.length > PROBLEM_CHARS_MAX && !expandedProblems.has(id) };
@@ -86,16 +92,17 @@ function healthBar(tones) {
   return make("span", "bar", segments.map(([tone, number]) => Object.assign(make("span", tone), { style: `flex: ${number}` })));
 }
 
-/** The instances that are not healthy, as in "web2 unhealthy, 12 drained". */
+/** The instances that are not healthy, as in "web2, shop-1 on web3 unhealthy; 12 drained". */
 function notServing(instances) {
   const groups = groupBy(instances.filter(({ state }) => state !== "well"), ({ state, look: { label } }) =>
     (state === "failed" ? "failed" : label));
+  const name = ({ service, id, host }) => (id === service ? host : `${id} on ${host}`);
   return [...groups].map(([label, group]) =>
-    `${group.length > 2 ? count(group.length) : group.map(({ host }) => host).join(", ")} ${label.toLowerCase()}`);
+    `${group.length > 2 ? count(group.length) : group.map(name).join(", ")} ${label.toLowerCase()}`);
 }
 
 function drawServices(services) {
-  const sorted = [...services.values()].sort((a, b) => byTone(a, b) || compare(a.name, b.name));
+  const sorted = [...services.values()].sort((a, b) => byTone(a, b) || compare(sortable(a.name), sortable(b.name)));
   const prepare = ({ name, look: status, instances, healthy, changed }) => ({
     name, status, age: ago(changed), ratio: `${count(healthy)}/${count(instances.length)} healthy`,
     tones: TONES.toReversed().map((tone) => [tone, instances.filter((one) => one.look.tone === tone).length])
@@ -115,25 +122,42 @@ function drawService(service) {
   const unknown = cluster.status ? cluster.instancesError || `No host offers the service ${view.service}.` : "Loading…";
   drawHeadline(service ? `${view.service}: ${count(healthy)}/${count(instances.length)} healthy` : unknown, status?.tone ?? "neutral");
   drawProblems(problemsOf(SERVICE_KINDS, view.service));
-  write($("instances-summary"), count(instances.length));
+  const hosts = new Set(instances.map(({ host }) => host)).size;
+  write($("instances-summary"), `${count(instances.length)}${hosts < instances.length ? ` on ${plural(hosts, "host")}` : ""}`);
+  // A proxy's labels are long, and the same on every replica.
+  const shared = instances.length > 1 ? ownTags(instances[0]).filter((tag) => instances.every((one) => ownTags(one).includes(tag))) : [];
+  const limit = Math.min(50, instances.filter(({ state }) => state !== "failed").length + 3);
+  drawInstances(instances, { limit, shared, tagsOf: (instance) => ownTags(instance).filter((tag) => !shared.includes(tag)) });
+}
+
+/** The tags of an instance without those of its host. */
+function ownTags({ host, tags }) {
+  const hostTags = cluster.hosts.get(host)?.tags ?? [];
+  return Object.entries(tags).map((tag) => tag.join("=")).filter((tag) => !hostTags.includes(tag) && !tag.startsWith("port="));
+}
+
+/** The table of instances, in the view of a service or of a host. `shared` are the tags that all of them have. */
+function drawInstances(instances, { limit, shared = [], tagsOf = () => [] }) {
+  write($("instances-of"), view.host ? "Service and ID" : "Host and ID");
   const prepare = (instance) => {
-    const check = cluster.checks.get(instance.host);
+    const check = cluster.checks.get(instance.key);
     const result = (check?.state === instance.state && check.result) || "";
-    // The result of a failing check repeats the reason.
-    const why = result && instance.state === "ill" ? "" : instance.why;
-    const hostTags = cluster.hosts.get(instance.host)?.tags ?? [];
-    const tags = Object.entries(instance.tags).map((tag) => tag.join("="))
-      .filter((tag) => !hostTags.includes(tag) && !tag.startsWith("port="));
-    return { ...instance, tags, why, result, age: ago(instance.changed) };
+    // The result of a failing check repeats the reason, and so does the status "Drained".
+    const why = (result && instance.state === "ill") || instance.why === "drained" ? "" : instance.why;
+    return { ...instance, isOfHost: Boolean(view.host), tags: tagsOf(instance), why, result, age: ago(instance.changed) };
   };
-  const create = ({ host, look: shown, address, port, tags, why, result, age }) => row(
-    ["name", hostLink(host)], ["", badge(shown)],
+  const create = ({ service, id, host, isOfHost, look: shown, address, port, tags, why, result, age }) => row(
+    ["name", isOfHost ? anchor(serviceUrl(service), "", untrusted(service)) : hostLink(host),
+      id !== service && make("p", "id", untrusted(id))],
+    ["", badge(shown)],
     ["quiet", untrusted(`${address.includes(":") ? `[${address}]` : address}:${port}`), tags.length > 0
       && make("small", "", untrusted(tags.join(" ")))],
     ["", why && make("p", "quiet", untrusted(capitalize(localTimes(why)))), result && make("p", "output", untrusted(localTimes(result)))],
     ["end quiet", age]);
-  const limit = Math.min(50, instances.filter(({ state }) => state !== "failed").length + 3);
   fillList($("instances"), instances, create, { limit, prepare, empty: "No instances." });
+  $("shared-tags").hidden = !shared.length;
+  fill($("shared-tags"), [shared], () =>
+    [make("b", "", "Tags of all instances "), make("span", "chips", shared.map((tag) => make("span", "chip tag", untrusted(tag))))]);
 }
 
 // ---- Duties ----
@@ -170,8 +194,18 @@ function voterSummary(voters) {
 
 /** The agent counts times back from now, so their seconds jitter between requests; minutes keep the elements stable. */
 const withMinute = (item) => ({ ...item, time: moment(new Date(item.time)).slice(0, -3) });
-const sentence = ({ name, text }) => [make("b", "", hostLink(name)), " ", untrusted(localTimes(text))];
 const timedItem = (time, content) => make("li", "timed", make("time", "", time), make("span", "", content));
+
+/** One change can name all containers of a host, so a long text is cut until the user expands it. */
+function sentence({ name, text }) {
+  const whole = localTimes(text);
+  const shown = untrusted(truncate(whole, SENTENCE_CHARS_MAX));
+  const more = button("Show all", () => {
+    write(shown, visible(whole));
+    more.remove();
+  });
+  return [make("b", "", hostLink(name)), " ", shown, whole.length > SENTENCE_CHARS_MAX && [" ", more]];
+}
 
 function drawActivity() {
   const { changes = [], last, services, duties, ...others } = cluster.status?.lists ?? {};
@@ -193,15 +227,18 @@ const titleOf = (key) => visible(capitalize(key.replaceAll("_", " ")));
 function drawHost() {
   drawStatus(cluster.hostStatus);
   const { instances = [] } = cluster.hosts.get(view.host) ?? {};
-  const lists = Object.entries(cluster.hostStatus?.lists ?? {}).map(([key, items]) => [key, items.map((item) => ({
-    // The evidence of a failure spans seconds.
-    ...(!item.time ? item : key === "evidence" ? { ...item, time: moment(new Date(item.time)) } : withMinute(item)),
-    status: key === "services" && instances.find(({ service }) => service === item.name)?.look,
-  }))]);
-  const term = ({ name, status }) => (status ? chip(serviceUrl(name), name, status) : untrusted(name));
-  fill($("host"), lists, ([key, items]) => card(titleOf(key), items[0].time
-    ? make("ol", "feed", items.map((item) => timedItem(item.time, sentence(item))))
-    : pairs(items.map((item) => [term(item), untrusted(localTimes(item.text))]))));
+  $("service").hidden = !instances.length;
+  write($("instances-summary"), count(instances.length));
+  const sorted = instances.toSorted((a, b) => byTone(a, b) || compare(sortable(a.key), sortable(b.key)));
+  drawInstances(sorted, { limit: HOST_INSTANCES_SHOWN });
+  // The evidence of a failure spans seconds.
+  const timed = (key, item) => (key === "evidence" ? { ...item, time: moment(new Date(item.time)) } : withMinute(item));
+  const lists = Object.entries(cluster.hostStatus?.lists ?? {}).filter(([key]) => key !== "services" || !instances.length)
+    .map(([key, items]) => [key, items.map((item) => (item.time ? timed(key, item) : item))]);
+  fill($("host"), lists.map(([key, items]) => [key, !items[0].time && items]), ([key, items]) => card(titleOf(key), items
+    ? pairs(items.map((item) => [untrusted(item.name), untrusted(localTimes(item.text))])) : make("ol", "feed")));
+  lists.forEach(([key, items], index) => items[0].time && fillList($("host").children[index].lastChild, items,
+    (item) => timedItem(item.time, sentence(item)), { limit: key === "evidence" ? Infinity : 12 }));
 }
 
 function drawAgent() {

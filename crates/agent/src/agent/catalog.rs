@@ -1,0 +1,121 @@
+//! The catalog inside the agent: it follows the node's members, and its messages travel in the node's datagrams and calls.
+
+use super::Agent;
+use crate::cx::effect::ReplyTo;
+use crate::cx::fanout::Answers;
+use crate::cx::ids::FanOutOwner;
+use crate::io::Outbox;
+use crate::limits::CATALOG_GLANCE;
+use crate::model::peer::PeerMessage;
+use std::collections::BTreeMap;
+use villein_core::command::Command;
+use villein_core::internal::catalog::{Action, Input, Peer, RequestId};
+use villein_core::internal::membership;
+use villein_core::io::StreamId;
+use villein_core::member::CallNews;
+use villein_core::time::Instant;
+
+/// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
+pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
+
+/// What the catalog has been told, and what it waits for.
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    members: Option<(u64, usize, u64)>,
+    next_glance: Instant,
+    /// Whether it knows that these members are all.
+    knows_all: bool,
+    /// Its requests, by the numbers of their fan-outs.
+    requests: BTreeMap<u64, RequestId>,
+}
+
+impl Agent {
+    /// Whether no instance is missing because this agent has just started.
+    pub(super) fn knows_instances(&self) -> bool {
+        !self.settings.has_catalog || self.catalog.is_complete() && self.catalog_watch.is_read()
+    }
+
+    /// Gives the catalog an input, after the members if they have changed.
+    pub(super) fn drive_catalog(&mut self, input: Input<'_>, out: &mut Outbox) {
+        if !self.settings.has_catalog {
+            return;
+        }
+        let (now, mut actions) = (self.clock.now, Vec::new());
+        let members = Some(membership(&self.node));
+        if std::mem::replace(&mut self.link.members, members) != members {
+            (self.link.next_glance, self.link.knows_all) = (now + CATALOG_GLANCE, false);
+            self.catalog.handle(now, Input::Members(Peer::all(&self.node)), &mut actions);
+            self.catalog_watch.on_members(self.catalog.lists());
+        }
+        self.catalog.handle(now, input, &mut actions);
+        self.catalog_watch.on_changed(self.catalog.take_changed());
+        with_cx!(self, out, |cx| for action in actions {
+            match action {
+                Action::Send { to, bytes } => {
+                    cx.command(
+                        ReplyTo::Nobody,
+                        Command::Tell { to, body: [&CATALOG_MARK[..], &bytes].concat().into() },
+                    );
+                }
+                Action::Request { id, to, bytes } => {
+                    // Without a member, the fan-out ends at once.
+                    let question = cx.node.member(&to).map(|member| (member, PeerMessage::Catalog(&bytes)));
+                    self.link.requests.insert(cx.fan_out(FanOutOwner::Catalog, question), id);
+                }
+            }
+        });
+    }
+
+    pub(super) fn catalog_deadline(&self) -> Option<Instant> {
+        if !self.settings.has_catalog || !self.has_started {
+            return None;
+        }
+        // An agent that has just joined must not wait for its first comparison.
+        let pause = if self.catalog.is_syncing() { self.clock.now } else { self.link.next_glance };
+        let glance = (self.link.members != Some(membership(&self.node))).then_some(pause);
+        let watch = self.catalog_watch.deadline(self.knows_instances());
+        let all_known = self.must_say_complete().then_some(self.clock.now);
+        [glance, all_known, watch, self.catalog.deadline()].into_iter().flatten().min()
+    }
+
+    fn must_say_complete(&self) -> bool {
+        self.catalog.is_syncing() && !self.link.knows_all && self.features.cluster.report().is_complete
+    }
+
+    pub(super) fn tick_catalog(&mut self, out: &mut Outbox) {
+        if self.catalog_deadline().is_none_or(|due| due > self.clock.now) {
+            return;
+        }
+        self.drive_catalog(Input::Tick, out);
+        if self.must_say_complete() {
+            self.drive_catalog(Input::MembersComplete, out);
+            self.link.knows_all = true;
+        }
+        if self.knows_instances() {
+            let changes = with_cx!(self, out, |cx| self.catalog_watch.on_tick(&mut self.history, cx));
+            self.report_services(&changes, true, out);
+        }
+    }
+
+    /// Answers the request of another catalog.
+    pub(super) fn on_catalog_call(&mut self, call: StreamId, news: &CallNews, out: &mut Outbox) {
+        let CallNews::Heard { body, .. } = news else { return };
+        let response = match PeerMessage::decode(body) {
+            Some(PeerMessage::Catalog(request)) if self.settings.has_catalog => self.catalog.answer(request),
+            _ => None,
+        };
+        with_cx!(self, out, |cx| {
+            response.inspect(|response| cx.send(call, &PeerMessage::Catalog(response)));
+            cx.hang_up(call);
+        });
+    }
+
+    pub(super) fn on_catalog_answers(&mut self, number: u64, answers: &Answers, out: &mut Outbox) {
+        let Some(id) = self.link.requests.remove(&number) else { return };
+        let response = answers.values().flatten().find_map(|body| match PeerMessage::decode(body)? {
+            PeerMessage::Catalog(response) => Some(response),
+            _ => None,
+        });
+        self.drive_catalog(Input::Response(id, response), out);
+    }
+}

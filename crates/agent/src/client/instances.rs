@@ -1,0 +1,76 @@
+//! The reply to `instances`: how the agent writes its catalog into it, and how a client reads it.
+
+use crate::model::service::endpoint::{self, Endpoint};
+use crate::model::service::{SERVICES, Service, State, write};
+use villein_core::internal::catalog::{List, Lists};
+use villein_core::text::Text;
+use villein_rpc::internal::Listed;
+use villein_rpc::response::Member;
+
+const STATES: [(State, &str); 4] = [
+    (State::Well, "healthy"),
+    (State::Ill, "unhealthy"),
+    (State::Drained, "drained"),
+    (State::Unknown, "starting"),
+];
+
+/// The instances of these services, or of all if none is named.
+pub(crate) fn listed(lists: &Lists, services: &[Text]) -> Vec<Listed> {
+    let of_host = |(node, list): (&Text, &List)| {
+        let is_wanted = |name: &[u8]| services.is_empty() || services.iter().any(|wanted| **wanted == *name);
+        let wanted = list.instances().iter().filter(|one| is_wanted(one.definition.service()));
+        let record = |Endpoint { id, address, service }| Listed {
+            node: node.clone(),
+            id: Text::from(id),
+            service: service.name.into(),
+            address: address.map(|ip| ip.to_string()).unwrap_or_default().into(),
+            port: service.port,
+            tags: service.tags,
+            state: STATES
+                .iter()
+                .find(|(state, _)| *state == service.state)
+                .map_or("", |(_, word)| word)
+                .into(),
+        };
+        wanted.filter_map(Endpoint::read).map(record).collect::<Vec<_>>()
+    };
+    lists.iter().flat_map(|(node, list)| of_host((node, list))).collect()
+}
+
+/// The inverse of what the agent does.
+pub fn lists(listed: &[Listed]) -> Lists {
+    let instance = |one: &Listed| {
+        let state =
+            STATES.iter().find(|(_, word)| one.state == **word).map_or(State::Unknown, |(state, _)| *state);
+        let service =
+            Service { name: one.service.to_string(), port: one.port, tags: one.tags.clone(), state };
+        Endpoint { id: one.id.to_string(), address: one.address.to_string().parse().ok(), service }.listed()
+    };
+    let hosts = listed.chunk_by(|one, other| one.node == other.node);
+    hosts
+        .filter_map(|host| Some((host[0].node.clone(), List::new(host.iter().map(instance).collect())?)))
+        .collect()
+}
+
+/// Gives each member a tag with one entry for each of its services, for commands that count hosts and not instances.
+pub fn by_host(mut members: Vec<Member>, lists: &Lists) -> Vec<Member> {
+    for member in members.iter_mut().filter(|member| lists.get(&member.name).is_some()) {
+        let services = endpoint::best(endpoint::of(member, lists, |_| true));
+        member.tags.insert(SERVICES.into(), write(&services).into());
+    }
+    members
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_gets_what_the_agent_has() {
+        let own = endpoint::tests::lists(&[("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"), ("b", "?web:x:4")]);
+        let all =
+            |lists: &Lists| lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect::<Vec<_>>();
+        assert_eq!(all(&lists(&listed(&own, &[]))), all(&own));
+        assert_eq!(listed(&own, &["db".into()]).iter().map(|one| one.port).collect::<Vec<_>>(), [3]);
+    }
+}

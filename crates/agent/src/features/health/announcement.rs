@@ -1,0 +1,76 @@
+//! Where the instances of this host travel: in the tag as far as it can carry them, and otherwise in the catalog.
+//!
+//! Invariant: the tag has only services of the configuration, so containers and registrations cause no member event.
+
+use super::Health;
+use super::report::Excess;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::model::service::endpoint::{Endpoint, host_limit};
+use crate::model::service::{SERVICES, Service};
+use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
+use villein_core::internal::catalog::{List, Size};
+use villein_core::member::Tags;
+use villein_core::note::Level;
+
+impl Health {
+    /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.
+    pub(super) fn publish_list(&mut self, cx: &mut Cx<'_>) {
+        let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
+        let mut in_tag = self.services.for_tag();
+        let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
+        in_tag.truncate(self.fitted(&tags, protocol).services);
+        let room = if cx.settings.has_catalog { Size::HOST } else { Size::default() };
+        let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
+        // The tag has no place for an ID.
+        let needs_list = |one: &Endpoint| one.id != one.service.name || !in_tag.contains(one);
+        for endpoint in self.services.announced().filter(needs_list) {
+            let instance = endpoint.listed();
+            if (size + Size::of(&instance)).fits(room) {
+                size = size + Size::of(&instance);
+                listed.push(instance);
+            } else {
+                left_out.push(endpoint.label());
+            }
+        }
+        if left_out.is_empty() {
+            self.excess = None;
+        } else if self.excess.as_ref().is_none_or(|known| known.services != left_out) {
+            let why = if cx.settings.has_catalog {
+                format!("the limit is {}", host_limit())
+            } else {
+                format!("tags and services are {} bytes too long", tags::excess(&tags, &wanted, protocol))
+            };
+            let excess = Excess { services: left_out, why, since: cx.clock.now };
+            cx.log(
+                Level::Warn,
+                "agent",
+                &format!("services not advertised: {excess}. Remedy: {TAGS_TOO_LONG_REMEDY}"),
+            );
+            self.excess = Some(excess);
+        }
+        // Others keep the list of the previous run until this one knows all of its own.
+        let list = List::new(listed).filter(|_| cx.settings.has_catalog && self.services.is_complete());
+        if let Some(list) = list.filter(|list| self.list.as_ref() != Some(list)) {
+            self.list = Some(list.clone());
+            cx.emit(Effect::PublishInstances(list));
+        }
+    }
+
+    pub(super) fn fitted(&self, tags: &Tags, protocol: u8) -> Fitted {
+        let services: Vec<Service> = self.services.for_tag().into_iter().map(|one| one.service).collect();
+        tags::fit(tags, self.unavailable_tag().as_deref(), &services, protocol)
+    }
+
+    /// The change that makes the tags match the state, and the bytes by which the result is too long.
+    pub(super) fn change(&self, cx: &Cx<'_>) -> (TagChange, usize) {
+        let fitted = self.fitted(&cx.node.local_member().tags, cx.settings.node.protocol);
+        (TagChange { delete: vec![UNAVAILABLE_TAG.into(), SERVICES.into()], set: fitted.tags }, fitted.excess)
+    }
+
+    /// Value of [`UNAVAILABLE_TAG`]; `None` if the host is in service.
+    pub(super) fn unavailable_tag(&self) -> Option<String> {
+        let reasons: Vec<String> = self.report().unavailable().map(|reason| reason.to_string()).collect();
+        (!reasons.is_empty()).then(|| reasons.join("; "))
+    }
+}

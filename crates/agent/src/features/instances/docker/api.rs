@@ -1,0 +1,171 @@
+//! The requests to Docker's Engine API, and the parts of its responses that are read.
+//!
+//! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have no version. Docker
+//! deprecates that, but each daemon refuses the versions that it finds too old, and these fields are the same since API 1.24.
+
+use crate::io::http_response::status;
+use crate::text::escape;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
+use std::collections::BTreeMap;
+
+/// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
+const EVENTS: [&str; 9] =
+    ["start", "kill", "die", "stop", "destroy", "pause", "unpause", "rename", "health_status"];
+
+/// What is asked of Docker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Query {
+    Events,
+    List,
+    Container(String),
+    Image(String),
+}
+
+impl Query {
+    pub(super) fn request(&self) -> String {
+        let path = match self {
+            Query::Events => {
+                let filters = serde_json::json!({"type": ["container"], "event": EVENTS}).to_string();
+                format!("/events?filters={}", encoded(&filters))
+            }
+            Query::List => "/containers/json?all=1".to_owned(),
+            Query::Container(id) => format!("/containers/{}/json", encoded(id)),
+            Query::Image(id) => format!("/images/{}/json", encoded(id)),
+        };
+        format!("GET {path} HTTP/1.0\r\nHost: docker\r\nUser-Agent: villein\r\n\r\n")
+    }
+}
+
+fn encoded(text: &str) -> String {
+    let byte = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"_:".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    text.bytes().map(byte).collect()
+}
+
+/// Splits a response into its status and its body; `None` until the head is complete.
+pub(super) fn split(response: &[u8]) -> Option<(u16, &[u8])> {
+    let end = response.windows(4).position(|window| window == b"\r\n\r\n")?;
+    let line = response.split(|byte| *byte == b'\r').next()?;
+    Some((status(line).unwrap_or(0), &response[end + 4..]))
+}
+
+/// Decodes a whole response. `Ok(None)` means that the object does not exist.
+pub(super) fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<Option<T>, String> {
+    match split(response).ok_or("the connection was closed without an answer")? {
+        (200, body) => {
+            serde_json::from_slice(body).map(Some).map_err(|error| format!("unexpected answer: {error}"))
+        }
+        (404, _) => Ok(None),
+        (code, body) => Err(refusal(code, body)),
+    }
+}
+
+/// An error response as one short line.
+pub(super) fn refusal(code: u16, body: &[u8]) -> String {
+    let json = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
+    let message: String = json["message"].as_str().unwrap_or_default().chars().take(200).collect();
+    format!("HTTP status {code} {}", escape::line(message.as_bytes())).trim_end().to_owned()
+}
+
+/// Go writes `null` for an empty list or map.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+/// Declares objects of the API. Any field may be missing or `null`.
+macro_rules! objects {
+    ($($(#[doc = $doc:literal])* $name:ident { $($field:ident: $type:ty = $key:literal,)+ })+) => {$(
+        $(#[doc = $doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+        #[serde(default)]
+        pub(in crate::features::instances) struct $name {$(
+            #[serde(rename = $key, deserialize_with = "nullable")]
+            pub(super) $field: $type,
+        )+}
+    )+};
+}
+
+objects! {
+    /// An entry of `GET /containers/json`.
+    Summary {
+        id: String = "Id",
+        image: String = "ImageID",
+        names: Vec<String> = "Names",
+        state: String = "State",
+        status: String = "Status",
+        ports: Vec<SummaryPort> = "Ports",
+    }
+    SummaryPort {
+        public: u16 = "PublicPort",
+    }
+    /// `GET /containers/ID/json`.
+    Details {
+        name: String = "Name",
+        image: String = "Image",
+        state: State = "State",
+        config: Config = "Config",
+        host_config: HostConfig = "HostConfig",
+        network: Network = "NetworkSettings",
+    }
+    State {
+        status: String = "Status",
+        exit_code: i64 = "ExitCode",
+        is_oom_killed: bool = "OOMKilled",
+        started_at: String = "StartedAt",
+        health: Health = "Health",
+    }
+    Health {
+        status: String = "Status",
+    }
+    Config {
+        labels: BTreeMap<String, String> = "Labels",
+        env: Vec<String> = "Env",
+        stop_signal: String = "StopSignal",
+    }
+    HostConfig {
+        network_mode: String = "NetworkMode",
+    }
+    Network {
+        ports: BTreeMap<String, Option<Vec<Binding>>> = "Ports",
+    }
+    Binding {
+        ip: String = "HostIp",
+        port: String = "HostPort",
+    }
+    /// `GET /images/ID/json`.
+    Image {
+        config: Config = "Config",
+    }
+    /// A line of `GET /events`.
+    Event {
+        action: String = "Action",
+        actor: Actor = "Actor",
+    }
+    Actor {
+        id: String = "ID",
+        attributes: Attributes = "Attributes",
+    }
+    Attributes {
+        signal: String = "signal",
+    }
+}
+
+impl Summary {
+    /// What changes with anything that matters. The status also says for how long a container has been up, and the order
+    /// of the ports is random.
+    pub(super) fn signature(&self) -> String {
+        let health =
+            self.status.rsplit_once('(').map_or("", |(_, rest)| rest.split(')').next().unwrap_or_default());
+        let mut ports: Vec<u16> = self.ports.iter().map(|port| port.public).collect();
+        ports.sort_unstable();
+        format!("{} {health} {:?} {ports:?}", self.state, self.names)
+    }
+}

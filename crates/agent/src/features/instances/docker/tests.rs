@@ -1,0 +1,400 @@
+//! Containers, against a Docker in memory.
+
+use super::*;
+use crate::config::entry::service::Source;
+use crate::features::instances::Input;
+use crate::features::instances::tests::Host;
+use crate::io::extension::AnyAction;
+use crate::io::outbox::all_actions;
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+const ON: &str = r#"{"docker": true}"#;
+
+struct Site {
+    host: Host,
+    /// The results of inspections, by the ID of the container, which is also its name.
+    containers: BTreeMap<String, Value>,
+    image: Value,
+    is_up: bool,
+    stream: Option<u64>,
+    answered: u64,
+}
+
+fn labels(text: &str) -> Value {
+    text.split_whitespace()
+        .filter_map(|label| label.split_once('='))
+        .map(|(name, value)| (name.to_owned(), json!(value)))
+        .collect()
+}
+
+/// A running container. Each port is `INNER=ADDRESS:PORT`.
+fn running(name: &str, labelled: &str, ports: &str) -> Value {
+    let port = |text: &str| {
+        let (inner, (ip, port)) =
+            text.split_once('=').and_then(|(inner, rest)| Some((inner, rest.rsplit_once(':')?)))?;
+        let protocol = if inner.contains('/') { "" } else { "/tcp" };
+        Some((format!("{inner}{protocol}"), json!([{"HostIp": ip, "HostPort": port}])))
+    };
+    json!({
+        "Name": format!("/{name}"), "Image": "sha256:1", "Config": {"Labels": labels(labelled), "Env": null},
+        "State": {"Status": "running", "ExitCode": 0, "StartedAt": "1"},
+        "NetworkSettings": {"Ports": ports.split(' ').filter_map(port).collect::<Value>()},
+    })
+}
+
+impl Site {
+    fn new(json: &str, containers: impl IntoIterator<Item = Value>, image: &str) -> Site {
+        let named = |one: Value| (one["Name"].as_str().unwrap()[1..].to_owned(), one);
+        let (containers, image) =
+            (containers.into_iter().map(named).collect(), json!({"Config": {"Labels": labels(image)}}));
+        let mut site = Site {
+            host: Host::start(json, "1", None),
+            containers,
+            image,
+            is_up: true,
+            stream: None,
+            answered: 0,
+        };
+        site.serve();
+        site
+    }
+
+    fn web() -> Site {
+        Site::new(ON, [running("a", "villein.service=web", "80=0.0.0.0:9000")], "")
+    }
+
+    fn restart_agent(&mut self, boot: &str) {
+        (self.host, self.answered, self.stream) = (Host::start(ON, boot, self.host.file.clone()), 0, None);
+        assert_eq!(self.host.discovered, None, "Docker has not been asked yet");
+        self.serve();
+    }
+
+    /// Answers all requests.
+    fn serve(&mut self) {
+        loop {
+            let open = all_actions(&self.host.test.out).find_map(|action| match action {
+                AnyAction::Extension(ExtAction::UnixRequest { id, request, .. }) if *id > self.answered => {
+                    Some((*id, request.split(' ').nth(1)?.to_owned()))
+                }
+                _ => None,
+            });
+            let Some((id, path)) = open else { return };
+            self.answered = id;
+            let summary = |(id, one): (&String, &Value)| json!({"Id": id, "Names": [one["Name"]], "ImageID": "sha256:1", "State": one["State"]["Status"]});
+            let body = match path.split(['/', '?']).collect::<Vec<_>>()[1..] {
+                _ if !self.is_up => {
+                    self.host.give(Input::DockerEnd(id, Some("connection refused")));
+                    continue;
+                }
+                ["events", _] => {
+                    self.stream = Some(id);
+                    self.host.give(Input::DockerData(id, b"HTTP/1.0 200 OK\r\n\r\n"));
+                    continue;
+                }
+                ["containers", "json", _] => Some(self.containers.iter().map(summary).collect()),
+                ["containers", name, "json"] => self.containers.get(name).cloned(),
+                _ => Some(self.image.clone()).filter(|image| !image.is_null()),
+            };
+            let response = body.map_or("HTTP/1.0 404 Not Found\r\n\r\n".to_owned(), |body| {
+                format!("HTTP/1.0 200 OK\r\n\r\n{body}")
+            });
+            for piece in response.as_bytes().chunks(100) {
+                self.host.give(Input::DockerData(id, piece));
+            }
+            self.host.give(Input::DockerEnd(id, None));
+        }
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        self.host.pass(seconds);
+        self.serve();
+    }
+
+    /// Applies steps to the container `a`: events, `kill:SIGNAL`, `exit:STATUS`, and `down` and `up` for the daemon.
+    fn run(&mut self, steps: &str) -> String {
+        for step in steps.split_whitespace() {
+            let (action, value) = step.split_once(':').unwrap_or((step, ""));
+            let mut removed = Value::Null;
+            let container = self.containers.get_mut("a").unwrap_or(&mut removed);
+            match action {
+                "exit" => {
+                    container["State"]["Status"] = json!("exited");
+                    container["State"]["ExitCode"] = json!(value.parse::<u8>().unwrap());
+                    container["NetworkSettings"] = Value::Null;
+                }
+                "start" => {
+                    *container = running("a", "villein.service=web", "80=0.0.0.0:9001");
+                    container["State"]["StartedAt"] = json!("2");
+                }
+                "health" => container["State"]["Health"] = json!({"Status": value}),
+                "pause" => container["State"]["Status"] = json!("paused"),
+                "destroy" => drop(self.containers.remove("a")),
+                "down" | "up" => self.is_up = action == "up",
+                "agent" => self.restart_agent(value),
+                "wait" => self.pass(value.parse().unwrap()),
+                _ => {}
+            }
+            if let Some(id) = self.stream.take_if(|_| !self.is_up) {
+                self.host.give(Input::DockerEnd(id, None));
+            }
+            if let Some(id) = self.stream.filter(|_| !["agent", "wait"].contains(&action)) {
+                let event = json!({"Action": action, "Actor": {"ID": "a", "Attributes": {"signal": value}}});
+                self.host.give(Input::DockerData(id, format!("{event}\n").as_bytes()));
+            }
+            self.pass(u64::from(action == "up"));
+        }
+        self.shown()
+    }
+
+    fn shown(&self) -> String {
+        let admitted = self.host.discovered.iter().flatten().map(|rule| {
+            let Source::Container { state, .. } = &rule.source else { return "registered".to_owned() };
+            let address = rule.endpoint.address.map(|ip| format!("{ip}:")).unwrap_or_default();
+            let tags = rule
+                .endpoint
+                .service
+                .tags
+                .iter()
+                .flat_map(|(name, value)| [format!(" {name}="), value.to_string()]);
+            format!(
+                "{} {address}{} {state:?}{}",
+                rule.check.name,
+                rule.endpoint.service.port,
+                tags.collect::<String>()
+            )
+        });
+        let rejected =
+            self.host.feature.report().rejected.iter().map(|one| format!("{}: {}", one.subject, one.why));
+        admitted.chain(rejected).collect::<Vec<_>>().join("; ")
+    }
+}
+
+#[test]
+fn a_stopped_container_is_gone_and_a_crashed_one_stays() {
+    let (running, crashed) =
+        ("web:a 9000 Running", r#"web:a 9000 Unhealthy("the container exited with status 3")"#);
+    let killed = r#"web:a 9000 Unhealthy("the container exited with status 137")"#;
+    for (steps, expected) in [
+        ("", running),
+        ("kill:15", ""),
+        ("kill:1", running),
+        ("kill:15 kill:9 exit:137 stop", ""),
+        ("kill:9 exit:137 stop", ""),
+        ("kill:15 exit:3 stop start", "web:a 9001 Running"),
+        ("kill:15 wait:299", ""),
+        ("kill:15 wait:300", running),
+        ("kill:15 agent:1", ""),
+        ("kill:9", r#"web:a 9000 Unhealthy("the container was killed")"#),
+        ("kill:9 exit:137 agent:1", killed),
+        ("exit:0", ""),
+        ("exit:3", crashed),
+        ("exit:3 agent:1 down up", crashed),
+        ("exit:3 agent:2", ""),
+        ("exit:3 start", "web:a 9001 Running"),
+        ("exit:3 destroy", ""),
+        ("pause", r#"web:a 9000 Unhealthy("the container is paused")"#),
+        ("health:starting", "web:a 9000 Starting"),
+        ("health:unhealthy", r#"web:a 9000 Unhealthy("its HEALTHCHECK fails")"#),
+        ("health:unhealthy health:healthy", running),
+        ("down destroy wait:600", running),
+        ("down agent:1", running),
+        ("down agent:2", ""),
+        ("down destroy up", ""),
+        ("down exit:137 up", ""),
+        ("down exit:3 up", crashed),
+        ("kill:15 down exit:0 start up", "web:a 9001 Running"),
+    ] {
+        assert_eq!(Site::web().run(steps), expected, "{steps}");
+    }
+}
+
+#[test]
+fn the_list_is_the_truth_when_events_are_lost() {
+    let mut site = Site::web();
+    site.containers = [("b".to_owned(), running("b", "villein.service=web", "80=0.0.0.0:9002"))].into();
+    site.pass(DOCKER_LISTING.as_secs());
+    assert_eq!(site.shown(), "web:b 9002 Running");
+}
+
+#[test]
+fn an_agent_without_a_state_file_waits_a_moment_for_docker() {
+    let mut site = Site::web();
+    (site.is_up, site.host.file) = (false, None);
+    site.restart_agent("1");
+    site.pass(4);
+    assert_eq!(site.host.discovered, None);
+    site.pass(1);
+    assert_eq!(site.host.discovered, Some(Vec::new()));
+    assert!(site.host.feature.report().docker.failure().is_some());
+    assert_eq!(site.run("up"), "web:a 9000 Running");
+    assert!(site.host.feature.report().docker.failure().is_none());
+}
+
+#[test]
+fn labels_make_instances_or_name_their_mistake() {
+    let (one, two) = ("80=0.0.0.0:9000", "80=0.0.0.0:9000 443=0.0.0.0:9443");
+    let traefik = "traefik.enable=true traefik.http.services.x.loadbalancer.server.port";
+    for (labelled, ports, expected) in [
+        ("other=1", one, ""),
+        ("villein.service=web villein.tag.version=1.4", one, "web:a 9000 Running version=1.4"),
+        ("villein.service=web villein.port=443", two, "web:a 9443 Running"),
+        ("villein.service=web villein.ignore=true", one, ""),
+        ("villein.service=dns villein.port=53/udp", "53/udp=0.0.0.0:9053", "dns:a 9053 Running"),
+        ("villein.service=web", "80=10.0.0.1:9000", "web:a 9000 Running"),
+        ("villein.service=web", "80=10.9.9.9:9000", "web:a 10.9.9.9:9000 Running"),
+        (
+            "villein.service=web",
+            "80=127.0.0.1:9000",
+            "container a: port 80/tcp is published only on 127.0.0.1",
+        ),
+        ("villein.service=web", two, "container a: it publishes the ports 80, 443: choose one"),
+        ("villein.service=web", "", "container a: it publishes no TCP port"),
+        ("villein.service=web villein.port=81", one, "container a: port 81/tcp is not published"),
+        ("villein.port=80", one, "container a: the label villein.service is missing"),
+        (
+            "villein.servce=web",
+            one,
+            "container a: the label villein.servce is unknown; did you mean villein.service?",
+        ),
+        ("villein.service=web villein.check=reboot", one, "container a: villein.check must be an HTTP path"),
+        (
+            "villein.service=web villein.check.failures=x",
+            one,
+            "container a: the label villein.check.failures must be",
+        ),
+        ("SERVICE_NAME=web SERVICE_TAGS=blue,v=2", one, "web:a 9000 Running blue= v=2"),
+        ("SERVICE_NAME=web", two, "web-443:a-443 9443 Running; web-80:a-80 9000 Running"),
+        ("SERVICE_443_NAME=tls", two, "tls:a 9443 Running"),
+        ("SERVICE_NAME=web SERVICE_IGNORE=1", one, ""),
+        (
+            "SERVICE_NAME=web SERVICE_CHECK_SCRIPT=x",
+            one,
+            "container a: SERVICE_CHECK_SCRIPT would run a command",
+        ),
+        ("SERVICE_NAME=my_app", one, "my-app:a 9000"),
+        ("SERVICE_NAME=worker", "", ""),
+        ("villein.service=my_app", one, "container a: the service name \"my_app\" is not"),
+        ("villein.service=web villein.port=9000", one, "container a: 9000 is a port of the host"),
+        ("traefik.enable=true", "", ""),
+        (
+            "traefik.enable=true traefik.udp.services.x.loadbalancer.server.port=53",
+            "53/udp=0.0.0.0:9053",
+            "a 9053",
+        ),
+        ("traefik.enable=false", one, ""),
+        ("traefik.enable=true", two, "a 9000 Running traefik.enable=true"),
+        (
+            "traefik.enable=true com.docker.compose.service=web com.docker.compose.project=my_shop",
+            one,
+            "web-my-shop:a 9000",
+        ),
+        (&format!("{traefik}=443"), two, &format!("a 9443 Running {traefik}=9443")),
+    ] {
+        let shown = Site::new(ON, [running("a", labelled, ports)], "").shown();
+        assert!(
+            shown.starts_with(expected) && shown.is_empty() == expected.is_empty(),
+            "{labelled}: {shown}"
+        );
+    }
+}
+
+#[test]
+fn labels_of_the_image_count_only_if_the_operator_says_so() {
+    let image = "villein.service=bank villein.tag.weight=9";
+    let shown = |json, labelled| Site::new(json, [running("a", labelled, "80=0.0.0.0:9000")], image).shown();
+    assert_eq!(shown(ON, image), "");
+    assert_eq!(shown(ON, "villein.service=bank villein.inherit=true"), "bank:a 9000 Running");
+    let pushy = "villein.service=bank villein.inherit=true";
+    assert_eq!(Site::new(ON, [running("a", pushy, "80=0.0.0.0:9000")], pushy).shown(), "");
+    assert_eq!(shown(ON, "villein.service=web villein.tag.weight=9"), "web:a 9000 Running");
+    assert_eq!(
+        shown(r#"{"docker": true, "docker_image_labels": true}"#, image),
+        "bank:a 9000 Running weight=9"
+    );
+
+    let mut container = running("a", "", "80=0.0.0.0:9000");
+    container["Config"]["Env"] = json!(["SERVICE_NAME=bank"]);
+    let mut site = Site::new(ON, [container], "");
+    assert_eq!(site.shown(), "bank:a 9000 Running");
+    (site.image["Config"], site.host.file) = (json!({"Env": ["SERVICE_NAME=bank"]}), None);
+    assert_eq!(site.run("agent:1"), "");
+}
+
+#[test]
+fn the_labels_of_an_image_are_remembered_when_docker_drops_it() {
+    let mut site = Site::web();
+    site.image = Value::Null;
+    assert_eq!(site.run("agent:1"), "web:a 9000 Running");
+    site.host.give(Input::HostShutsDown);
+    assert_eq!(site.run("agent:2"), "web:a 9000 Running");
+    site.host.file = None;
+    assert!(site.run("agent:2").starts_with("container a: its image was removed"));
+}
+
+#[test]
+fn any_stop_signal_takes_a_container_out() {
+    for (name, number) in [("SIGPWR", 30), ("quit", 3), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("6", 6)] {
+        let mut container = running("a", "villein.service=web", "80=0.0.0.0:9000");
+        container["Config"]["StopSignal"] = json!(name);
+        assert_eq!(Site::new(ON, [container], "").run(&format!("kill:{number}")), "", "{name}");
+    }
+}
+
+#[test]
+fn a_bad_container_harms_no_other() {
+    let web = |name: &str, port: u16| running(name, "villein.service=web", &format!("80=0.0.0.0:{port}"));
+    let mut odd = web("c", 3);
+    odd["Config"] = json!(7);
+    let json = r#"{"docker": true, "services": [{"name": "db", "id": "b", "port": 1}]}"#;
+    let mut site = Site::new(json, [web("a", 1), web("b", 2), odd, web("d", 4)], "");
+    site.pass(5);
+    let shown = site.shown();
+    assert!(shown.starts_with("web:a 1 Running; web:d 4 Running; container "), "{shown}");
+    assert!(shown.contains("container b: the configured service b has the same ID"), "{shown}");
+    assert!(shown.contains("container c: Docker cannot inspect it"), "{shown}");
+    assert_eq!(site.host.feature.report().docker.failure(), None);
+    assert_eq!(site.host.register("d", 9, |_| {}), Err(crate::cx::request::RegisterError::Conflict));
+}
+
+#[test]
+fn a_crashed_container_yields_its_port() {
+    let mut site = Site::web();
+    site.run("exit:3");
+    site.containers.insert("b".to_owned(), running("b", "villein.service=web", "80=0.0.0.0:9000"));
+    assert_eq!(site.run("rename"), "web:b 9000 Running");
+}
+
+proptest! {
+    #[test]
+    fn no_label_runs_a_command_or_checks_another_port(
+        labelled in prop::collection::vec(
+            "(villein\\.(service|port|check|check\\.every|tag\\.x|check\\.header\\.x)|SERVICE_(80_)?(NAME|CHECK_HTTP|TAGS)|traefik\\.enable)\
+             =(web|80|true|/|http://|tcp://|none)[a-z0-9:/@]{0,4}",
+            0..5,
+        ),
+    ) {
+        use crate::config::entry::check::Method;
+        let site = Site::new(ON, [running("a", &labelled.join(" "), "80=0.0.0.0:9000")], "");
+        for rule in site.host.discovered.iter().flatten() {
+            let is_own = match &rule.check.method {
+                Method::Http(url, _) | Method::Tcp(url) => url.host.is_empty() && url.port == 9000,
+                method => matches!(method, Method::Accepts(9000) | Method::Nothing),
+            };
+            prop_assert!(is_own && rule.check.address.is_none() && rule.endpoint.service.port == 9000, "{:?}", rule);
+        }
+    }
+
+    #[test]
+    fn whatever_happens_the_containers_count_in_the_end(
+        steps in prop::collection::vec("kill:(1|9|15)|exit:(0|3|137)|stop|start|pause|down|up|agent:(1|2)|wait:9", 0..9),
+        garbage in any::<Vec<u8>>(),
+    ) {
+        let mut site = Site::web();
+        site.run(&steps.join(" "));
+        if let Some(id) = site.stream {
+            site.host.give(Input::DockerData(id, &[&garbage[..], b"\n"].concat()));
+        }
+        prop_assert_eq!(site.run("up start"), "web:a 9001 Running");
+    }
+}

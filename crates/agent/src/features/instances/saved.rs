@@ -1,0 +1,56 @@
+//! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent in the same boot.
+//!
+//! The file is JSON: `{"format": 1, "boot": ID, "registrations": [...], "containers": {...}, "images": {...}}`.
+//! Unknown keys are ignored.
+
+use super::docker::{SavedContainer, SavedImages};
+use crate::config::entry::registration::{from_json, to_json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use villein_rpc::internal::Register;
+
+const FORMAT: u32 = 1;
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Saved {
+    pub(super) registrations: Vec<Register>,
+    /// By the ID that Docker has given them.
+    pub(super) containers: BTreeMap<String, SavedContainer>,
+    /// These count in later boots too.
+    pub(super) images: SavedImages,
+}
+
+#[derive(Serialize, Deserialize)]
+struct File {
+    format: u32,
+    boot: String,
+    registrations: Vec<Value>,
+    containers: BTreeMap<String, SavedContainer>,
+    #[serde(default)]
+    images: SavedImages,
+}
+
+impl Saved {
+    pub(super) fn encode(self, boot: &str) -> Vec<u8> {
+        let registrations = self.registrations.iter().map(to_json).collect();
+        let file = File {
+            format: FORMAT,
+            boot: boot.to_owned(),
+            registrations,
+            containers: self.containers,
+            images: self.images,
+        };
+        serde_json::to_vec(&file).expect("keys are strings")
+    }
+
+    /// `None` if the file is damaged. One from another boot has no instances.
+    pub(super) fn decode(bytes: &[u8], boot: &str) -> Option<Saved> {
+        let file = serde_json::from_slice::<File>(bytes).ok().filter(|file| file.format == FORMAT)?;
+        if file.boot != boot {
+            return Some(Saved { images: file.images, ..Saved::default() });
+        }
+        let registrations = file.registrations.iter().filter_map(|value| from_json(value).ok()).collect();
+        Some(Saved { registrations, containers: file.containers, images: file.images })
+    }
+}

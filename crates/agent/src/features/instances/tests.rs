@@ -1,0 +1,189 @@
+//! Registrations, and the state file.
+
+use super::*;
+use crate::config::decode::decode;
+use crate::config::extension::of_file;
+use crate::config::{Config, Settings};
+use crate::cx::testing::{CLIENT, TestCx, config};
+use crate::io::Action;
+use villein_core::internal::catalog::{List, Lists};
+use villein_core::time::Duration;
+
+/// The feature with a disk.
+pub(super) struct Host {
+    pub(super) feature: Instances,
+    pub(super) test: TestCx,
+    pub(super) file: Option<Vec<u8>>,
+    is_disk_full: bool,
+    writes: usize,
+    /// What the health feature was last told.
+    pub(super) discovered: Option<Vec<ServiceRule>>,
+}
+
+impl Host {
+    pub(super) fn start(json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
+        let decoded = decode(json.as_bytes()).expect("the configuration is valid");
+        let mut settings = Settings::parse(
+            Config { services: decoded.file.services.clone(), ..config() },
+            of_file(&decoded),
+        );
+        (settings.has_catalog, settings.snapshot_path) = (true, Some("snapshot".into()));
+        settings.node.addr = settings.node.addr.with_ip([10, 0, 0, 1].into());
+        boot.clone_into(&mut settings.process_env.boot);
+        let (feature, test) = (Instances::default(), TestCx::of(settings));
+        let mut host = Host { feature, test, file, is_disk_full: false, writes: 0, discovered: None };
+        host.test.out.has_extensions = true;
+        host.give(Input::ProcessStarted);
+        host
+    }
+
+    /// Gives an input and its tick, and performs the operations on files.
+    pub(super) fn give(&mut self, input: Input<'_>) {
+        let done = self.test.out.actions().count();
+        self.feature.handle(input, &mut self.test.cx());
+        self.feature.handle(Input::Tick, &mut self.test.cx());
+        let mut results = Vec::new();
+        for action in self.test.out.actions().skip(done) {
+            let Action::File { id, op, .. } = action else { continue };
+            let result = match op {
+                FileOp::Read => Ok(self.file.clone().map(FileContents)),
+                _ if self.is_disk_full => Err("no space left on device"),
+                op => {
+                    self.file =
+                        if let FileOp::Keep(contents) = op { Some(contents.0.to_vec()) } else { None };
+                    self.writes += 1;
+                    Ok(None)
+                }
+            };
+            results.push((id, result));
+        }
+        for effect in &self.test.effects {
+            if let Effect::Discovered(rules) = effect {
+                self.discovered = Some(rules.clone());
+            }
+        }
+        for (id, result) in results {
+            self.give(Input::File(id, result));
+        }
+    }
+
+    pub(super) fn pass(&mut self, seconds: u64) {
+        self.test.advance(Duration::from_secs(seconds));
+        self.give(Input::Tick);
+    }
+
+    fn ask(&mut self, change: Change) -> Result<(), RegisterError> {
+        self.test.effects.clear();
+        self.give(Input::Request(CLIENT, change));
+        match self.test.responses()[..] {
+            [Response::Done(Ok(()))] => Ok(()),
+            [Response::Unregistered(error, _)] => Err(*error),
+            ref others => panic!("{others:?}"),
+        }
+    }
+
+    pub(super) fn register(
+        &mut self,
+        id: &str,
+        port: u64,
+        change: impl FnOnce(&mut Register),
+    ) -> Result<(), RegisterError> {
+        let mut request = Register { name: "web".into(), id: id.into(), port, ..Register::default() };
+        change(&mut request);
+        self.ask(Change::Register(request.into()))
+    }
+
+    fn ids(&self) -> String {
+        self.discovered.iter().flatten().map(|rule| &*rule.endpoint.id).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn a_registration_survives_a_restart_and_ends_with_the_boot() {
+    let mut host = Host::start("{}", "1", None);
+    assert_eq!((host.discovered.clone(), host.writes), (Some(Vec::new()), 0));
+    assert_eq!(host.register("a", 80, |_| {}), Ok(()));
+    assert_eq!(Host::start("{}", "1", host.file.clone()).ids(), "a");
+    assert_eq!(Host::start("{}", "2", host.file.clone()).ids(), "");
+    host.give(Input::HostShutsDown);
+    assert_eq!(Host::start("{}", "1", host.file.clone()).ids(), "", "a soft reboot keeps the boot ID");
+}
+
+#[test]
+fn a_ttl_is_renewed_without_a_write_and_begins_anew_after_a_restart() {
+    let mut host = Host::start("{}", "1", None);
+    for _ in 0..3 {
+        assert_eq!(host.register("a", 80, |request| request.ttl = "10s".into()), Ok(()));
+        host.pass(9);
+    }
+    assert_eq!((&*host.ids(), host.writes), ("a", 1));
+    let mut next = Host::start("{}", "1", host.file.clone());
+    next.pass(9);
+    assert_eq!(
+        (&*next.ids(), next.feature.deadline()),
+        ("a", Some(next.test.clock.now + Duration::from_secs(1)))
+    );
+    next.pass(1);
+    assert_eq!((&*next.ids(), next.file), ("", None));
+}
+
+#[test]
+fn a_registration_never_replaces_another_instance() {
+    let mut host = Host::start(r#"{"services": [{"name": "web", "port": 80}]}"#, "1", None);
+    assert_eq!(host.register("", 81, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("a", 80, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("b", 81, |_| {}), Ok(()));
+    assert_eq!(host.register("a", 81, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("a", 82, |_| {}), Ok(()));
+    assert_eq!(host.register("a", 81, |_| {}), Err(RegisterError::Conflict));
+    assert_eq!(host.register("a", 0, |_| {}), Err(RegisterError::Invalid));
+    assert_eq!(host.ask(Change::Deregister("web".into())), Err(RegisterError::Conflict));
+    assert_eq!(host.ask(Change::Deregister("c".into())), Err(RegisterError::Unknown));
+    assert_eq!(host.ids(), "a b");
+    let next = Host::start(r#"{"services": [{"name": "db", "id": "a", "port": 1}]}"#, "1", host.file);
+    assert_eq!((&*next.ids(), &*next.feature.report().rejected[0].subject), ("b", "registration a"));
+}
+
+#[test]
+fn the_limits_of_a_host_leave_room_for_its_configuration() {
+    let mut host = Host::start(r#"{"services": [{"name": "db", "port": 80}]}"#, "1", None);
+    let pad = |bytes: usize| {
+        move |request: &mut Register| drop(request.tags.insert("x".into(), "y".repeat(bytes).into()))
+    };
+    assert_eq!([host.register("a", 1, pad(30_000)), host.register("b", 2, pad(30_000))], [Ok(()), Ok(())]);
+    assert_eq!(host.register("c", 3, pad(30_000)), Err(RegisterError::Full));
+    assert_eq!(host.register("a", 1, pad(40_000)), Err(RegisterError::Full), "it would displace b");
+    for port in 3..256 {
+        assert_eq!(host.register(&port.to_string(), port, |_| {}), Ok(()));
+    }
+    assert_eq!(host.register("z", 999, |_| {}), Err(RegisterError::Full));
+}
+
+#[test]
+fn a_full_cluster_refuses_only_new_instances() {
+    let mut host = Host::start("{}", "1", None);
+    assert_eq!(host.register("a", 1, |_| {}), Ok(()));
+    let listed =
+        |id: usize| crate::model::service::endpoint::tests::endpoint(&format!("+db:{id}:1")).listed();
+    let list = List::new((0..250).map(listed).collect()).expect("it fits");
+    host.test.lists =
+        (0..Lists::LIMIT.instances / 250).map(|at| (at.to_string().into(), list.clone())).collect();
+    assert_eq!(
+        [host.register("b", 2, |_| {}), host.register("a", 3, |_| {})],
+        [Err(RegisterError::Full), Ok(())]
+    );
+}
+
+#[test]
+fn a_registration_that_cannot_be_stored_says_that_it_is_in_force() {
+    let mut host = Host::start("{}", "1", None);
+    host.is_disk_full = true;
+    for _ in 0..2 {
+        assert_eq!((host.register("a", 80, |_| {}), &*host.ids()), (Err(RegisterError::NotStored), "a"));
+    }
+    assert!(host.feature.report().write_failure.is_some());
+    host.is_disk_full = false;
+    host.pass(10);
+    assert!(host.feature.report().write_failure.is_none());
+    assert_eq!(Host::start("{}", "1", host.file).ids(), "a");
+}

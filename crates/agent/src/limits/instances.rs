@@ -1,0 +1,54 @@
+//! Bounds for containers, registrations and the catalog.
+
+use villein_core::time::Duration;
+
+/// Bytes of the ID of an instance. The names that Compose gives containers are shorter.
+pub(crate) const INSTANCE_ID: usize = 128;
+
+/// Interval and time limit of the check of a container or a registration, unless it sets its own.
+pub(crate) const INSTANCE_CHECK_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const INSTANCE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Shortest interval of such a check, and the shortest TTL. A host may have hundreds.
+pub(crate) const INSTANCE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Such checks that run at once. If they all hang, handlers and the checks of the configuration still find room.
+pub(crate) const INSTANCE_CHECKS: usize = 64;
+
+/// Time in which a new container or registration counts as starting while its check fails, and the pause between its
+/// runs then. Most servers need a moment to open their port.
+pub(crate) const INSTANCE_WARM_UP: Duration = Duration::from_secs(5);
+pub(crate) const INSTANCE_WARM_UP_PAUSE: Duration = Duration::from_millis(250);
+
+/// Time for which an agent that starts waits for Docker before it announces its other instances.
+pub(crate) const DOCKER_START: Duration = Duration::from_secs(5);
+
+/// Time for one answer of Docker.
+pub(crate) const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pause after Docker has failed.
+pub(crate) const DOCKER_RETRY: Duration = Duration::from_secs(1);
+
+/// Time after which the containers are listed although no event has come. Docker drops events for a slow reader.
+pub(crate) const DOCKER_LISTING: Duration = Duration::from_secs(30);
+
+/// Time after which a container that was told to stop and still runs counts again. Few wait longer for a stop.
+pub(crate) const DOCKER_STOPPING: Duration = Duration::from_mins(5);
+
+/// Bytes of one answer or event of Docker: the list of several thousand containers.
+pub(crate) const DOCKER_RESPONSE: usize = 16 << 20;
+
+/// Time between two looks of the catalog at a member list that keeps changing. Each look reads all members.
+pub(crate) const CATALOG_GLANCE: Duration = Duration::from_millis(100);
+
+/// Instances that are reported to listeners in one turn, so that a start among 100,000 does not stall the agent.
+pub(crate) const CATALOG_REPORTED: usize = 500;
+
+/// Bytes a second that the catalog's file may cost the disk.
+pub(crate) const CATALOG_WRITE_RATE: usize = 256 << 10;
+
+/// Time before that file is written, so that a change is passed on first and several share a write.
+pub(crate) const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
+
+/// Time in which the changes of one host's instances share an entry of the history.
+pub(crate) const HISTORY_MERGE: Duration = Duration::from_secs(5);

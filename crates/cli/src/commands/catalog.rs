@@ -1,0 +1,46 @@
+//! Fetches the members together with the instances that their tags do not carry.
+
+use villein_agent::internal::client::instances;
+use villein_core::internal::catalog::Lists;
+use villein_rpc::internal::{AnyRequest, Instances, InstancesOf, call};
+use villein_rpc::request::MemberFilter;
+use villein_rpc::response::{Listing, Member, Stats};
+use villein_rpc::{Client, RpcError, Text};
+
+/// All that an agent knows of services.
+pub(super) struct Catalog {
+    /// Sorted by name.
+    pub(super) members: Vec<Member>,
+    pub(super) lists: Lists,
+    /// Live members that do not see the instances in `lists`.
+    pub(super) unaware: Vec<Text>,
+    pub(super) incomplete: Text,
+    pub(super) stats: Stats,
+}
+
+impl Catalog {
+    /// Asks for the instances of these services, or of all. Any agent will do, also one of Serf.
+    pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
+        // Older agents close the connection at a request that they do not know.
+        let stats = client.stats()?;
+        let Instances { mut members, instances, unaware, incomplete } = if stats.contains_key(&b"catalog"[..])
+        {
+            call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
+        } else {
+            let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
+            Instances { members, incomplete, ..Instances::default() }
+        };
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Catalog { members, lists: instances::lists(&instances), unaware, incomplete, stats })
+    }
+
+    /// A value of `villein info`.
+    pub(super) fn stat(&self, section: &str, key: &str) -> Option<&Text> {
+        self.stats.get(section.as_bytes())?.get(key.as_bytes())
+    }
+
+    /// The members, each with one instance of each of its services in its tag.
+    pub(super) fn by_host(self) -> Vec<Member> {
+        instances::by_host(self.members, &self.lists)
+    }
+}
