@@ -10,7 +10,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use villein_sim::fuzz::{TARGETS, seeds};
+use villein_sim::fuzz::{self, seeds};
 
 /// Target that has a fault on purpose.
 const CANARY: &str = "canary";
@@ -46,15 +46,15 @@ fn wanted(arguments: &[String]) -> Result<(Vec<&'static str>, u32), String> {
             let number = arguments.next().and_then(|number| number.parse().ok());
             seconds = number.filter(|number| *number > 0).ok_or("--seconds requires a positive number")?;
         } else {
-            let mut names = TARGETS.iter().map(|(name, _)| *name);
+            let mut names = fuzz::targets().map(|(name, _)| name);
             targets.push(names.find(|name| name == argument).ok_or_else(|| {
-                let names: Vec<&str> = TARGETS.iter().map(|(name, _)| *name).collect();
+                let names: Vec<&str> = fuzz::targets().map(|(name, _)| name).collect();
                 format!("unknown target '{argument}'; the targets are {}", names.join(", "))
             })?);
         }
     }
     if targets.is_empty() {
-        targets.extend(TARGETS.iter().map(|(name, _)| *name));
+        targets.extend(fuzz::targets().map(|(name, _)| name));
     }
     Ok((targets, seconds))
 }
@@ -210,7 +210,7 @@ mod tests {
     fn targets_and_their_time_can_be_chosen() {
         let wanted = |words: &str| wanted(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
         assert_eq!(wanted("rpc --seconds 5 mdns"), Ok((vec!["rpc", "mdns"], 5)));
-        assert_eq!(wanted("").map(|(targets, _)| targets.len()), Ok(TARGETS.len()));
+        assert_eq!(wanted("").map(|(targets, _)| targets.len()), Ok(fuzz::targets().count()));
         assert!(
             wanted("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are config,"))
         );

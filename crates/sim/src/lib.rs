@@ -23,6 +23,8 @@ pub mod cluster;
 mod compat;
 mod connections;
 #[doc(hidden)]
+pub mod containers;
+#[doc(hidden)]
 pub mod digest;
 #[doc(hidden)]
 pub mod disk;

@@ -3,11 +3,13 @@
 mod arguments;
 mod beliefs;
 mod bootstrap;
+mod catalogs;
 mod convergence;
 mod coordinates;
 mod cost;
 mod detection;
 mod growth;
+mod instances;
 mod lifeguard;
 mod rapid;
 mod restart;
@@ -78,5 +80,6 @@ scenarios! {
     "coordinates" => coordinates::run, "accuracy of round-trip times estimated from network coordinates";
     "growth" => growth::run, "per-member cost of an event, a join and a failure as the cluster grows";
     "services" => services::run, "cost of a service change, compared with a tag change";
+    "instances" => instances::run, "cost of replicating 20 instances per host, when idle and per change";
     "starvation" => starvation::run, "event delivery while hundreds of nodes join";
 }

@@ -303,6 +303,11 @@ impl World {
         self.connections.len()
     }
 
+    /// Time at which the next thing happens.
+    pub(crate) fn next_time(&self) -> Option<Instant> {
+        self.alarms.next().into_iter().chain(self.agenda.next()).min()
+    }
+
     /// Takes the next entry, unless it is later than `end`. At equal times ticks come after everything else.
     fn next(&mut self, end: Instant) -> Option<(Instant, Happening)> {
         let tick = self.alarms.next().filter(|tick| *tick <= end);

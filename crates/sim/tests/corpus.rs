@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use villein_sim::fuzz::{TARGETS, Target, seeds};
+use villein_core::rng::Rng;
+use villein_sim::fuzz::{Target, seeds, targets};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -22,7 +23,7 @@ fn replay((name, run): Target) -> usize {
 
 #[test]
 fn every_target_bears_its_corpus() {
-    for target in TARGETS {
+    for target in targets() {
         let count = replay(target);
         println!("{}: {count} inputs", target.0);
         assert!(count > 0, "{} has no corpus: see CONTRIBUTING.md", target.0);
@@ -32,7 +33,7 @@ fn every_target_bears_its_corpus() {
 #[test]
 fn every_target_bears_its_seeds() {
     let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
-    for (name, run) in TARGETS {
+    for (name, run) in targets() {
         let inputs: Vec<&[u8]> =
             seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| &bytes[..]).collect();
         for bytes in &inputs {
@@ -43,15 +44,53 @@ fn every_target_bears_its_seeds() {
     }
 }
 
+/// Changes a few bytes of an input, as a fuzzer would. `other` is a source of plausible ones.
+fn mutate(input: &[u8], other: &[u8], rng: &mut Rng) -> Vec<u8> {
+    const TELLING: &[u8] = b"\0\x01\x7f\x80\xff019 /:.%-_\\\"";
+    let mut bytes = input.to_vec();
+    for _ in 0..=rng.below(3) {
+        let (at, from) = (rng.below(bytes.len()), rng.below(other.len()));
+        let part = &other[from..other.len().min(from + 1 + rng.below(24))];
+        match rng.below(6) {
+            0 => bytes[at] ^= 1 << rng.below(8),
+            1 => bytes[at] = TELLING[rng.below(TELLING.len())],
+            2 => bytes.insert(at, TELLING[rng.below(TELLING.len())]),
+            3 => drop(bytes.splice(at..at, part.iter().copied())),
+            4 => drop(bytes.drain(at + 1..bytes.len().min(at + part.len()))),
+            _ => drop(bytes.splice(at.., other[from..].iter().copied())),
+        }
+    }
+    bytes
+}
+
+#[test]
+fn the_targets_with_instances_bear_mutations_of_their_seeds() {
+    let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
+    for (name, run) in targets().filter(|(name, _)| ["catalog", "docker", "http", "rpc"].contains(name)) {
+        let has_instances = |bytes: &[u8]| name != "rpc" || bytes.windows(8).any(|word| word == b"register");
+        let inputs: Vec<&Vec<u8>> = seeds
+            .iter()
+            .filter(|(target, bytes)| *target == name && has_instances(bytes))
+            .map(|(_, bytes)| bytes)
+            .collect();
+        let mut rng = Rng::new([1; 32]);
+        for _ in 0..200 {
+            let [input, other] = [(); 2].map(|()| inputs[rng.below(inputs.len())]);
+            let bytes = mutate(input, other, &mut rng);
+            assert!(std::panic::catch_unwind(|| run(&bytes)).is_ok(), "{name} {}", bytes.escape_ascii());
+        }
+    }
+}
+
 #[test]
 fn every_target_can_be_fuzzed() {
-    let targets = fs::read_dir(root().join("fuzz/targets")).expect("the targets are there");
-    let mut files: Vec<PathBuf> = targets.map(|entry| entry.expect("it can be read").path()).collect();
+    let entries = fs::read_dir(root().join("fuzz/targets")).expect("the targets are there");
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("it can be read").path()).collect();
     files.retain(|path| !path.ends_with("canary.rs"));
     let manifest = fs::read_to_string(root().join("fuzz/Cargo.toml")).expect("there is a manifest");
-    for (name, _) in TARGETS {
+    for (name, _) in targets() {
         let path = format!("targets/{name}.rs");
         assert!(files.iter().any(|file| file.ends_with(&path)) && manifest.contains(&path), "{path}");
     }
-    assert_eq!(files.len(), TARGETS.len());
+    assert_eq!(files.len(), targets().count());
 }

@@ -16,6 +16,12 @@ pub(super) const FIRST_STEP: Instant = Instant::from_nanos(8_000_000_000);
 /// The first hosts vote, offer the duty, and are the addresses that all join.
 pub(super) const VOTERS: u32 = 3;
 
+/// The service of all containers and registrations.
+pub(super) const APP: &str = "app";
+
+/// Containers, and registrations, that a host may have.
+pub(super) const SLOTS: u8 = 3;
+
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) seed: Seed,
@@ -23,6 +29,8 @@ pub(super) struct Plan {
     /// `at_least` of the generated files.
     pub(super) at_least: usize,
     pub(super) has_duty: bool,
+    /// Whether hosts have Docker, and balancers a file for the service [`APP`].
+    pub(super) has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
     pub(super) deploy_drains: bool,
     pub(super) steps: Vec<Step>,
@@ -141,9 +149,33 @@ operations! {
     ChangeTimeout,
     /// SIGHUP, with a service added or removed
     ToggleService(Service),
+    /// `docker run`, or `docker restart`, which gives the container another port
+    RunContainer(u8),
+    /// `docker stop`, which takes so long, and `docker rm`
+    StopContainer(u8, Duration),
+    /// The process of a container dies
+    CrashContainer(u8),
+    /// Docker does not answer, and its containers run on
+    DockerOutage(Duration),
+    /// `villein register`, with a TTL unless the seconds are 0
+    Register(u8, u64),
+    /// `villein deregister`
+    Deregister(u8),
+    /// `villein drain -instance` for a container, or the end of that
+    DrainInstance(u8, bool),
 }
 
 impl Kind {
+    pub(super) const OF_INSTANCES: [Kind; 7] = [
+        Kind::RunContainer,
+        Kind::StopContainer,
+        Kind::CrashContainer,
+        Kind::DockerOutage,
+        Kind::Register,
+        Kind::Deregister,
+        Kind::DrainInstance,
+    ];
+
     /// Name under which the operations of this kind are counted.
     pub(super) fn counter(self) -> String {
         format!("operation {}", self.to_possible_value().expect("no kind is hidden").get_name())
@@ -190,8 +222,11 @@ impl Plan {
         if hosts > 4 && rng.below(2) == 0 {
             roles[hosts - 1] = Role { speaks_serf: true, has_listeners: true, ..Role::default() };
         }
-        let mut kinds: Vec<Kind> =
-            Kind::value_variants().iter().copied().filter(|_| rng.below(2) == 0).collect();
+        let mut kinds: Vec<Kind> = Kind::value_variants()
+            .iter()
+            .copied()
+            .filter(|kind| !Kind::OF_INSTANCES.contains(kind) && rng.below(2) == 0)
+            .collect();
         // Most promises are about drains.
         kinds.extend([Kind::Drain, Kind::Drain, Kind::Undrain]);
         if kinds.contains(&Kind::Event) {
@@ -216,7 +251,45 @@ impl Plan {
             Step { number, at, host: HostId(host as u32), operation: Operation::draw(kind, hosts, rng) }
         };
         let steps = (1..=24).map(step).collect();
-        Plan { seed, roles, at_least, has_duty, deploy_drains: false, steps, planted: None }
+        let mut plan = Plan {
+            seed,
+            roles,
+            at_least,
+            has_duty,
+            has_instances: false,
+            deploy_drains: false,
+            steps,
+            planted: None,
+        };
+        plan.draw_instances(balancers);
+        plan
+    }
+
+    /// Adds containers and registrations to half of the worlds. They have their own randomness, and the higher numbers.
+    fn draw_instances(&mut self, balancers: usize) {
+        let rng = &mut self.seed.rng("instances");
+        if rng.below(2) == 0 {
+            return;
+        }
+        let mut kinds: Vec<Kind> = Kind::OF_INSTANCES.into_iter().filter(|_| rng.below(3) > 0).collect();
+        kinds.push(Kind::RunContainer);
+        let others = self.steps.clone();
+        for number in others.len() + 1..=others.len() + 12 {
+            // Each is close to another operation, and mostly on its host.
+            let near = others[rng.below(others.len())];
+            let first = self.roles.len().min(balancers + 2);
+            let host = if rng.below(3) == 0 { HostId(rng.below(first) as u32) } else { near.host };
+            let at = (near.at + rng.duration_below(Duration::from_secs(2))).since(FIRST_STEP);
+            let operation = Operation::draw(kinds[rng.below(kinds.len())], self.roles.len(), rng);
+            self.steps.push(Step {
+                number,
+                at: FIRST_STEP + at.saturating_sub(Duration::from_secs(1)),
+                host,
+                operation,
+            });
+        }
+        self.steps.sort_by_key(|step| step.at);
+        self.has_instances = true;
     }
 }
 
@@ -241,6 +314,7 @@ impl Operation {
         let time = rng.duration_below(longest);
         let service = [Service::Web, Service::Web, Service::Db][rng.below(3)];
         let scope = if rng.below(2) == 0 { Scope::Host } else { Scope::Service(service) };
+        let slot = |rng: &mut Rng| rng.below(SLOTS.into()) as u8;
         match kind {
             Kind::Drain => Operation::Drain(scope, [0, 0, 3, 8][rng.below(4)]),
             Kind::Undrain => Operation::Undrain(scope),
@@ -268,6 +342,13 @@ impl Operation {
             Kind::ChangeReload => Operation::ChangeReload,
             Kind::ChangeTimeout => Operation::ChangeTimeout,
             Kind::ToggleService => Operation::ToggleService(service),
+            Kind::RunContainer => Operation::RunContainer(slot(rng)),
+            Kind::StopContainer => Operation::StopContainer(slot(rng), time / 4),
+            Kind::CrashContainer => Operation::CrashContainer(slot(rng)),
+            Kind::DockerOutage => Operation::DockerOutage(time),
+            Kind::Register => Operation::Register(slot(rng), [0, 0, 5][rng.below(3)]),
+            Kind::Deregister => Operation::Deregister(slot(rng)),
+            Kind::DrainInstance => Operation::DrainInstance(slot(rng), rng.below(3) > 0),
         }
     }
 }

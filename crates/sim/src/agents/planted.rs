@@ -33,11 +33,15 @@ pub(super) enum Fault {
     DeafJob,
     /// Agents are signalled without an operation.
     StraySignal,
+    /// An agent forgets its containers in a restart.
+    ForgottenContainers,
+    /// An agent only lists containers, and ignores Docker's events.
+    LostDockerEvents,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 11] = [
+    pub(super) const ALL: [(Fault, Rule); 13] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -49,12 +53,15 @@ impl Fault {
         (Fault::DeafChildren, Rule::TimeoutsHold),
         (Fault::DeafJob, Rule::NoDutyTwice),
         (Fault::StraySignal, Rule::KeepsRunning),
+        (Fault::ForgottenContainers, Rule::InstancesStay),
+        (Fault::LostDockerEvents, Rule::StoppedIsOut),
     ];
 
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
     pub(super) fn operations(self) -> &'static [Kind] {
         match self {
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
+            Fault::ForgottenContainers => &[Kind::Kill],
             _ => &[],
         }
     }
@@ -65,6 +72,7 @@ impl Fault {
             Fault::DrainNotStored => &["# drained:"],
             Fault::ForgottenEvents => &["event-clock:", "# delivered"],
             Fault::OnlyEventClock => &["# delivered"],
+            Fault::ForgottenContainers => return drop(host.files.remove(&format!("{SNAPSHOT}.instances"))),
             Fault::ForgottenListeners => return drop(host.files.remove(&format!("{SNAPSHOT}.members"))),
             _ => return,
         };

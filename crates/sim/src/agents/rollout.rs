@@ -37,6 +37,7 @@ pub(super) fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) ->
         roles,
         at_least: 0,
         has_duty: false,
+        has_instances: false,
         deploy_drains: true,
         steps: Vec::new(),
         planted: None,

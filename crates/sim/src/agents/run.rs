@@ -67,6 +67,8 @@ impl Run<'_> {
         self.judge_status()?;
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
+            // The end of a drain rightly waits for a container that has crashed during it.
+            self.world.restart_crashed(HostId(2));
             for seconds in [Some(0), None] {
                 self.drain(seconds)?;
             }

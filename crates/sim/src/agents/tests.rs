@@ -1,7 +1,7 @@
 //! Handwritten plans: one that breaks each rule, and the overlaps that once broke one.
 
 use super::plan::Operation::{self, *};
-use super::plan::{FIRST_STEP, Plan, Role, Scope, Service, Step};
+use super::plan::{FIRST_STEP, Kind, Plan, Role, Scope, Service, Step};
 use super::planted::Fault;
 use super::rules::{Rule, rest};
 use super::run::run;
@@ -39,12 +39,14 @@ fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         host: HostId(host),
         operation,
     };
+    let has_instances = steps.iter().any(|(.., operation)| Kind::OF_INSTANCES.contains(&operation.kind()));
     let steps = steps.iter().zip(1..).map(step).collect();
     Plan {
         seed: Seed::new("by hand"),
         roles,
         at_least: 0,
         has_duty: false,
+        has_instances,
         deploy_drains: false,
         steps,
         planted: None,
@@ -115,6 +117,14 @@ fn each_rule_about_listeners_can_be_broken() {
         (600, LISTENER, Restart(secs(0))),
     ];
     breaks(Rule::NoEventLost, Fault::OnlyEventClock, &split);
+}
+
+#[test]
+fn each_rule_about_instances_can_be_broken() {
+    let without_docker = [(0, CHECKED, DockerOutage(secs(30))), (100, CHECKED, Kill(secs(1)))];
+    breaks(Rule::InstancesStay, Fault::ForgottenContainers, &without_docker);
+    breaks(Rule::StoppedIsOut, Fault::LostDockerEvents, &[(0, CHECKED, StopContainer(0, secs(9)))]);
+    breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[(0, CHECKED, DrainInstance(0, true))]);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::{pieces, twins};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::time::Duration;
@@ -14,7 +15,7 @@ const PAUSES: [u64; 4] = [0, 0, 5, 70];
 /// Checks that whatever a client sends, each answer begins as one of HTTP does, and that honest clients are still
 /// answered. The client is on a Unix socket, and may do everything.
 pub fn http(bytes: &[u8]) {
-    let mut agent = IsolatedAgent::new(isolated::config(twins::settings(1)));
+    let mut agent = IsolatedAgent::extended(isolated::config(twins::settings(1)), "{}", BTreeMap::new());
     let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let conn = Conn::Http(1);
     agent.give(Input::Conn { conn, event: ConnEvent::Accepted { from } });

@@ -1,18 +1,24 @@
 //! An agent whose environment answers at once: names do not resolve, connections are refused, scripts print a word,
 //! files are written, and clients read everything.
 //!
-//! The output of the agent is checked here: no text from outside may reach a terminal with control characters.
+//! The output of the agent is checked here: no text from outside may reach a terminal with control characters, and no
+//! probe may go anywhere but to an instance that the agent announces.
 
 use super::Progress;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use villein_agent::Agent;
-use villein_agent::config::{Config, Machine};
+use villein_agent::config::{Config, File, Machine};
+use villein_agent::internal::agent::{begin, lists, new_extended};
 use villein_agent::internal::config::entry::handler::Handler;
+use villein_agent::internal::config::extension::{NewKeys, SourcesExtension, merge};
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
 use villein_agent::io::{
-    Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, Input, KeepOp, Outbox,
-    ResolveId, SaveId, Socket,
+    Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp,
+    Input, KeepOp, Outbox, Probe, ResolveId, SaveId, Socket,
 };
 use villein_core::config::Config as NodeConfig;
+use villein_core::internal::catalog::Instance;
 use villein_core::limits;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
@@ -25,6 +31,8 @@ pub(super) struct IsolatedAgent {
     progress: Progress,
     out: Outbox,
     waiting: VecDeque<Answer>,
+    /// The instances before and after the present input, which may both start a check and remove its instance.
+    may_probe: Vec<SocketAddr>,
     /// Configuration files that the agent finds when it reads them again.
     pub(super) files: Vec<ConfigFile>,
     /// Bytes written to each client.
@@ -41,6 +49,12 @@ pub(super) struct IsolatedAgent {
     pub(super) closed: BTreeSet<u64>,
     /// Exit status of the agent, after it has ended.
     pub(super) exit: Option<u8>,
+    /// Number of commands that it has started.
+    pub(super) spawned: usize,
+    /// Requests to Unix sockets that are still open, by their numbers.
+    pub(super) unix_requests: BTreeMap<u64, String>,
+    /// The files of an [extended](IsolatedAgent::extended) agent, by path.
+    pub(super) stored: Option<BTreeMap<String, Vec<u8>>>,
 }
 
 /// Answer of the environment to an action.
@@ -52,6 +66,8 @@ enum Answer {
     Gone(ChildId),
     Saved(SaveId),
     Drained(Conn),
+    File(FileId, Option<Vec<u8>>),
+    Probed(ChildId),
     Config,
 }
 
@@ -69,13 +85,39 @@ pub(super) fn machine() -> Machine {
 impl IsolatedAgent {
     /// Starts an agent.
     pub(super) fn new(config: Config) -> IsolatedAgent {
-        let mut agent = IsolatedAgent {
-            agent: Agent::new(config.clone(), [7; 32], Restored::default(), Instant::ORIGIN),
+        let agent = Agent::new(config.clone(), [7; 32], Restored::default(), Instant::ORIGIN);
+        let mut agent = IsolatedAgent::around(agent, config);
+        agent.give(Input::Started);
+        agent
+    }
+
+    /// Starts an agent as the binary does, with a catalog. It has this configuration file, and finds the `stored` files.
+    pub(super) fn extended(
+        mut config: Config,
+        json: &str,
+        stored: BTreeMap<String, Vec<u8>>,
+    ) -> IsolatedAgent {
+        let file = ConfigFile { path: "agent.json".to_owned(), bytes: json.into() };
+        let (released, merged) = merge(&[file], &File::default(), &NewKeys::default()).expect("it is valid");
+        config.sources.merged = released.file;
+        let extension = SourcesExtension { merged, ..SourcesExtension::default() };
+        let agent =
+            new_extended(config.clone(), extension, [7; 32], Restored::default().into(), Instant::ORIGIN);
+        let mut agent = IsolatedAgent { stored: Some(stored), ..IsolatedAgent::around(agent, config) };
+        agent.give(ExtInput::Enable);
+        agent.give(Input::Started);
+        agent
+    }
+
+    fn around(agent: Agent, config: Config) -> IsolatedAgent {
+        IsolatedAgent {
+            agent,
             config,
             now: Instant::ORIGIN,
             progress: Progress::default(),
             out: Outbox::new(),
             waiting: VecDeque::new(),
+            may_probe: Vec::new(),
             files: Vec::new(),
             written: BTreeMap::new(),
             answers: Vec::new(),
@@ -84,13 +126,19 @@ impl IsolatedAgent {
             answered: Vec::new(),
             closed: BTreeSet::new(),
             exit: None,
-        };
-        agent.give(Input::Started);
-        agent
+            spawned: 0,
+            unix_requests: BTreeMap::new(),
+            stored: None,
+        }
+    }
+
+    /// The instances that the agent announces in the catalog.
+    pub(super) fn announced(&self) -> &[Instance] {
+        lists(&self.agent).get(self.agent.node().name()).map_or(&[], |list| list.instances())
     }
 
     /// Gives an input to the agent, and then the answers to the actions that follow from it.
-    pub(super) fn give(&mut self, input: Input<'_>) {
+    pub(super) fn give<'a>(&mut self, input: impl Into<AnyInput<'a>>) {
         self.give_one(input);
         while let Some(answer) = self.waiting.pop_front() {
             let on = |conn, event| Input::Conn { conn, event };
@@ -118,6 +166,13 @@ impl IsolatedAgent {
                         self.give_one(on(conn, ConnEvent::Drained));
                     }
                 }
+                Answer::File(id, bytes) => {
+                    self.give_one(Input::File { id, result: Ok(bytes.map(FileContents)) });
+                }
+                Answer::Probed(id) => {
+                    let (status, output) = (ChildStatus::Exited(0), &b"HTTP/1.1 200 OK"[..]);
+                    self.give_one(Input::ChildExited { id, status, output, output_total: 15 });
+                }
                 Answer::Config => self.give_one(Input::ConfigRead(Ok(files.as_slice().into()))),
             }
             self.files = files;
@@ -135,19 +190,81 @@ impl IsolatedAgent {
         self.now = end;
     }
 
-    fn give_one(&mut self, input: Input<'_>) {
+    fn give_one<'a>(&mut self, input: impl Into<AnyInput<'a>>) {
         let clock = Clock { now: self.now, unix_seconds: 1_700_000_000, offset_seconds: 0 };
         let mut out = std::mem::take(&mut self.out);
-        self.agent.handle(clock, input, &mut out);
-        for action in out.actions() {
+        let before = self.places();
+        begin(&mut self.agent, clock, input.into(), &mut out);
+        self.agent.finish(&mut out);
+        self.may_probe = [before, self.places()].concat();
+        for action in all_actions(&out) {
             assert_eq!(self.exit, None, "nothing follows an exit: {action:?}");
-            self.perform(&action);
+            match action {
+                AnyAction::Released(action) => self.perform(&action),
+                AnyAction::Extension(action) => self.perform_extension(action),
+            }
         }
         out.clear();
         self.out = out;
     }
 
+    fn perform_extension(&mut self, action: &ExtAction) {
+        match action {
+            ExtAction::ProbeAccepts { id, addr, .. } => {
+                self.check_probe(*addr);
+                self.waiting.push_back(Answer::Probed(*id));
+            }
+            ExtAction::ListListeners { id, .. } => self.waiting.push_back(Answer::Probed(*id)),
+            ExtAction::UnixRequest { id, request, .. } => {
+                check_request(request);
+                self.unix_requests.insert(*id, request.clone());
+            }
+            ExtAction::UnixClose(id) => drop(self.unix_requests.remove(id)),
+            ExtAction::CheckWritable(_) => {}
+        }
+    }
+
+    /// Addresses and ports of the announced instances.
+    fn places(&self) -> Vec<SocketAddr> {
+        let own = self.config.advertised().ip();
+        self.announced().iter().map(|one| SocketAddr::new(one.address.unwrap_or(own), one.port)).collect()
+    }
+
+    fn check_probe(&self, to: SocketAddr) {
+        assert!(self.may_probe.contains(&to), "a probe of {to}, with instances at {:?}", self.may_probe);
+    }
+
+    /// Performs what only an extended agent gets answers to.
+    fn perform_stored(&mut self, action: &Action<'_>) -> Option<Answer> {
+        let stored = self.stored.as_mut()?;
+        match *action {
+            Action::File { id, path, op } => {
+                let path = path.display().to_string();
+                let found = match op {
+                    FileOp::Keep(new) | FileOp::Replace { new, .. } => {
+                        stored.insert(path, new.0.into()).and(None)
+                    }
+                    FileOp::Remove => stored.remove(&path).and(None),
+                    FileOp::Take => stored.remove(&path),
+                    _ => stored.get(&path).cloned(),
+                };
+                Some(Answer::File(id, found))
+            }
+            Action::Probe { id, probe } => {
+                if let Probe::Connect { host, port, request, .. } = probe {
+                    self.check_probe(SocketAddr::new(host.parse().expect("no instance has a name"), *port));
+                    if !request.is_empty() {
+                        check_request(request);
+                    }
+                }
+                Some(Answer::Probed(id))
+            }
+            _ => None,
+        }
+    }
+
     fn perform(&mut self, action: &Action<'_>) {
+        self.spawned += usize::from(matches!(action, Action::Spawn { .. } | Action::Run { .. }));
         let answer = match *action {
             Action::Send { socket: Socket::Dns, bytes, .. } => {
                 self.answers.push(bytes.to_vec());
@@ -194,7 +311,7 @@ impl IsolatedAgent {
                 self.exit = Some(status);
                 None
             }
-            _ => None,
+            _ => self.perform_stored(action),
         };
         self.waiting.extend(answer);
     }
@@ -211,4 +328,15 @@ impl IsolatedAgent {
         }
         None
     }
+}
+
+/// Checks that no text from outside has made an HTTP request anything but one `GET` without a body.
+fn check_request(request: &str) {
+    let head = request.strip_suffix("\r\n\r\n").unwrap_or_default();
+    let is_line = |line: &str| !line.is_empty() && !line.contains(['\r', '\n']);
+    let words: Vec<&str> = head.lines().next().unwrap_or_default().split(' ').collect();
+    assert!(
+        matches!(words[..], ["GET", _, "HTTP/1.0" | "HTTP/1.1"]) && head.split("\r\n").all(is_line),
+        "{request:?}"
+    );
 }

@@ -5,8 +5,10 @@
 //! bounds, and does the same again for the same input. The invariant: a function here depends only on its bytes, so
 //! that the test that replays the corpus reproduces every finding.
 
+mod catalog;
 mod config;
 mod datagrams;
+mod docker;
 mod events;
 mod files;
 mod http;
@@ -25,7 +27,9 @@ mod templates;
 mod twins;
 
 pub use self::config::{config, handlers};
+pub use catalog::catalog;
 pub use datagrams::datagrams;
+pub use docker::docker;
 pub use events::events;
 pub use files::files;
 pub use http::http;
@@ -47,6 +51,12 @@ use villein_core::wire::serf::{Codec, Parts, Settings};
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
+pub fn targets() -> impl Iterator<Item = Target> {
+    let added: [Target; 2] = [("catalog", catalog), ("docker", docker)];
+    TARGETS.into_iter().chain(added)
+}
+
+/// The targets of release 0.3.0. See [`targets`] for all.
 pub const TARGETS: [Target; 15] = [
     ("config", config),
     ("datagrams", datagrams),

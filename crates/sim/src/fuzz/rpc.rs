@@ -5,9 +5,12 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 use villein_agent::io::{Caller, Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
+use villein_rpc::internal::{AnyRequest, next_request};
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};
 
@@ -24,13 +27,8 @@ const WORDY: usize = 1024;
 pub fn rpc(bytes: &[u8]) {
     let Some((how, bytes)) = bytes.split_first() else { return };
     let length = usize::from(how >> 1) + 1;
-    let said = requests(bytes, length);
-    assert_eq!(said, requests(bytes, bytes.len().max(1)));
-    for (header, request) in said.0 {
-        let mut again = Vec::new();
-        request.encode(header.seq, &mut again);
-        assert_eq!(requests(&again, again.len()).0, [(header, request)]);
-    }
+    check_decoding(bytes, length, Decoder::next_request, Request::encode);
+    check_decoding(bytes, length, next_request, AnyRequest::encode);
     let mut agent = agent();
     if how & 1 != 0 {
         greet(&mut agent, STRANGE);
@@ -46,13 +44,31 @@ pub fn rpc(bytes: &[u8]) {
     }
 }
 
+/// Takes the next request from a decoder: one of the released interface, or any.
+type Next<R> = fn(&mut Decoder) -> Result<Option<(RequestHeader, R)>, FrameError>;
+
+fn check_decoding<R: Debug + PartialEq>(
+    bytes: &[u8],
+    length: usize,
+    next: Next<R>,
+    encode: fn(&R, u64, &mut Vec<u8>),
+) {
+    let said = requests(bytes, length, next);
+    assert_eq!(said, requests(bytes, bytes.len().max(1), next));
+    for (header, request) in said.0 {
+        let mut again = Vec::new();
+        encode(&request, header.seq, &mut again);
+        assert_eq!(requests(&again, again.len(), next).0, [(header, request)]);
+    }
+}
+
 /// Requests in these bytes when they arrive in pieces of `length`, and the error that ends them.
-fn requests(bytes: &[u8], length: usize) -> (Vec<(RequestHeader, Request)>, Option<FrameError>) {
+fn requests<R>(bytes: &[u8], length: usize, next: Next<R>) -> (Vec<(RequestHeader, R)>, Option<FrameError>) {
     let (mut decoder, mut requests) = (Decoder::new(), Vec::new());
     for piece in bytes.chunks(length) {
         decoder.push(piece);
         loop {
-            match decoder.next_request() {
+            match next(&mut decoder) {
                 Ok(Some(request)) => requests.push(request),
                 Ok(None) => break,
                 Err(why) => return (requests, Some(why)),
@@ -64,7 +80,7 @@ fn requests(bytes: &[u8], length: usize) -> (Vec<(RequestHeader, Request)>, Opti
 
 /// Starts an agent with a client that subscribes to everything.
 fn agent() -> IsolatedAgent {
-    let mut agent = IsolatedAgent::new(isolated::config(twins::settings(2)));
+    let mut agent = IsolatedAgent::extended(isolated::config(twins::settings(2)), "{}", BTreeMap::new());
     for client in [HONEST, STRANGE] {
         let from = twins::addr(client as u8);
         let event = ConnEvent::Client { from, caller: Caller::Owner };

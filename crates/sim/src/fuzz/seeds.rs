@@ -1,7 +1,7 @@
 //! First inputs for the fuzzer: the golden bytes of real agents, every key of the configuration, and some random bytes,
 //! in the format that each target expects.
 
-use super::{SEPARATOR, leases};
+use super::{SEPARATOR, catalog, docker, leases};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -15,6 +15,7 @@ use villein_core::wire::message::{
     Difference, EventSums, Message, PushNode, PushPull, StreamMessage, Summary, View,
 };
 use villein_core::wire::{native, serf as wire};
+use villein_rpc::internal::{AnyRequest, Deregister, InstancesOf, Register};
 
 /// Name of a target, with one input for it.
 pub type Seed = (&'static str, Vec<u8>);
@@ -57,6 +58,9 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(of_comparisons());
     seeds.extend(of_keys());
     seeds.push(of_leases());
+    seeds.extend(catalog::seeds().into_iter().map(|bytes| ("catalog", bytes)));
+    seeds.extend(docker::seeds().into_iter().map(|bytes| ("docker", bytes)));
+    seeds.extend(of_registrations());
     for entry in fs::read_dir(crates.join("cli/tests/inputs"))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "json") {
@@ -198,6 +202,41 @@ fn of_clients_and_files() -> Vec<Seed> {
     let after = |first: &[u8]| [&[0], first].concat();
     let requests = requests.iter().map(|request| ("http", after(request)));
     requests.chain(files.iter().map(|file| ("files", after(file)))).collect()
+}
+
+/// Instances that are registered, read and removed again, over HTTP and over RPC.
+fn of_registrations() -> Vec<Seed> {
+    let http = |line: &str, body: &str| {
+        format!("\u{0}{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    };
+    let bodies = [
+        r#"{"name": "web", "port": 8080, "check": "/up?a=b", "headers": {"Host": "shop"}, "statuses": "200-399"}"#,
+        r#"{"name": "web", "port": 8080, "address": "10.0.0.9", "tags": {"version": "1.4"}, "ttl": "30s"}"#,
+        r#"{"name": "db", "port": 5432, "every": "1s", "timeout": "1s", "failures": 2, "successes": 2}"#,
+    ];
+    let of_body = |body| {
+        let requests = [
+            http("PUT /v1/instances/blue", body),
+            http("GET /v1/services?reasons=true", ""),
+            http("GET /v1/targets?service=web", ""),
+            http("DELETE /v1/instances/blue", ""),
+        ];
+        ("http", requests.map(String::into_bytes).join(SEPARATOR))
+    };
+    let of_check = |(check, address): (&str, &str)| {
+        let (check, address, tags) =
+            (check.into(), address.into(), [("version".into(), "1.4".into())].into());
+        let (name, id, ttl) = ("web".into(), "blue".into(), "5s".into());
+        let register = Register { name, id, port: 8080, check, address, tags, ttl, ..Register::default() };
+        let mut bytes = vec![0x21];
+        AnyRequest::Register(register.clone()).encode(2, &mut bytes);
+        AnyRequest::Instances(InstancesOf { services: vec!["web".into()] }).encode(3, &mut bytes);
+        AnyRequest::Deregister(Deregister { id: "blue".into() }).encode(4, &mut bytes);
+        AnyRequest::Register(register).encode(5, &mut bytes);
+        ("rpc", bytes)
+    };
+    let checks = [("/up", ""), ("tcp", "10.0.0.9"), ("none", "fd00::9"), ("", "")];
+    bodies.map(of_body).into_iter().chain(checks.map(of_check)).collect()
 }
 
 /// Random bytes, enough for dozens of operations.

@@ -12,7 +12,7 @@ use villein_core::time::{Duration, Instant};
 const HEADERS: usize = 28;
 
 /// Time for one change.
-const ROUND: Duration = Duration::from_secs(6);
+pub(super) const ROUND: Duration = Duration::from_secs(6);
 
 /// Cost of a change for each node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,10 +24,18 @@ pub(super) struct Cost {
     pub(super) time: f64,
 }
 
-struct Meter {
-    cost: Cost,
+/// Adds up the cost for all nodes.
+pub(super) struct Meter {
+    pub(super) cost: Cost,
     changes: Vec<u64>,
     began: Instant,
+}
+
+impl Meter {
+    pub(super) fn new(world: &World) -> Meter {
+        let changes = world.hosts().map(|(_, host)| host.node().map_or(0, Node::changes)).collect();
+        Meter { cost: Cost::default(), changes, began: world.now() }
+    }
 }
 
 impl Watcher for Meter {
@@ -71,8 +79,7 @@ impl Cost {
     fn median(world: &mut World, count: usize, mut change: impl FnMut(&mut World, usize)) -> Cost {
         let round = |number| {
             let nodes = world.hosts().filter_map(|(_, host)| host.node()).count() as f64;
-            let changes = world.hosts().map(|(_, host)| host.node().map_or(0, Node::changes)).collect();
-            let mut meter = Meter { cost: Cost::default(), changes, began: world.now() };
+            let mut meter = Meter::new(world);
             change(world, number);
             progress::run("a change", world, ROUND, &mut meter);
             [meter.cost.packets / nodes, meter.cost.bytes / nodes, meter.cost.time]

@@ -1,6 +1,7 @@
 //! The promises of the manual, as rules about a world. This file has those that hold at every step, and [`rest`] those
 //! that hold when all faults are over. Each has a test that breaks it.
 
+pub(super) mod instances;
 pub(super) mod rest;
 
 use super::plan::{Scope, Service, name, time};
@@ -33,6 +34,10 @@ pub(super) enum Rule {
     UnhealthyIsOut,
     /// What is announced as out leaves each balancer that is in contact with its host, also right after a start.
     BalancersFollow,
+    /// A container that has been announced stays so while it runs, through restarts of the agent and outages of Docker.
+    InstancesStay,
+    /// A container that crashes, or is told to stop, is out at once.
+    StoppedIsOut,
     /// No check or handler runs much longer than its timeout while an agent knows of it.
     TimeoutsHold,
     /// `exec` starts on a host only while `-keep` others do not run the command.
@@ -63,7 +68,9 @@ pub(super) enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 16] = [
+    pub(super) const COUNTED: [Rule; 18] = [
+        Rule::InstancesStay,
+        Rule::StoppedIsOut,
         Rule::DrainedGetsNoTraffic,
         Rule::OutcomeIsTrue,
         Rule::UnhealthyIsOut,
@@ -110,6 +117,7 @@ pub(super) struct Judge {
     in_service: BTreeMap<(HostId, u64, Scope), Instant>,
     /// Instances that a balancer has although nothing keeps it from dropping them, and since when.
     overdue: BTreeMap<(HostId, HostId, Service), Instant>,
+    announced: instances::Announced,
 }
 
 type Verdict = Result<(), (Rule, String)>;
@@ -142,6 +150,7 @@ impl Judge {
             self.balancers(world, host.id, &tags, &overdue)?;
             self.timeouts(host, world.now)?;
         }
+        self.instances(world)?;
         self.singletons(world)
     }
 

@@ -1,7 +1,8 @@
 //! The rules that hold at rest. Each function says what still differs from the truth; `None` if nothing does.
 
-use super::{is_drained, is_host_drained, serves, state};
-use crate::agents::plan::{Scope, Service, VOTERS, name};
+use super::{instances, is_drained, is_host_drained, serves, state};
+use crate::agents::plan::{APP, Scope, Service, VOTERS, name};
+use crate::agents::site::docker::State as Run;
 use crate::agents::site::listeners::Folded;
 use crate::agents::site::{SiteHost, SiteWorld};
 use std::collections::BTreeSet;
@@ -29,8 +30,12 @@ pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
     if let Some(host) = present(world).find(|host| world.working(host.id).is_none()) {
         return Some(format!("{} is down", name(host.id)));
     }
-    let of_host =
-        |host| announcement(host).or_else(|| member_list(world, host)).or_else(|| balancer(world, host));
+    let of_host = |host| {
+        announcement(host)
+            .or_else(|| member_list(world, host))
+            .or_else(|| balancer(world, host))
+            .or_else(|| instances::disagreement(world, host))
+    };
     present(world).find_map(of_host).or_else(|| duty(world))
 }
 
@@ -89,12 +94,21 @@ pub(in crate::agents) fn events(world: &SiteWorld<'_>) -> Option<String> {
 pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
     let resolvers: Vec<_> =
         present(world).filter(|host| host.role.has_listeners).map(|host| host.id).collect();
-    let mut questions = resolvers.into_iter().flat_map(|host| Service::ALL.map(|service| (host, service)));
-    questions.find_map(|(host, service)| {
-        let wanted: BTreeSet<IpAddr> = serving(world, service).map(|host| host.addr.ip()).collect();
+    let ip_of = |(host, _): (String, u16)| {
+        world.hosts.iter().find(|one| name(one.id) == host).map(|one| one.addr.ip())
+    };
+    let mut wanted: Vec<(&str, BTreeSet<IpAddr>)> = Service::ALL
+        .map(|service| (service.name(), serving(world, service).map(|host| host.addr.ip()).collect()))
+        .into();
+    wanted.push((APP, instances::serving(world).into_iter().filter_map(ip_of).collect()));
+    let mut questions =
+        resolvers.into_iter().flat_map(|host| wanted.iter().map(move |question| (host, question)));
+    questions.find_map(|(host, (service, wanted))| {
         let found = world.look_up(host, service);
-        (found != wanted)
-            .then(|| format!("DNS on {} returns {found:?} for {service:?}, expected {wanted:?}", name(host)))
+        // An agent in Serf's dialect has no catalog.
+        let is_blind = *service == APP && world.hosts[host.index()].role.speaks_serf;
+        (found != *wanted && !is_blind)
+            .then(|| format!("DNS of {} has {found:?} for {service}, expected {wanted:?}", name(host)))
     })
 }
 
@@ -102,8 +116,9 @@ pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
 pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
     let has_drain =
         |host: &&SiteHost| Scope::ALL.iter().any(|scope| is_drained(&tags_of(host), *scope) == Some(true));
-    let drained: BTreeSet<String> = present(world).filter(has_drain).map(|host| name(host.id)).collect();
     present(world).find_map(|host| {
+        let is_drained = |other: &&SiteHost| has_drain(other) || instances::has_drain(other);
+        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
         let Some(status) = &host.status else {
             return Some(format!("status on {} did not respond", name(host.id)));
         };
@@ -139,7 +154,8 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
 /// The services that have no healthy instance. The files of the balancers name all of them.
 fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
     let down = Service::ALL.into_iter().filter(|service| serving(world, *service).next().is_none());
-    down.map(|service| service.name().to_owned()).collect()
+    let app = (world.env.plan.has_instances && instances::serving(world).is_empty()).then_some(APP);
+    down.map(Service::name).chain(app).map(str::to_owned).collect()
 }
 
 pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
@@ -160,7 +176,11 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
 /// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
 pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
     // A member of Serf is worth a warning where `exec` is allowed.
-    let is_in_order = |host: &SiteHost| !host.is_retired && !host.role.speaks_serf;
+    let is_in_order = |host: &SiteHost| {
+        !host.is_retired
+            && !host.role.speaks_serf
+            && host.docker.containers.values().all(|one| one.state == Run::Running)
+    };
     let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
     has_leader && unavailable(world).is_empty() && world.hosts.iter().all(is_in_order)
 }

@@ -2,13 +2,16 @@
 
 use super::SiteWorld;
 use super::children::ChildKey;
-use crate::agents::plan::Scope;
+use super::docker::container_name;
+use crate::agents::plan::{APP, Scope};
+use crate::agents::truth::instances::registered_port;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use std::net::SocketAddr;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp, Input};
 use villein_core::time::Duration;
+use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
 use villein_rpc::response::FromReply;
 use villein_rpc::{Request, Response, Session, Text};
@@ -30,6 +33,8 @@ enum Command {
     Drain(Drain),
     /// `villein event` with this name.
     Event(String),
+    /// `villein register` or `deregister`.
+    Register,
     Status,
     Tags,
 }
@@ -40,6 +45,7 @@ struct Drain {
     decode: fn(&[u8]) -> Answer,
     /// The deployment script that waits for the command, and whether that ends the drain.
     script: Option<(ChildKey, bool)>,
+    is_of_instance: bool,
 }
 
 pub(super) fn decode<T: FromReply>(body: &[u8]) -> T {
@@ -69,10 +75,64 @@ impl SiteWorld<'_> {
             timeout_ns: DRAIN_TIMEOUT.as_nanos() as u64,
         });
         self.env.truth.on_command(conn, (host, scope), seconds, self.now);
-        let drain =
-            Drain { client, decode: |_| Answer::Done, script: script.map(|key| (key, seconds.is_none())) };
+        let drain = Drain {
+            client,
+            decode: |_| Answer::Done,
+            script: script.map(|key| (key, seconds.is_none())),
+            is_of_instance: false,
+        };
         self.env.clients.insert(conn, Client { host, session, command: Command::Drain(drain) });
         self.take_step(conn, step);
+    }
+
+    /// Drains a container, or ends its drain.
+    pub(super) fn drain_instance(&mut self, host: HostId, slot: u8, is_on: bool) {
+        let Some((conn, session)) = self.connect(host) else { return };
+        let (name, timeout_ns) = (container_name(slot), DRAIN_TIMEOUT.as_nanos() as u64);
+        let container = self.hosts[host.index()].docker.containers.get(&name).copied();
+        self.env.truth.instances.on_drain(
+            conn,
+            (host, slot),
+            container.filter(|_| is_on).map(|container| container.port),
+        );
+        let (client, step) = DrainClient::start(Order {
+            target: Target::Instance(name.into()),
+            off: !is_on,
+            seconds: 0,
+            timeout_ns,
+        });
+        let drain = Drain { client, decode: |_| Answer::Done, script: None, is_of_instance: true };
+        self.env.clients.insert(conn, Client { host, session, command: Command::Drain(drain) });
+        self.take_step(conn, step);
+    }
+
+    /// Registers an instance with a TTL of so many seconds, or deregisters it.
+    pub(super) fn register(&mut self, host: HostId, slot: u8, ttl: Option<u64>) {
+        let Some((conn, mut session)) = self.connect(host) else { return };
+        let id = format!("r{slot}").into();
+        let request = match ttl {
+            None => AnyRequest::Deregister(Deregister { id }),
+            Some(seconds) => {
+                let (port, ttl) = (
+                    registered_port(slot).into(),
+                    if seconds > 0 { format!("{seconds}s") } else { String::new() },
+                );
+                AnyRequest::Register(Register {
+                    name: APP.into(),
+                    id,
+                    port,
+                    check: "none".into(),
+                    ttl: ttl.into(),
+                    ..Register::default()
+                })
+            }
+        };
+        // The session only numbers the request. A released one has the same kind of reply.
+        let mut bytes = Vec::new();
+        request.encode(session.ask(&Request::Retire, &mut Vec::new()), &mut bytes);
+        self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
+        self.env.truth.instances.on_register(conn, (host, slot), ttl == Some(0));
+        self.env.clients.insert(conn, Client { host, session, command: Command::Register });
     }
 
     pub(super) fn set_tag(&mut self, host: HostId, value: u8) {
@@ -172,6 +232,7 @@ impl SiteWorld<'_> {
             }
             Command::Event(name) => self.env.truth.events.on_answer(name, error == Text::default()),
             Command::Status => self.hosts[host.index()].status = Some(decode(body)),
+            Command::Register => self.env.truth.instances.on_registered(conn, error.is_empty()),
             Command::Tags => {}
         }
         self.finish(conn, None);
@@ -196,7 +257,7 @@ impl SiteWorld<'_> {
     fn finish(&mut self, conn: u64, outcome: Option<&Outcome>) {
         let Some(Client { host, command, .. }) = self.env.clients.remove(&conn) else { return };
         self.hang_up_client(host, conn);
-        let Command::Drain(Drain { script, .. }) = command else { return };
+        let Command::Drain(Drain { script, is_of_instance, .. }) = command else { return };
         self.trace(host, format_args!("RESULT of a drain: {outcome:?}"));
         let name = match outcome {
             Some(Outcome::Confirmed { .. }) => "confirmed",
@@ -207,6 +268,13 @@ impl SiteWorld<'_> {
         self.count(format!("drain {name}"));
         let is_confirmed = matches!(outcome, Some(Outcome::Confirmed { .. }));
         let balancers = self.live_balancers(host);
+        if is_of_instance {
+            return self
+                .env
+                .truth
+                .instances
+                .on_drained(conn, if is_confirmed { balancers } else { Vec::new() });
+        }
         self.env.truth.on_outcome(conn, outcome, balancers);
         if let Some((key, was_off)) = script {
             self.continue_script(host, key, was_off, is_confirmed);

@@ -3,7 +3,6 @@
 //! The first two keep lists as the manual tells them to, also over restarts of their agent.
 
 use super::SiteWorld;
-use crate::agents::plan::Service;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
@@ -12,8 +11,10 @@ use simple_dns::{CLASS, Name, Packet, Question, TYPE};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
+use villein_agent::internal::agent::{knows_instances, lists};
 use villein_agent::internal::model::service::instance::{self, state};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
+use villein_core::internal::catalog::Lists;
 use villein_core::time::Duration;
 
 const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
@@ -23,7 +24,7 @@ const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_00
 pub(in crate::agents) struct Folded {
     /// Names of the members that are alive.
     members: BTreeSet<String>,
-    /// States of instances, by host and service.
+    /// States of instances, by host, and service with port.
     services: BTreeMap<(String, String), String>,
 }
 
@@ -37,15 +38,23 @@ pub(in crate::agents) struct Watcher {
 }
 
 impl Folded {
-    /// What an agent knows now.
+    /// What a client can read from an agent now. `/v1/services` answers 503 until the catalog has caught up.
     pub(in crate::agents) fn of(agent: &Agent) -> Folded {
         let members = agent.members();
         let alive = members.iter().filter(|member| member.status == "alive");
-        let instances = instance::of(&members).into_iter();
+        let none = Lists::default();
+        let instances =
+            instance::among(&members, if knows_instances(agent) { lists(agent) } else { &none }, |_| true)
+                .into_iter();
         Folded {
             members: alive.map(|member| member.name.to_string()).collect(),
             services: instances
-                .map(|one| ((one.host.to_string(), one.service), one.state.to_owned()))
+                .map(|one| {
+                    (
+                        (one.host.to_string(), format!("{}:{}", one.service, one.addr.port())),
+                        one.state.to_owned(),
+                    )
+                })
                 .collect(),
         }
     }
@@ -69,8 +78,8 @@ impl Folded {
     pub(super) fn on_service_lines(&mut self, lines: &str) {
         for line in lines.lines() {
             let columns: Vec<&str> = line.split('\t').collect();
-            let [host, _, service, _, state] = columns[..] else { panic!("five columns: {line:?}") };
-            self.on_service(host, service, state);
+            let [host, _, service, port, state] = columns[..] else { panic!("five columns: {line:?}") };
+            self.on_service(host, &format!("{service}:{port}"), state);
         }
     }
 
@@ -100,7 +109,8 @@ impl Watcher {
             "members" => self.folded = Folded::of(agent),
             "service-change" => {
                 for one in list("services") {
-                    self.folded.on_service(&text(one, "host"), &text(one, "service"), &text(one, "state"));
+                    let service = format!("{}:{}", text(one, "service"), one["port"]);
+                    self.folded.on_service(&text(one, "host"), &service, &text(one, "state"));
                 }
             }
             event => list("members").for_each(|member| self.folded.on_member(event, &text(member, "name"))),
@@ -150,8 +160,8 @@ impl SiteWorld<'_> {
     }
 
     /// The addresses that the agent of a host gives for a service.
-    pub(in crate::agents) fn look_up(&mut self, id: HostId, service: Service) -> BTreeSet<IpAddr> {
-        let name = format!("{}.service.cluster.internal", service.name());
+    pub(in crate::agents) fn look_up(&mut self, id: HostId, service: &str) -> BTreeSet<IpAddr> {
+        let name = format!("{service}.service.cluster.internal");
         let mut query = Packet::new_query(1);
         query.questions.push(Question::new(
             Name::new_unchecked(&name),

@@ -2,10 +2,11 @@
 
 use super::SiteHost;
 use super::children::{Child, ChildKey};
+use super::docker::Docker;
 use super::guards::Guard;
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
-use crate::agents::plan::{Plan, Role, Scope, Service, VOTERS, name};
+use crate::agents::plan::{APP, Plan, Role, Scope, Service, VOTERS, name};
 use crate::disk::Disk;
 use crate::host::addr;
 use crate::network::HostId;
@@ -41,6 +42,10 @@ const TAGS_FILE: &str = "/var/lib/villein/tags";
 const TEMPLATE: (&str, &str) =
     ("/etc/villein/lb.j2", "{% for member in members %}{{ member.name }}\n{% endfor %}");
 
+const APP_FILE: &str = "/etc/lb/app.cfg";
+const APP_TEMPLATE: (&str, &str) =
+    ("/etc/villein/app.j2", "{% for member in members %}{{ member.host }} {{ member.port }}\n{% endfor %}");
+
 #[derive(Default)]
 pub(in crate::agents) struct Machine {
     index: u32,
@@ -66,6 +71,9 @@ pub(in crate::agents) struct Machine {
     pub(super) guard: Option<Guard>,
     /// Names of the hosts to which the balancer sends the traffic of each service.
     pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
+    /// The same for the instances of [`APP`]: host and port.
+    pub(in crate::agents) loaded_instances: BTreeSet<(String, u16)>,
+    pub(in crate::agents) docker: Docker,
     /// What its handlers have been told.
     pub(in crate::agents) handled: Folded,
     pub(in crate::agents) watcher: Watcher,
@@ -126,7 +134,12 @@ impl Machine {
                 config[key] = value;
             }
         };
-        set(role.is_balancer, "files", Service::ALL.map(file).into());
+        let mut files = Service::ALL.map(file).to_vec();
+        let mut app = file(Service::Web);
+        (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
+        files.extend(plan.has_instances.then_some(app));
+        set(role.is_balancer, "files", files.into());
+        set(plan.has_instances && !role.speaks_serf, "docker", true.into());
         let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
         set(role.has_check, "checks", json!([check]));
         set(role.has_tags_file, "tags_file", TAGS_FILE.into());
@@ -194,7 +207,7 @@ impl SiteHost {
 
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
-        self.files.insert(TEMPLATE.0.to_owned(), TEMPLATE.1.into());
+        self.files.extend([TEMPLATE, APP_TEMPLATE].map(|(path, text)| (path.to_owned(), text.into())));
         self.load();
     }
 
@@ -204,6 +217,10 @@ impl SiteHost {
             let servers = self.file(&balancer_file(service)).lines().map(str::to_owned).collect();
             self.loaded.insert(service, servers);
         }
+        let server = |line: &str| {
+            line.split_once(' ').and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)))
+        };
+        self.loaded_instances = self.file(APP_FILE).lines().filter_map(server).collect();
     }
 
     pub(super) fn image(&self) -> Image {

@@ -6,6 +6,7 @@
 pub(super) mod children;
 pub(super) mod clients;
 mod deploy;
+pub(super) mod docker;
 mod guards;
 pub(super) mod listeners;
 pub(super) mod machine;
@@ -61,6 +62,8 @@ pub(super) enum Event {
     GuardSeeks(HostId, u64),
     /// The deadline of the `exec` on this connection.
     ExecTick(u64),
+    /// The container in this slot has stopped, if it still has this port.
+    ContainerExits(HostId, u8, u16),
 }
 
 impl Environment for Site<'_> {
@@ -76,13 +79,17 @@ impl Environment for Site<'_> {
             Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
+            Event::ContainerExits(host, slot, port) => world.remove_container(host, slot, port),
         }
     }
 
     fn perform_extension(world: &mut World<Self>, host: HostId, action: &ExtAction) {
-        // The disks of a site have no permissions, so every file is writable.
-        if let ExtAction::ListListeners { id, ports } = action {
-            world.list_listeners(host, *id, ports);
+        match action {
+            ExtAction::ListListeners { id, ports } => world.list_listeners(host, *id, ports),
+            ExtAction::ProbeAccepts { id, addr, .. } => world.probe_container(host, *id, *addr),
+            ExtAction::UnixRequest { id, request, .. } => world.on_docker_request(host, *id, request),
+            // The disks of a site have no permissions, and its Docker never hangs.
+            ExtAction::CheckWritable(_) | ExtAction::UnixClose(_) => {}
         }
     }
 
@@ -200,6 +207,8 @@ impl<'a> SiteWorld<'a> {
         if !std::mem::replace(&mut host.has_power, true) {
             host.boot = number;
             host.boot_up();
+            host.docker.boot(self.now);
+            self.env.truth.instances.on_boot(id);
         }
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);
@@ -218,6 +227,7 @@ impl<'a> SiteWorld<'a> {
         }
         let host = &self.hosts[id.index()];
         self.env.truth.on_started(id, host.agent.node());
+
         if host.role.has_listeners {
             let (run, delay) = (host.run.number, self.rng.duration_below(Duration::from_secs(3)));
             self.plan(delay, Event::Watch(id, run));

@@ -45,7 +45,10 @@ impl SiteWorld<'_> {
             Operation::Exec(at_once) => self.deploy(id, &Pace { at_once, keep: 1, ..Pace::default() }),
             Operation::Restart(pause) => self.terminate(id, RESTART, pause),
             Operation::Stop(pause) => self.terminate(id, STOP, pause),
-            Operation::Reboot(pause) => self.terminate(id, SHUTDOWN, pause),
+            Operation::Reboot(pause) => {
+                self.env.truth.instances.on_shutdown(id);
+                self.terminate(id, SHUTDOWN, pause);
+            }
             Operation::Kill(pause) => self.kill(id, pause),
             Operation::PowerLoss(pause) => self.cut_power(id, pause),
             Operation::Retire(leaves) => self.retire(id, leaves),
@@ -85,9 +88,27 @@ impl SiteWorld<'_> {
             Operation::ChangeReload | Operation::ChangeTimeout | Operation::ToggleService(_) => {
                 self.reconfigure(id, operation);
             }
+            operation => self.operate_on_instances(id, operation),
         }
         if self.has(Fault::StraySignal) {
             self.post(id, Duration::ZERO, Input::Signal(Signal::Interrupt));
+        }
+    }
+
+    fn operate_on_instances(&mut self, id: HostId, operation: Operation) {
+        let host = &self.hosts[id.index()];
+        if !host.has_power || host.role.speaks_serf {
+            return;
+        }
+        match operation {
+            Operation::RunContainer(slot) => self.run_container(id, slot),
+            Operation::StopContainer(slot, time) => self.stop_container(id, slot, time),
+            Operation::CrashContainer(slot) => self.crash_container(id, slot),
+            Operation::DockerOutage(time) => self.interrupt_docker(id, time),
+            Operation::Register(slot, ttl) => self.register(id, slot, Some(ttl)),
+            Operation::Deregister(slot) => self.register(id, slot, None),
+            Operation::DrainInstance(slot, is_on) => self.drain_instance(id, slot, is_on),
+            _ => unreachable!("{operation:?} is not about instances"),
         }
     }
 
@@ -166,6 +187,8 @@ impl SiteWorld<'_> {
         (host.has_power, host.guard) = (false, None);
         host.children.clear();
         host.loaded.clear();
+        host.loaded_instances.clear();
+        host.docker.containers.clear();
         self.plan(pause, Event::Start(id));
     }
 
@@ -175,6 +198,7 @@ impl SiteWorld<'_> {
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);
         host.watcher = Watcher::default();
+        self.env.truth.instances.on_disk_replaced(id);
         self.env.truth.on_disk_replaced(id, is_backup, self.now);
     }
 

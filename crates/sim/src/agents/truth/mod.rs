@@ -3,8 +3,10 @@
 //! Success means done, a refusal means unchanged, and anything else means either. So a host has a set of possible states.
 
 mod events;
+pub(super) mod instances;
 
 use self::events::Events;
+use self::instances::Instances;
 use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
 use super::site::{SiteHost, SiteWorld};
@@ -32,6 +34,7 @@ pub(super) struct Truth {
     /// Faults of the network, each with the host that it isolates, if it does.
     partitions: Vec<(Option<HostId>, Range<Instant>)>,
     pub(super) events: Events,
+    pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
     pub(super) deployment: (BTreeSet<String>, usize),
     /// For each start of its script, by how many hosts the idle ones have exceeded `-keep`.

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::internal::agent::begin;
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, all_actions};
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
 use villein_agent::io::{Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Input, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -145,6 +145,8 @@ enum Event<E> {
 pub enum Message {
     /// An input that borrows nothing.
     Input(Input<'static>),
+    /// One that only an agent with extensions gets.
+    Extension(ExtInput),
     /// A gossip packet from this address.
     Datagram(SocketAddr, Vec<u8>),
     /// Bytes on a connection.
@@ -328,6 +330,7 @@ impl<E: Environment> World<E> {
         }
         match message {
             Message::Input(input) => self.give(id, input),
+            Message::Extension(input) => self.give(id, input),
             Message::Datagram(from, bytes) => {
                 self.give(id, Input::Datagram { socket: Socket::Gossip, from, bytes: &bytes });
             }

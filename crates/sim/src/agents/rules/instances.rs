@@ -1,0 +1,171 @@
+//! The rules about containers and registrations.
+
+use super::rest::present;
+use super::{Judge, Rule, SLACK, Verdict};
+use crate::agents::plan::{SLOTS, Scope, name};
+use crate::agents::site::docker::{State as Run, container_name};
+use crate::agents::site::machine::SNAPSHOT;
+use crate::agents::site::{SiteHost, SiteWorld};
+use crate::agents::truth::instances::registered_port;
+use crate::network::HostId;
+use std::collections::{BTreeMap, BTreeSet};
+use villein_agent::internal::agent::lists;
+use villein_agent::internal::model::service::State;
+use villein_agent::internal::model::service::endpoint::Endpoint;
+use villein_agent::internal::model::tags::UNAVAILABLE_TAG;
+use villein_core::member::Status;
+use villein_core::time::Instant;
+
+/// The containers that an agent has announced and stored, by host and port.
+pub(super) type Announced = BTreeSet<(HostId, u16)>;
+
+/// The states of a host's instances by their ports, as an agent has them.
+fn seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
+    let list = lists(&agent.agent).get(name(owner).as_bytes());
+    let endpoints = list.iter().flat_map(|list| list.instances()).filter_map(Endpoint::read);
+    endpoints.map(|one| (one.service.port, one.service.state)).collect()
+}
+
+impl Judge {
+    pub(super) fn instances(&mut self, world: &SiteWorld<'_>) -> Verdict {
+        if !world.env.plan.has_instances {
+            return Ok(());
+        }
+        for host in &world.hosts {
+            self.drained_instances(world, host)?;
+            if world.working(host.id).is_some() {
+                self.containers(host, world.now)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn drained_instances(&mut self, world: &SiteWorld<'_>, host: &SiteHost) -> Verdict {
+        let truth = &world.env.truth;
+        let of_host =
+            truth.bound_balancers((host.id, Scope::Host), world.now).map(|balancer| (None, *balancer));
+        // The drain of an instance ends with it. It may come back if its agent has missed the signal.
+        let is_running =
+            |port| host.docker.containers.values().any(|one| one.port == port && one.state == Run::Running);
+        let single =
+            truth.instances.drained().filter(|(owner, port, _)| *owner == host.id && is_running(*port));
+        for (port, balancer) in of_host.chain(single.map(|(_, port, balancer)| (Some(port), balancer))) {
+            let loaded = &world.hosts[balancer.index()].loaded_instances;
+            let has_it =
+                loaded.iter().any(|one| one.0 == name(host.id) && port.is_none_or(|port| port == one.1));
+            self.require(Rule::DrainedGetsNoTraffic, !has_it, || {
+                format!(
+                    "instance {port:?} of {} is drained, and {} has {loaded:?}",
+                    name(host.id),
+                    name(balancer)
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    fn containers(&mut self, host: &SiteHost, now: Instant) -> Verdict {
+        let own = seen_by(host, host.id);
+        let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
+        let stored = host.file(&format!("{SNAPSHOT}.instances"));
+        // The agent has had the stream of events since then.
+        let watching = (host.docker.down_until + SLACK * 2)
+            .max(host.run.started + SLACK)
+            .max(host.run.frozen_until)
+            .max(host.slow_until + SLACK * 5);
+        // A shutdown has begun, and the agent has forgotten its containers.
+        if stored.contains(r#""boot":"""#) {
+            self.announced.retain(|(owner, _)| *owner != host.id);
+        }
+        for container in host.docker.containers.values() {
+            let (port, state) = (container.port, own.get(&container.port));
+            if container.state == Run::Running {
+                if state.is_some() && stored.contains(&format!(":{port}")) {
+                    self.announced.insert((host.id, port));
+                }
+                if has_published && self.announced.contains(&(host.id, port)) {
+                    self.require(Rule::InstancesStay, state.is_some(), || {
+                        format!("{} has dropped its running container at port {port}", name(host.id))
+                    })?;
+                }
+            } else if container.since > watching && now > container.since + SLACK {
+                self.require(Rule::StoppedIsOut, state != Some(&State::Well), || {
+                    format!(
+                        "the container of {} at port {port} is {:?}, and healthy",
+                        name(host.id),
+                        container.state
+                    )
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn has_drain(host: &SiteHost) -> bool {
+    seen_by(host, host.id).into_values().any(|state| state == State::Drained)
+}
+
+/// The instances that must get traffic at rest: host and port.
+pub(in crate::agents) fn serving(world: &SiteWorld<'_>) -> BTreeSet<(String, u16)> {
+    let is_in_service =
+        |host: &&SiteHost| !host.agent.node().local_member().tags.contains_key(UNAVAILABLE_TAG.as_bytes());
+    let of_host = |host: &SiteHost| {
+        let (healthy, name) =
+            (seen_by(host, host.id).into_iter().filter(|(_, state)| *state == State::Well), name(host.id));
+        healthy.map(move |(port, _)| (name.clone(), port))
+    };
+    present(world).filter(is_in_service).flat_map(of_host).collect()
+}
+
+/// Compares what a host announces with its containers and registrations, and its catalog and balancer with all hosts.
+pub(super) fn disagreement(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
+    if !world.env.plan.has_instances || host.role.speaks_serf {
+        return None;
+    }
+    let (truth, mut own) = (&world.env.truth.instances, seen_by(host, host.id));
+    for slot in 0..SLOTS {
+        let (subject, container) = ((host.id, slot), host.docker.containers.get(&container_name(slot)));
+        let is_right =
+            container.is_none_or(|container| match (container.state, own.remove(&container.port)) {
+                (_, Some(State::Drained)) => truth.may_be_drained(subject),
+                (Run::Running, state) => state == Some(State::Well),
+                // One that has crashed before its agent saw it has no port.
+                (_, state) => matches!(state, None | Some(State::Ill)),
+            });
+        let is_registered = own.remove(&registered_port(slot)) == Some(State::Well);
+        if !is_right || truth.is_registered(subject).is_some_and(|wanted| wanted != is_registered) {
+            return Some(format!(
+                "{} is wrong about slot {slot}: {:?}, {container:?}",
+                name(host.id),
+                seen_by(host, host.id)
+            ));
+        }
+    }
+    // One that crashes again before it is inspected keeps its earlier port.
+    let has_crash = host.docker.containers.values().any(|one| one.state == Run::Crashed);
+    own.retain(|_, state| !(has_crash && *state == State::Ill));
+    let differs = |other: &&SiteHost| {
+        let has_failed = || {
+            host.agent
+                .node()
+                .member(name(other.id).as_bytes())
+                .is_some_and(|one| one.status == Status::Failed)
+        };
+        seen_by(host, other.id) != if other.is_retired { BTreeMap::new() } else { seen_by(other, other.id) }
+            && !has_failed()
+    };
+    if let Some(other) = world.hosts.iter().find(differs) {
+        return Some(format!("{} has {:?} for {}", name(host.id), seen_by(host, other.id), name(other.id)));
+    }
+    let wanted = serving(world);
+    let is_behind =
+        host.role.is_balancer && host.loaded_instances != wanted && wanted.len() >= world.env.plan.at_least;
+    (!own.is_empty() || is_behind).then(|| {
+        format!(
+            "{} announces {own:?} in excess, or has {:?} for {wanted:?}",
+            name(host.id),
+            host.loaded_instances
+        )
+    })
+}

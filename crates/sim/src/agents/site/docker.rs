@@ -1,0 +1,184 @@
+//! Docker on each host: its containers, and its API as far as the agent uses it.
+//!
+//! Two containers start with each boot. Each start has a new port, so a port names one run of one container.
+
+use super::{Event, SiteWorld};
+use crate::agents::plan::APP;
+use crate::agents::plan::SLOTS;
+use crate::agents::planted::Fault;
+use crate::agents::world::Message;
+use crate::network::HostId;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use villein_agent::internal::io::ExtInput;
+use villein_agent::io::{ChildId, ChildStatus, FileContents};
+use villein_core::time::{Duration, Instant};
+
+#[derive(Default)]
+pub(in crate::agents) struct Docker {
+    /// By their names, which are also their IDs.
+    pub(in crate::agents) containers: BTreeMap<String, Container>,
+    pub(in crate::agents) down_until: Instant,
+    /// The run of the agent that reads events, and the number of its request.
+    stream: Option<(u64, u64)>,
+    last_port: u16,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::agents) struct Container {
+    pub(in crate::agents) port: u16,
+    pub(in crate::agents) state: State,
+    /// Time at which it got that state.
+    pub(in crate::agents) since: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::agents) enum State {
+    Running,
+    /// It has had its signal, and still serves.
+    Stopping,
+    Crashed,
+}
+
+pub(in crate::agents) fn container_name(slot: u8) -> String {
+    format!("c{slot}")
+}
+
+impl Docker {
+    pub(super) fn boot(&mut self, now: Instant) {
+        self.containers.clear();
+        for slot in 0..2 {
+            self.run(slot, now);
+        }
+    }
+
+    fn run(&mut self, slot: u8, now: Instant) {
+        self.last_port += 1;
+        let container = Container { port: 32_000 + self.last_port, state: State::Running, since: now };
+        self.containers.insert(container_name(slot), container);
+    }
+
+    /// The body of the response for a path; `None` if there is no such object.
+    fn get(&self, path: &str) -> Option<Value> {
+        let status =
+            |container: &Container| if container.state == State::Crashed { "exited" } else { "running" };
+        if path.starts_with("/containers/json") {
+            let summary = |(name, container): (&String, &Container)| json!({"Id": name, "ImageID": "image", "State": status(container), "Ports": [{"PublicPort": container.port}]});
+            return Some(self.containers.iter().map(summary).collect());
+        }
+        let Some(name) = path.strip_prefix("/containers/") else { return Some(json!({"Config": {}})) };
+        let name = name.trim_end_matches("/json");
+        let container = self.containers.get(name)?;
+        let has_crashed = container.state == State::Crashed;
+        let ports = json!({"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": container.port.to_string()}]});
+        Some(json!({
+            "Name": format!("/{name}"), "Image": "image", "Config": {"Labels": {"villein.service": APP}},
+            "State": {"Status": status(container), "ExitCode": u8::from(has_crashed), "StartedAt": container.port.to_string()},
+            "NetworkSettings": {"Ports": (!has_crashed).then_some(ports)},
+        }))
+    }
+}
+
+impl SiteWorld<'_> {
+    pub(super) fn run_container(&mut self, id: HostId, slot: u8) {
+        let name = container_name(slot);
+        if self.hosts[id.index()].docker.containers.get(&name).is_some_and(|old| old.state != State::Crashed)
+        {
+            self.emit(id, &name, &["kill", "die", "stop"]);
+        }
+        self.hosts[id.index()].docker.run(slot, self.now);
+        self.emit(id, &name, &["start"]);
+    }
+
+    pub(in crate::agents) fn restart_crashed(&mut self, id: HostId) {
+        for slot in 0..SLOTS {
+            let container = self.hosts[id.index()].docker.containers.get(&container_name(slot));
+            if container.is_some_and(|container| container.state == State::Crashed) {
+                self.run_container(id, slot);
+            }
+        }
+    }
+
+    pub(super) fn stop_container(&mut self, id: HostId, slot: u8, time: Duration) {
+        let (name, now) = (container_name(slot), self.now);
+        let Some(container) = self.hosts[id.index()].docker.containers.get_mut(&name) else { return };
+        let port = container.port;
+        if container.state == State::Running {
+            (container.state, container.since) = (State::Stopping, now);
+            self.emit(id, &name, &["kill"]);
+        }
+        self.plan(time, Event::ContainerExits(id, slot, port));
+    }
+
+    /// Removes a container, unless it has been started again.
+    pub(super) fn remove_container(&mut self, id: HostId, slot: u8, port: u16) {
+        let (name, containers) = (container_name(slot), &mut self.hosts[id.index()].docker.containers);
+        if containers.get(&name).is_some_and(|container| container.port == port) {
+            containers.remove(&name);
+            self.emit(id, &name, &["die", "stop", "destroy"]);
+        }
+    }
+
+    pub(super) fn crash_container(&mut self, id: HostId, slot: u8) {
+        let (name, now) = (container_name(slot), self.now);
+        let container = self.hosts[id.index()].docker.containers.get_mut(&name);
+        if let Some(container) = container.filter(|container| container.state == State::Running) {
+            (container.state, container.since) = (State::Crashed, now);
+            self.emit(id, &name, &["die"]);
+        }
+    }
+
+    pub(super) fn interrupt_docker(&mut self, id: HostId, time: Duration) {
+        let host = &mut self.hosts[id.index()];
+        host.docker.down_until = host.docker.down_until.max(self.now + time);
+        if let Some((_, request)) = host.docker.stream.take().filter(|(run, _)| *run == host.run.number) {
+            self.post(id, Duration::ZERO, Message::Extension(ExtInput::UnixEnd(request, None)));
+        }
+    }
+
+    fn emit(&mut self, id: HostId, name: &str, actions: &[&str]) {
+        let host = &self.hosts[id.index()];
+        let stream = host
+            .docker
+            .stream
+            .filter(|(run, _)| *run == host.run.number && !self.has(Fault::LostDockerEvents));
+        let Some((_, request)) = stream else { return };
+        for action in actions {
+            let event = json!({"Action": action, "Actor": {"ID": name, "Attributes": {"signal": "15"}}});
+            self.post(id, Duration::ZERO, data(request, format!("{event}\n")));
+        }
+    }
+
+    /// Answers a request. A body describes the moment of the request, and arrives later than events that follow it.
+    pub(super) fn on_docker_request(&mut self, id: HostId, number: u64, request: &str) {
+        let (path, delay) = (request.split(' ').nth(1).unwrap_or_default(), self.quick());
+        let host = &mut self.hosts[id.index()];
+        let mut error = None;
+        if self.now < host.docker.down_until {
+            error = Some("connection refused".to_owned());
+        } else if path.starts_with("/events") {
+            host.docker.stream = Some((host.run.number, number));
+            return self.post(id, Duration::ZERO, data(number, "HTTP/1.0 200 OK\r\n\r\n".to_owned()));
+        } else {
+            let response = match host.docker.get(path) {
+                Some(body) => format!("HTTP/1.0 200 OK\r\n\r\n{body}"),
+                None => "HTTP/1.0 404 Not Found\r\n\r\n".to_owned(),
+            };
+            self.post(id, delay, data(number, response));
+        }
+        self.post(id, delay, Message::Extension(ExtInput::UnixEnd(number, error)));
+    }
+
+    pub(super) fn probe_container(&mut self, id: HostId, child: ChildId, addr: SocketAddr) {
+        let mut containers = self.hosts[id.index()].docker.containers.values();
+        let is_up =
+            containers.any(|container| container.port == addr.port() && container.state != State::Crashed);
+        let delay = self.quick();
+        self.post(id, delay, Message::Exited(child, ChildStatus::Exited((!is_up).into()), Vec::new()));
+    }
+}
+
+fn data(request: u64, text: String) -> Message {
+    Message::Extension(ExtInput::UnixData(request, FileContents(text.into_bytes())))
+}
