@@ -239,3 +239,61 @@ fn services_and_duties_are_shown_behind_a_token() {
     browser.wait_until_equal(&format!("'missing: ' + {first}"), "missing: ");
     assert_eq!(browser.value(MISPLACED), "");
 }
+
+#[test]
+fn a_phone_shows_a_host_with_a_hundred_instances() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, folder) = (Net::new("instances"), Folder::new("instances"));
+    let first = net.agent("dock1", "127.0.0.1", &["-http-addr=127.0.0.1:7380"]);
+    let second = net.agent("dock2", "127.0.0.2", &["-join=127.0.0.1"]);
+    let register = |agent: &Agent, flags: &str| {
+        let printed =
+            net.client(agent, &["register"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
+        assert_eq!(printed.status, Some(0), "{printed:?}");
+    };
+    let web = "-service=web -tag=rule=Host(`shop.example.com`)";
+    register(&first, &format!("{web} -id=shop-1 -port=9001 -check=none"));
+    register(&first, &format!("{web} -id=shop-2 -port=9002 -check=none -address=127.0.0.99 -tag=note=<img>"));
+    register(&first, &format!("{web} -id=shop-3 -port=9003 -check=tcp -failures=1"));
+    for number in 1..=100 {
+        let service = if number <= 60 { "worker".to_owned() } else { format!("app{number}") };
+        let id = format!("production-frankfurt-{service}-{number}");
+        register(&second, &format!("-service={service} -id={id} -port={} -check=none", 10_000 + number));
+    }
+    let mut browser = Browser::open(&net, &folder, "http://127.0.0.1:7380/");
+    browser.wait_for("shop-3 on dock1 unhealthy");
+    browser.wait_for("+35 services");
+    let chip = "hosts.querySelector('.chip')";
+    browser.wait_until_equal(
+        &format!("[{chip}.querySelector('bdi').innerText, {chip}.title]"),
+        "web ×3,1 unhealthy, 2 healthy",
+    );
+    assert_eq!(browser.value(MISPLACED), "");
+    browser.value("words.value = 'frankfurt-app77', words.oninput()");
+    browser.wait_until_equal("[...hosts.querySelectorAll('.name a')].map((name) => name.innerText)", "dock2");
+
+    // The problem of an instance links to its service.
+    browser.value("document.querySelector('#problems a').click()");
+    browser.wait_for("web: 2/3 healthy");
+    browser.wait_for("3 on 1 host");
+    let rows = "[...instances.rows].map((row) => [...row.cells].slice(0, 3).map((cell) => cell.innerText).join(' ').split(/\\s+/).join(' '))";
+    let expected = [
+        "dock1 shop-3 Unhealthy 127.0.0.1:9003",
+        "dock1 shop-1 Healthy 127.0.0.1:9001",
+        "dock1 shop-2 Healthy 127.0.0.99:9002 note=<img>",
+    ];
+    browser.wait_until_equal(rows, &expected.join(","));
+    let outputs = "[...instances.rows].map((row) => /refused/.test(row.querySelector('.output')?.innerText))";
+    browser.wait_until_equal(outputs, "true,false,false");
+    assert!(browser.value("$('shared-tags').innerText").ends_with("rule=Host(`shop.example.com`)"));
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.new_window("http://127.0.0.1:7380/#dock2");
+    browser.wait_for("Show 90 more");
+    browser.value("instances.querySelector('.more button').click()");
+    browser.wait_for("production-frankfurt-worker-60");
+    assert_eq!(browser.value("instances.rows.length"), "100");
+    assert_eq!(browser.value(MISPLACED), "");
+}

@@ -1,8 +1,10 @@
 //! What an ordinary user of a host can do with its agent.
 
+use crate::instances::{Host, TOKEN, http};
 use crate::support::{
     Agent, Folder, Printed, Program, Runtime, available, on_every_runtime, run, wait_until,
 };
+use serde_json::json;
 use std::fs;
 use std::process::Command;
 
@@ -117,4 +119,51 @@ fn an_ordinary_user_sees_no_secret_of_a_command(runtime: Runtime) {
     assert!(doctor(false).contains("'files[0].check' has a warning"), "{}", doctor(false));
     assert!(doctor(true).contains("write ./SECRET {}"), "{}", doctor(true));
     owner.wait_for("output of check input: /bin/sh:");
+}
+
+/// Whoever can register an instance gets a share of its service's traffic.
+#[test]
+fn an_ordinary_user_cannot_register_although_anybody_may_make_changes() {
+    if !available("root, to be somebody else", nix::unistd::Uid::effective().is_root()) {
+        return;
+    }
+    let host = Host::new("open", "127.55.6.1", Runtime::Smol, |_| json!({"rpc_changes": "anybody"}));
+    assert_eq!(ask(false, &host.agent, &["tags", "-set=rack=7"]).status, Some(0));
+    let registered = ask(true, &host.agent, &["register", "-service=web", "-port=80", "-check=none"]);
+    for words in [&["register", "-service=web", "-id=own", "-port=81"][..], &["deregister", "web"]] {
+        let refused = ask(false, &host.agent, words);
+        assert!(refused.status == Some(1) && refused.stdout.contains("permission denied"), "{refused:?}");
+    }
+    host.sees("web=well");
+    assert_eq!((registered.status, &*registered.stderr), (Some(0), ""));
+}
+
+#[test]
+fn the_token_for_registering_allows_nothing_else() {
+    let (all, read) = ("token-that-allows-everything", "token-that-only-reads");
+    let host = Host::new(
+        "tokens",
+        "127.55.7.1",
+        Runtime::Smol,
+        |_| json!({"rpc_auth": all, "http_read_token": read}),
+    );
+    let body = r#"{"name": "web", "port": 80, "check": "none"}"#;
+    let status = |request: &str, token: &str| {
+        http("127.55.7.1:7380", request, token, if request.starts_with("PUT") { body } else { "" }).0
+    };
+    for (token, expected) in [("", 401), ("wrong", 401), (read, 403), (TOKEN, 200), (all, 200)] {
+        let statuses = ["PUT /v1/instances/web", "DELETE /v1/instances/web"].map(|one| status(one, token));
+        assert_eq!(statuses, [expected; 2], "with the token {token:?}");
+    }
+    let reads = ["members", "services", "status", "info", "events", "targets?port=1"]
+        .map(|path| format!("GET /v1/{path}"));
+    let others = ["GET /metrics", "POST /v1/events/deploy", "POST /v1/queries/load"];
+    for request in reads.iter().map(String::as_str).chain(others) {
+        assert_eq!(status(request, TOKEN), 403, "{request}");
+    }
+    let members = |token: &str| {
+        let mut command = Command::new(Program::Villein.path());
+        run(command.arg("members").env("SERF_RPC_ADDR", &host.agent.rpc).env("SERF_RPC_AUTH", token)).status
+    };
+    assert_eq!([TOKEN, all].map(members), [Some(1), Some(0)]);
 }

@@ -11,8 +11,9 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const NOBODY: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 27] = [
+const COMMANDS: [&str; 29] = [
     "agent",
+    "deregister",
     "doctor",
     "drain",
     "duties",
@@ -29,6 +30,7 @@ const COMMANDS: [&str; 27] = [
     "monitor",
     "query",
     "reachability",
+    "register",
     "render",
     "replay",
     "rtt",

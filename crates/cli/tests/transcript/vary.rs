@@ -64,9 +64,21 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const OURS: [&str; 12] = [
-        "doctor", "drain", "duties", "exec", "lock", "render", "replay", "services", "status", "validate",
-        "wait", "why",
+    const OURS: [&str; 14] = [
+        "deregister",
+        "register",
+        "doctor",
+        "drain",
+        "duties",
+        "exec",
+        "lock",
+        "render",
+        "replay",
+        "services",
+        "status",
+        "validate",
+        "wait",
+        "why",
     ];
     let is_ours = |line: &&str| OURS.iter().any(|name| line.trim_start().starts_with(name));
     let line = |line: &str| match line.strip_prefix("    ") {
