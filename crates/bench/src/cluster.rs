@@ -41,7 +41,8 @@ pub(crate) struct Agent {
 }
 
 impl Program {
-    /// Command line of the agent with this number. Its addresses follow from the number.
+    /// Command line of the agent with this number. Its addresses follow from the number, and `{host}` in a flag stands for
+    /// its IP address.
     pub(crate) fn agent(&self, number: usize, flags: &[&str]) -> Command {
         let mut command = Command::new(&self.path);
         command
@@ -49,11 +50,17 @@ impl Program {
             .arg(format!("-node={}", name(number)))
             .arg(format!("-bind={}:7946", host(number)))
             .arg(format!("-rpc-addr={}", rpc_addr(number)))
-            .args(flags)
+            .args(flags.iter().map(|flag| flag.replace("{host}", &host(number).to_string())))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         command
+    }
+
+    /// Whether its help lists this command.
+    pub(crate) fn has_command(&self, name: &str) -> Result<bool, String> {
+        let help = Command::new(&self.path).arg("-help").output().map_err(|error| error.to_string())?;
+        Ok(String::from_utf8_lossy(&help.stderr).contains(name))
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod beat;
 mod cluster;
+mod crowd;
 mod delay;
 mod figures;
 mod hosts;

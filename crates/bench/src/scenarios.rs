@@ -1,11 +1,13 @@
 //! Scenarios: one question in each file, which is put to every program in the same way.
 
+mod catalog;
 mod convergence;
 mod detection;
 mod duties;
 mod footprint;
 mod growth;
 mod handlers;
+mod instances;
 mod join;
 mod loss;
 mod overload;
@@ -63,6 +65,8 @@ scenarios! {
     handlers, "handler throughput, and whether a slow handler blocks anything";
     overload, "maximum event rate that reaches all agents, and behaviour above it";
     growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
+    instances, "time for the change of an instance to reach every agent, compared with an event";
+    catalog, "memory of an agent that knows 100,000 instances";
     voters, "cost of ten leases to a voter while all hosts wait for them";
     duties, "failover time and mutual exclusion of duties while hosts fail";
     loss, "false positives and missed events under packet loss";

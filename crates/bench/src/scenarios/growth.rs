@@ -11,7 +11,6 @@ use std::fmt::Write as _;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 use villein_rpc::Request;
@@ -30,8 +29,7 @@ const REST: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_mins(2);
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
-    let help = Command::new(&run.program.path).arg("-help").output().map_err(|error| error.to_string())?;
-    if !String::from_utf8_lossy(&help.stderr).contains("render") {
+    if !run.program.has_command("render")? {
         figures.note("This binary has no generated files or web UI.");
         return Ok(());
     }
