@@ -32,9 +32,9 @@ fn the_static_program_needs_nothing() {
         v join -rpc-addr=asked.lan:7373 listed
         v join nowhere.lan. | grep 'no such host'
         echo '{"bind": "127.0.0.2", "exec": {"allow": ["/villein version"], "user": "deploy"}}' >exec.json
-        v validate /exec.json 2>&1 | grep 'no user deploy'
+        v validate /exec.json 2>&1 | grep 'user deploy does not exist'
         echo 'deploy:x:7:7::/:/bin/sh' >etc/passwd
-        [ -z "$(v validate /exec.json 2>&1 | grep 'no user deploy')" ]
+        [ -z "$(v validate /exec.json 2>&1 | grep 'user deploy does not exist')" ]
         v leave"#;
     apart(script, Folder::new("empty-root").root());
 }
