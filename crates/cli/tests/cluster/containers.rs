@@ -8,8 +8,13 @@ use crate::support::{
 };
 use std::path::Path;
 use std::process::Command;
+use std::sync::{PoisonError, RwLock};
 
 const GUESTS: [&str; 3] = ["node1", "node2", "node3"];
+
+/// Held by each test with containers on Docker's default bridge. One relies on the addresses that Docker gives out, and
+/// needs the bridge for itself.
+pub(crate) static DEFAULT_BRIDGE: RwLock<()> = RwLock::new(());
 
 /// Containers need Docker and the program of the distribution; both are said when absent.
 fn can_make_containers() -> bool {
@@ -198,6 +203,7 @@ fn containers_and_their_host_find_each_other() {
     if !can_make_containers() {
         return;
     }
+    let _bridge = DEFAULT_BRIDGE.write().unwrap_or_else(PoisonError::into_inner);
     let mut story = Story::begin();
     story.host_sees(ALIVE);
     for guest in 0..GUESTS.len() {

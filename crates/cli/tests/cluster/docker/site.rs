@@ -2,6 +2,7 @@
 
 use super::relay::Relay;
 use crate::booted::{docker, docker_says, has_docker};
+use crate::containers::DEFAULT_BRIDGE;
 use crate::instances::{Host, villein};
 use crate::support::{Folder, Program, Runtime, available, exists, run, wait_until};
 use serde_json::{Value, json};
@@ -9,6 +10,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
+use std::sync::{PoisonError, RwLockReadGuard};
 
 /// The label of everything that a test has made.
 const OWNER: &str = "villein-test";
@@ -44,11 +46,13 @@ pub(super) struct Site {
     pub(super) name: String,
     images: Vec<String>,
     folder: Folder,
+    _bridge: RwLockReadGuard<'static, ()>,
 }
 
 impl Site {
     /// `number` is unique to the test. `lb` is the configuration of the load balancer's agent.
     pub(super) fn new(number: u8, runtime: Runtime, lb: impl FnOnce(&Folder) -> Value) -> Site {
+        let bridge = DEFAULT_BRIDGE.read().unwrap_or_else(PoisonError::into_inner);
         let (name, folder) = (format!("villein-{}-d{number}", std::process::id()), Folder::new("docker"));
         let relay = Relay::new(folder.path("docker.sock"), &format!("{OWNER}={name}"));
         let lb = Host::new("lb", &format!("127.54.{number}.1"), Runtime::Smol, lb);
@@ -63,7 +67,7 @@ impl Site {
         }
         folder.script("root/bin/server", SERVER);
         folder.script("root/www/cgi-bin/name", PAGE);
-        let mut site = Site { host, lb, relay, name, images: Vec::new(), folder };
+        let mut site = Site { host, lb, relay, name, images: Vec::new(), folder, _bridge: bridge };
         site.import("plain", &[]);
         site
     }
