@@ -55,7 +55,8 @@ fn build() -> bool {
 
 /// Runs an xtask command and appends its output to `log`; returns whether it passed.
 fn quietly(arguments: &[&str], log: &mut String) -> bool {
-    let output = std::env::current_exe().and_then(|xtask| Command::new(xtask).args(arguments).output());
+    // Building the tests replaces this binary, so its path may no longer exist.
+    let output = Command::new("/proc/self/exe").args(arguments).output();
     match output {
         Ok(output) => {
             for text in [&output.stderr, &output.stdout] {
