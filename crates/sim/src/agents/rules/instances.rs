@@ -33,6 +33,10 @@ impl Judge {
         }
         for host in &world.hosts {
             self.drained_instances(world, host)?;
+            // A shutdown has begun, and the agent has forgotten its containers.
+            if host.file(&format!("{SNAPSHOT}.instances")).contains(r#""boot":"""#) {
+                self.announced.retain(|(owner, _)| *owner != host.id);
+            }
             if world.working(host.id).is_some() {
                 self.containers(host, world.now)?;
             }
@@ -73,10 +77,7 @@ impl Judge {
             .max(host.run.started + SLACK)
             .max(host.run.frozen_until)
             .max(host.slow_until + SLACK * 5);
-        // A shutdown has begun, and the agent has forgotten its containers.
-        if stored.contains(r#""boot":"""#) {
-            self.announced.retain(|(owner, _)| *owner != host.id);
-        }
+
         for container in host.docker.containers.values() {
             let (port, state) = (container.port, own.get(&container.port));
             if container.state == Run::Running {
