@@ -1,6 +1,6 @@
 //! Follows the tutorial as a reader does: types its commands, in order, on the hosts that their prompts name.
 //!
-//! It changes only what the page tells a reader to change: the subnet, the two secrets, and which load balancer leads.
+//! It changes only what the tutorial tells a reader to change: the subnet, the two secrets, and which load balancer leads.
 //! `apt install` is the one command that it replaces, because the hosts have no network to the outside.
 
 use crate::booted::docker_says;
@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use std::fmt::Write;
 use std::thread;
 
-pub(crate) const PAGE: &str = include_str!("../../../../docs/getting-started/tutorial.md");
+pub(crate) const TUTORIAL: &str = include_str!("../../../../docs/getting-started/tutorial.md");
 
-/// The page's subnet, without the last part of an address.
+/// The tutorial's subnet, without the last part of an address.
 const SUBNET: &str = "10.1.0.";
 
-/// In the order of their addresses on the page.
+/// In the order of their addresses in the tutorial.
 pub(crate) const HOSTS: [&str; 6] = ["lb1", "lb2", "web1", "web2", "web3", "mon"];
 
 /// Unpacks the package from its sources in `/package`, and runs its `postinst`. The host's `/usr` is read-only and already
@@ -40,17 +40,17 @@ const INSTALL_PROMETHEUS: &str = "useradd --system --user-group prometheus
     touch /etc/prometheus/prometheus.yml /etc/default/prometheus
     systemctl enable --now prometheus";
 
-/// One command of the page.
+/// One command of the tutorial.
 #[derive(Debug)]
 pub(crate) struct Step {
     prompt: &'static str,
     pub(crate) command: String,
 }
 
-/// Returns the commands in the page's `console` blocks, each with its here-document.
+/// Returns the commands in the tutorial's `console` blocks, each with its here-document.
 pub(crate) fn steps() -> VecDeque<Step> {
     let mut steps = VecDeque::new();
-    for block in PAGE.split("```console\n").skip(1) {
+    for block in TUTORIAL.split("```console\n").skip(1) {
         let mut lines = block.lines().take_while(|line| *line != "```");
         while let Some(line) = lines.next() {
             let Some((prompt, command)) = line.split_once("# ") else { continue };
@@ -80,11 +80,11 @@ fn installation(packages: &str) -> String {
 pub(crate) struct Reader<'a> {
     site: &'a Site,
     steps: VecDeque<Step>,
-    /// Texts of the page, each with what this reader types instead.
+    /// Texts of the tutorial, each with what this reader types instead.
     replacements: Vec<(&'static str, String)>,
-    /// The last `cd`, which the page runs on all hosts.
+    /// The last `cd`, which the tutorial runs on all hosts.
     cd: String,
-    /// The hosts that the page calls `lb1` and `lb2`.
+    /// The hosts that the tutorial calls `lb1` and `lb2`.
     pub(crate) balancers: [&'static str; 2],
 }
 
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         Reader { site, steps: steps(), replacements, cd: String::new(), balancers: ["lb1", "lb2"] }
     }
 
-    /// Types `text` from now on wherever the page has `placeholder`.
+    /// Types `text` from now on wherever the tutorial has `placeholder`.
     pub(crate) fn paste(&mut self, placeholder: &'static str, text: &str) {
         self.replacements.push((placeholder, text.to_owned()));
     }
@@ -112,8 +112,8 @@ impl<'a> Reader<'a> {
 
     /// Takes the next command, which must start with `expected`, and returns its hosts and script.
     fn take(&mut self, expected: &str) -> (Vec<&'static str>, String) {
-        let Step { prompt, command } = self.steps.pop_front().expect("the page has another command");
-        assert!(command.starts_with(expected), "expected `{expected}`, but the page has `{command}`");
+        let Step { prompt, command } = self.steps.pop_front().expect("the tutorial has another command");
+        assert!(command.starts_with(expected), "expected `{expected}`, but the tutorial has `{command}`");
         println!("{prompt}# {command}");
         let typed = self.replacements.iter().fold(command, |typed, (from, to)| typed.replace(from, to));
         let typed = typed.strip_prefix("apt install ").map_or(typed.clone(), installation);
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
 
     /// Runs all commands before the next one that starts with `stop`. They must succeed.
     pub(crate) fn run_up_to(&mut self, stop: &str) {
-        while !self.steps.front().expect("the page has that command").command.starts_with(stop) {
+        while !self.steps.front().expect("the tutorial has that command").command.starts_with(stop) {
             self.run("", 0);
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::booted::{self, packaged};
 use crate::clients::{self, Page};
-use crate::reader::{HOSTS, PAGE, Reader, steps};
+use crate::reader::{HOSTS, Reader, TUTORIAL, steps};
 use crate::site::{Site, files};
 use crate::support::wait_until;
 use crate::{MACHINE, assert_nothing_is_lost, has_programs};
@@ -23,7 +23,7 @@ const DEBIAN: [(&str, &str); 3] = [
 fn the_tutorial_has_at_most_30_commands() {
     let steps = steps();
     assert!(steps.len() <= 30, "{} commands", steps.len());
-    assert!(PAGE.contains(&format!("In {} commands", steps.len())), "{} commands", steps.len());
+    assert!(TUTORIAL.contains(&format!("In {} commands", steps.len())), "{} commands", steps.len());
     for step in steps.iter().filter(|step| !step.command.starts_with("while ")) {
         let is_chain = ["&&", ";", " | "].iter().any(|separator| step.command.contains(separator));
         assert!(!is_chain, "several commands in one line: {}", step.command);
@@ -33,8 +33,9 @@ fn the_tutorial_has_at_most_30_commands() {
 #[test]
 fn the_tutorial_quotes_the_shipped_files() {
     for (language, file) in [("json", "services/web.json"), ("sh", "tutorial/deploy")] {
-        let block = PAGE.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next());
-        let quote = block.expect("the page has such a block");
+        let block =
+            TUTORIAL.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next());
+        let quote = block.expect("the tutorial has such a block");
         assert!(packaged(&format!("examples/{file}")).contains(quote), "{file} lacks {quote}");
     }
 }
@@ -85,7 +86,7 @@ fn wait_for_client(site: &Site, release: u8, servers: &[&str]) {
     wait_until("the client reaches each server", || latest() == expected.concat(), latest);
 }
 
-/// Runs the page's `villein status` once it reports a problem of this severity that names the host.
+/// Runs the tutorial's `villein status` once it reports a problem of this severity that names the host.
 fn expect_problem(site: &Site, reader: &mut Reader, severity: &str, host: &str) {
     let has_it = |status: &str| status.lines().any(|line| line.starts_with(severity) && line.contains(host));
     let status = || site.host("mon").run("villein status").stdout;
