@@ -12,8 +12,8 @@ const SERVICES: usize = 500;
 pub enum Labels {
     /// A version and three labels for Traefik, which replicas share.
     Shared,
-    /// Also Traefik's label for the port. It is announced with the published port, so no two instances have equal tags.
-    Distinct,
+    /// Also Traefik's label for the port. Its value is the published port, which must not keep replicas from sharing their tags.
+    WithPort,
 }
 
 /// Name of the service with this number.
@@ -32,7 +32,7 @@ pub fn list(host: usize, count: usize, labels: Labels, first: State) -> List {
             (format!("traefik.http.routers.{name}.rule"), format!("Host(`{name}.example.com`)")),
             (format!("traefik.http.routers.{name}.entrypoints"), "websecure".to_owned()),
         ];
-        if labels == Labels::Distinct {
+        if labels == Labels::WithPort {
             tags.push((format!("traefik.http.services.{name}.loadbalancer.server.port"), port.to_string()));
         }
         let tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();

@@ -43,7 +43,7 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     };
     let without = with(0, Labels::Shared)?;
     figures.put("without instances: resident memory", Unit::Bytes, without[1].0.resident);
-    for (labels, title) in [(Labels::Shared, "shared tags"), (Labels::Distinct, "distinct tags")] {
+    for (labels, title) in [(Labels::Shared, "shared tags"), (Labels::WithPort, "with a port label")] {
         let stages = with(PER_HOST, labels)?;
         for (stage, ((memory, cpu), (base, _))) in STAGES.iter().zip(stages.iter().zip(&without)) {
             figures.put(

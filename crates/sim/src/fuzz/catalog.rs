@@ -211,7 +211,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     let changes = [
         list_of(1, State::Ill),
         list_of(2, State::Well),
-        containers::list(1, 6, Labels::Distinct, State::Well),
+        containers::list(1, 6, Labels::WithPort, State::Well),
     ];
     let conversation = |list: &List| {
         let [mut first, mut second] = [0, 1].map(|number| Member::new(number, Instant::ORIGIN));
