@@ -1,11 +1,13 @@
 //! Containers of a real Docker announce themselves, and a real HAProxy on another host follows them.
 
-mod balancer;
-mod relay;
+pub(crate) mod balancer;
+pub(crate) mod images;
+pub(crate) mod relay;
 mod site;
 
 use self::balancer::{Client, balances};
-use self::site::{Site, can_run};
+use self::images::can_run;
+use self::site::Site;
 use crate::booted::docker;
 use crate::instances::villein;
 use crate::support::{Runtime, Spawned, available, exists, run, wait_until};
@@ -184,7 +186,8 @@ fn inherited_and_wrong_labels_announce_nothing_and_harm_no_other() {
         return;
     }
     let mut site = Site::new(6, Runtime::Smol, |_| json!({}));
-    let (image, trace) = (site.import("labelled", &["villein.service=web"]), site.host.folder.path("ran"));
+    let (image, trace) =
+        (site.images.import("labelled", &["villein.service=web"]), site.host.folder.path("ran"));
     site.run("heir", &image);
     site.run("command", &format!("-l villein.service=web -l villein.check=touch\t{} IMAGE", trace.display()));
     site.run("typo", "-l villein.servce=web IMAGE");

@@ -17,7 +17,8 @@ const RELOAD: &str = r#"cd "$(dirname "$0")" || exit
 haproxy -D -p haproxy.pid -f haproxy.cfg $(test -S stats && echo -x stats) -sf $(cat haproxy.pid 2>/dev/null) || exit
 echo $(awk '$1 == "server" { print $3 }' haproxy.cfg | sort) >> reloads"#;
 
-fn front(number: u8) -> String {
+/// The address of the load balancer.
+pub(crate) fn front(number: u8) -> String {
     format!("127.54.{number}.1:8080")
 }
 
@@ -47,7 +48,7 @@ pub(super) fn balances(site: &Site, names: &[&str]) {
 }
 
 /// Sends one request after the other until it is dropped.
-pub(super) struct Client {
+pub(crate) struct Client {
     /// For each request, the name of the container that answered, or what went wrong.
     answers: Arc<Mutex<Vec<Result<String, String>>>>,
     is_done: Arc<AtomicBool>,
@@ -55,7 +56,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn start(number: u8) -> Client {
+    pub(crate) fn start(number: u8) -> Client {
         let (answers, is_done) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
         let (list, is_over) = (Arc::clone(&answers), Arc::clone(&is_done));
         let thread = thread::spawn(move || {
@@ -75,7 +76,7 @@ impl Client {
     }
 
     /// Waits until exactly these containers answer new requests, and returns the requests lost since the last call.
-    pub(super) fn served_by(&self, names: &[&str]) -> Vec<String> {
+    pub(crate) fn served_by(&self, names: &[&str]) -> Vec<String> {
         let enough = self.answers().len() + 2 * names.len() + 1;
         let wanted: BTreeSet<&str> = names.iter().copied().collect();
         let is_so = || {
@@ -89,7 +90,7 @@ impl Client {
     }
 
     #[track_caller]
-    pub(super) fn loses_nothing(&self, names: &[&str]) {
+    pub(crate) fn loses_nothing(&self, names: &[&str]) {
         assert_eq!(self.served_by(names), [""; 0], "requests were lost");
     }
 }

@@ -12,7 +12,7 @@ const DOCKER: &str = "/var/run/docker.sock";
 /// Both ends of each connection so far; `None` once the relay is closed.
 type Streams = Arc<Mutex<Option<Vec<UnixStream>>>>;
 
-pub(super) struct Relay {
+pub(crate) struct Relay {
     path: PathBuf,
     /// The query that selects the test's containers.
     filter: String,
@@ -20,7 +20,7 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    pub(super) fn new(path: PathBuf, label: &str) -> Relay {
+    pub(crate) fn new(path: PathBuf, label: &str) -> Relay {
         let filter = format!("filters=%7B%22label%22:%5B%22{}%22%5D%7D&", label.replace('=', "%3D"));
         let mut relay = Relay { path, filter, streams: Streams::default() };
         relay.open();
