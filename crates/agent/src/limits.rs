@@ -315,6 +315,12 @@ pub const DNS_CONNECTIONS: usize = 32;
 /// Silence after which the connection of a resolver is closed (RFC 7766 6.2.3: some seconds).
 pub const DNS_IDLE: Duration = Duration::from_secs(10);
 
+/// Time after the start in which a query waits for the members and instances. The C library waits 5 s for an answer.
+pub(crate) const DNS_HOLD: Duration = Duration::from_secs(4);
+
+/// Queries that wait so, and the length of each in bytes: the lookups of a busy host during a restart, in half a MiB.
+pub(crate) const DNS_HELD: (usize, usize) = (1024, 512);
+
 /// Bytes of answers that are written to a resolver before it must have read them: the longest answer.
 pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 

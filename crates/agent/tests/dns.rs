@@ -7,7 +7,7 @@ use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::config::Config;
-use villein_agent::io::{Conn, ConnEvent, Input, Signal, Socket};
+use villein_agent::io::{ChildStatus, Conn, ConnEvent, Input, Printed, Service, Signal, Socket};
 use villein_agent::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_WINDOW_BYTES};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
@@ -88,6 +88,7 @@ fn who_cannot_know_the_members_sends_resolvers_elsewhere() {
     config.retry_join = vec!["127.0.0.9".to_owned()];
     let mut cluster = three();
     let at = cluster.start(config, Restored::default());
+    cluster.pass(SECOND * 4);
     assert_eq!(ask(&mut cluster, at, "delta"), unsure, "it has not reached its cluster yet");
     cluster.join(at, 0);
     cluster.pass(SECOND);
@@ -174,4 +175,78 @@ fn silent_connections_make_room() {
     assert_eq!(cluster.hosts[0].closed, [1], "this one has been silent for the longest time");
     cluster.pass(DNS_IDLE);
     assert_eq!(cluster.hosts[0].closed.len() as u64, count + 1);
+}
+
+/// An agent that has just started and cannot reach its cluster, with two queries for `beta`: a datagram, and one on the
+/// connection 5. The second agent is `beta`.
+fn asked_too_early() -> Cluster {
+    let config = Config { retry_join: vec!["127.0.0.9".to_owned()], ..server("alpha", 1) };
+    let mut cluster = Cluster::new([config, server("beta", 2)]);
+    send_query(&mut cluster, "beta.cluster.internal");
+    connect(&mut cluster, 5);
+    send(&mut cluster, 5, &framed("beta.cluster.internal"));
+    cluster.pass(SECOND);
+    assert_eq!(all_answers(&mut cluster), []);
+    cluster
+}
+
+fn send_query(cluster: &mut Cluster, name: &str) {
+    let from = SocketAddr::from(([127, 0, 0, 1], 5353));
+    cluster.give(0, Input::Datagram { socket: Socket::Dns, from, bytes: &question(name) });
+}
+
+/// Answers in datagrams, and then those on the connection 5, since the last call.
+fn all_answers(cluster: &mut Cluster) -> Vec<(RCODE, Vec<String>)> {
+    let datagrams = std::mem::take(&mut cluster.hosts[0].answers);
+    datagrams.iter().map(|answer| read(answer)).chain(answers(cluster, 5)).collect()
+}
+
+#[test]
+fn early_queries_wait_for_the_members() {
+    let mut cluster = asked_too_early();
+    send_query(&mut cluster, "example.com");
+    assert_eq!(all_answers(&mut cluster), [(RCODE::Refused, Vec::new())], "this answer is known");
+    cluster.join(0, 1);
+    cluster.pass(SECOND / 10);
+    assert_eq!(all_answers(&mut cluster), [found(&[2]), found(&[2])]);
+}
+
+#[test]
+fn early_queries_wait_within_limits() {
+    let unsure = |count| vec![(RCODE::ServerFailure, Vec::new()); count];
+    let mut cluster = asked_too_early();
+    (0..1024).for_each(|_| send_query(&mut cluster, "beta.cluster.internal"));
+    assert_eq!(all_answers(&mut cluster), unsure(1), "the last one finds no room");
+    cluster.pass(SECOND * 2);
+    assert_eq!(all_answers(&mut cluster), []);
+    cluster.pass(SECOND);
+    assert_eq!(all_answers(&mut cluster), unsure(1025));
+}
+
+#[test]
+fn an_agent_that_stops_answers_the_queries_that_wait() {
+    let mut cluster = asked_too_early();
+    cluster.give(0, Input::Signal(Signal::Terminate));
+    assert_eq!(all_answers(&mut cluster), vec![(RCODE::ServerFailure, Vec::new()); 2]);
+}
+
+#[test]
+fn an_agent_that_restarts_keeps_its_host_in_its_answers_until_it_exits() {
+    let mut config = server("alpha", 1);
+    config.surroundings.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+    let mut cluster = Cluster::new([config, server("beta", 2)]);
+    cluster.join(1, 0);
+    cluster.pass(SECOND * 3);
+    cluster.give(0, Input::Signal(Signal::Interrupt));
+    let (id, _) = cluster.hosts[0].programs.pop().expect("systemd is asked");
+    let output = Printed { last: b"1 villein.service restart running", ..Printed::default() };
+    let status = ChildStatus::Exited(0);
+    cluster.give(0, Input::ProgramEnded { id, status, output, errors: Printed::default() });
+    let mut asked = 0;
+    while cluster.hosts[0].exit.is_none() {
+        assert_eq!(ask(&mut cluster, 0, "web.role"), found(&[1, 2]));
+        cluster.pass(SECOND / 20);
+        asked += 1;
+    }
+    assert!(asked > 2, "the leave outlasts an index");
 }

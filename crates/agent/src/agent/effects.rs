@@ -4,7 +4,7 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
-use crate::features::{cluster, duties, exec, handlers, health, instances};
+use crate::features::{cluster, dns, duties, exec, handlers, health, instances};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
 use villein_core::command::{Command, CommandId};
@@ -75,7 +75,9 @@ impl Agent {
             }
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
-                if departure.ending != Ending::Restart {
+                if departure.ending == Ending::Restart {
+                    self.send(dns::Input::Restart, out);
+                } else {
                     self.send(health::Input::StopsForGood, out);
                 }
                 if departure.ending == Ending::Shutdown {

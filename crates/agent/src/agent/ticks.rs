@@ -4,7 +4,7 @@
 
 use super::Agent;
 use crate::features::cluster::LifecycleState;
-use crate::features::{Feature, cluster, duties, files, handlers, health};
+use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
 use villein_core::time::{Duration, Instant};
@@ -16,6 +16,7 @@ pub(super) struct Shared {
     catalog_changes: u64,
     is_partitioned: bool,
     stale_for_files: Option<StaleReason>,
+    knows_members: bool,
     knows_instances: bool,
     is_awaited: bool,
     is_in_service: bool,
@@ -84,6 +85,7 @@ impl Agent {
         let now = Shared {
             member_changes: self.node.changes(),
             catalog_changes: self.catalog.lists().changes(),
+            knows_members: cluster.is_complete,
             knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
             stale_for_files: cluster.stale_for_files,
@@ -94,6 +96,9 @@ impl Agent {
         if (now.catalog_changes, now.knows_instances) != (before.catalog_changes, before.knows_instances) {
             self.send(files::Input::KnowsInstances(now.knows_instances), out);
             self.features.wake(Feature::Instances);
+        }
+        if (now.knows_members, now.knows_instances) != (before.knows_members, before.knows_instances) {
+            self.send(dns::Input::Knowledge { is_complete: now.knows_members }, out);
         }
         if now.member_changes != before.member_changes {
             for &feature in Feature::ALL {

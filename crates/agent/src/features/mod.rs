@@ -134,7 +134,7 @@ impl Features {
             instances: instances::Instances::default(),
             exec: exec::Exec::default(),
             duties: duties::Duties::new(seeds.leases),
-            dns: dns::Dns::new(settings),
+            dns: dns::Dns::new(settings, now),
             has_input: [false; _],
         }
     }

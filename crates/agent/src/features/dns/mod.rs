@@ -7,11 +7,13 @@
 //! Invariant: while the member list is incomplete, no answer says that a member exists or does not exist.
 
 mod answer;
+mod held;
 mod index;
 pub(crate) mod message;
 mod stream;
 
 use self::answer::Zone;
+use self::held::Held;
 use self::index::Index;
 use self::message::Question;
 use self::stream::Stream;
@@ -33,7 +35,10 @@ pub(crate) struct Dns {
     index: Index,
     /// Number of changes of the members, and the time, when the index was made.
     made: Option<(u64, Instant)>,
+    /// Whether the agent is about to restart. Its leave must not take the instances of this host out of the index.
+    is_frozen: bool,
     streams: BTreeMap<u64, Stream>,
+    held: Held,
 }
 
 /// Inputs of [`Dns`]. Questions come with `is_complete`, which says that no member is missing from the member list.
@@ -56,6 +61,12 @@ pub(crate) enum Input<'a> {
     SendFailed(SocketAddr, &'a str),
     /// Answer from the current member list from now on, however new the index is.
     Refresh,
+    /// Whether the members or the instances are known has changed.
+    Knowledge {
+        is_complete: bool,
+    },
+    /// The agent begins to exit, and another one will follow.
+    Restart,
 }
 
 /// State of the DNS feature.
@@ -66,14 +77,28 @@ pub(crate) struct Report {
 }
 
 impl Dns {
-    pub(crate) fn new(settings: &Settings) -> Dns {
+    pub(crate) fn new(settings: &Settings, now: Instant) -> Dns {
         let zone = settings.dns_zone.clone().map(|domain| Zone::new(domain, &settings.node.name));
-        Dns { zone, index: Index::default(), made: None, streams: BTreeMap::new() }
+        Dns {
+            zone,
+            index: Index::default(),
+            made: None,
+            is_frozen: false,
+            streams: BTreeMap::new(),
+            held: Held::new(now),
+        }
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start | Input::Reload | Input::Stop => {}
+            Input::Start | Input::Reload => {}
+            Input::Stop => self.release(cx),
+            Input::Knowledge { is_complete } => self.on_knowledge(is_complete, cx),
+            Input::Restart if self.zone.is_some() => {
+                self.rebuild(cx);
+                self.is_frozen = true;
+            }
+            Input::Restart => {}
             Input::Tick => self.on_tick(cx),
             Input::Datagram { from, bytes, is_complete } => self.on_datagram(from, bytes, is_complete, cx),
             Input::Conn { conn, event, is_complete } => self.on_conn(conn, event, is_complete, cx),
@@ -92,7 +117,10 @@ impl Dns {
         let index = is_complete.then_some(&self.index);
         let Some(zone) = &self.zone else { return };
         if let Some(question) = Question::read(bytes) {
-            cx.out.send(Socket::Dns, from, &zone.answer(&question, index, true));
+            let answer = zone.answer(&question, index, true);
+            if !self.held.holds(from, bytes, &answer, cx.clock.now) {
+                cx.out.send(Socket::Dns, from, &answer);
+            }
         }
     }
 
@@ -124,7 +152,9 @@ impl Dns {
             | ConnEvent::Identified { .. }
             | ConnEvent::Connected => return,
         }
-        self.serve(conn, is_complete, cx);
+        if !self.held.holds_conn(conn, now, cx.out) {
+            self.serve(conn, is_complete, cx);
+        }
     }
 
     fn serve(&mut self, conn: u64, is_complete: bool, cx: &mut Cx<'_>) {
@@ -159,6 +189,7 @@ impl Dns {
 
     /// Closes connections that nobody uses.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.expire_held(cx);
         let now = cx.clock.now;
         while let Some((&conn, _)) =
             self.streams.iter().find(|(_, stream)| stream.active_at + DNS_IDLE <= now)
@@ -167,9 +198,9 @@ impl Dns {
         }
     }
 
-    /// Time at which the next connection is closed.
+    /// Time at which the next connection is closed, or held queries are answered.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.streams.values().map(|stream| stream.active_at + DNS_IDLE).min()
+        self.streams.values().map(|stream| stream.active_at + DNS_IDLE).chain(self.held.deadline()).min()
     }
 
     /// Answers by the members of now from here on.
@@ -183,7 +214,7 @@ impl Dns {
     fn refresh(&mut self, cx: &Cx<'_>) {
         let is_fresh = |(then, at): (u64, Instant)| {
             let lasts = if then == cx.changes() { DNS_INDEX_AGE } else { DNS_INDEX_PAUSE };
-            cx.clock.now < at + lasts
+            self.is_frozen || cx.clock.now < at + lasts
         };
         if !self.made.is_some_and(is_fresh) || self.index.lacks_instances && cx.knows_instances {
             self.rebuild(cx);

@@ -296,7 +296,8 @@ fn an_idle_connection_is_closed_at_the_deadline() {
     use crate::cx::testing::{TestCx, config};
     use crate::io::ConnEvent;
 
-    let (mut dns, mut test) = (Dns::new(&crate::config::Settings::new(config())), TestCx::new(config()));
+    let mut test = TestCx::new(config());
+    let mut dns = Dns::new(&test.settings, test.clock.now);
     let event = ConnEvent::Accepted { from: ([127, 0, 0, 1], 40_000).into() };
     dns.handle(Input::Conn { conn: 1, event, is_complete: true }, &mut test.cx());
     assert_eq!(dns.report().connections, 1);
