@@ -417,8 +417,19 @@ impl Inbox {
     }
 
     pub(crate) fn take_datagram(&self) -> Option<Arrival> {
+        self.take_first(|_| true)
+    }
+
+    /// Takes the oldest DNS query. A turn takes all of them first: any other input may end the agent, and the next agent
+    /// finds only the queries that are still in the socket.
+    pub(crate) fn take_query(&self) -> Option<Arrival> {
+        self.take_first(|socket| socket == Socket::Dns)
+    }
+
+    fn take_first(&self, is_wanted: impl Fn(Socket) -> bool) -> Option<Arrival> {
         let mut shared = lock(&self.shared);
-        let (socket, from, bytes) = shared.datagrams.pop_front()?;
+        let place = shared.datagrams.iter().position(|(socket, ..)| is_wanted(*socket))?;
+        let (socket, from, bytes) = shared.datagrams.remove(place)?;
         shared.datagram_bytes -= bytes.len();
         Some(Arrival::Datagram { socket, from, bytes })
     }

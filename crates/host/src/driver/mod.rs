@@ -214,8 +214,6 @@ impl Driver {
         #[cfg(any(test, feature = "conformance"))]
         self.turns.fetch_add(1, Ordering::Relaxed);
         let (mut ended, end) = (None, self.clock.now() + limits::TURN);
-        // Datagrams that arrived during a long turn come before the next long piece of work.
-        let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         if !self.started {
             self.started = true;
             let process_env = std::mem::take(&mut self.process_env);
@@ -227,6 +225,11 @@ impl Driver {
                 ended = self.dispatch(Input::EventsRead(&events), net);
             }
         }
+        while let Some(query) = self.inbox.take_query() {
+            ended = ended.or_else(|| self.on_arrival(query, net));
+        }
+        // Datagrams that arrived during a long turn come before the next long piece of work.
+        let mut overdue = if self.was_long { self.inbox.datagrams() } else { 0 };
         for taken in 0..limits::ARRIVALS_PER_TURN {
             if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
                 break;
@@ -254,10 +257,7 @@ impl Driver {
         }
         self.was_long = self.clock.now() >= end;
         self.trim_memory(now, ended.is_some());
-        match ended {
-            Some(status) => Turn::Exit(status),
-            None => Turn::Continue,
-        }
+        ended.map_or(Turn::Continue, Turn::Exit)
     }
 
     /// Whether the last turn was so long that the sockets must be looked at before the next one.

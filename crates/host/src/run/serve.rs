@@ -229,8 +229,16 @@ impl<L: EventLoop> Network<L> {
     /// Closes all sockets on the agent's addresses. Accepted connections stay open; they do not keep another program
     /// from listening on the same address.
     async fn close_sockets(&mut self) {
+        // All are cancelled before the first wait, so that none reads a query that the next agent could answer.
+        let mut ending = Vec::new();
         for reader in self.readers.drain(..) {
-            reader.task.cancel().await;
+            let mut end = Box::pin(reader.task.cancel());
+            if future::poll_once(&mut end).await.is_none() {
+                ending.push(end);
+            }
+        }
+        for end in ending {
+            end.await;
         }
         self.udp.clear();
         self.memberships.clear();
