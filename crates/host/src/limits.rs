@@ -133,6 +133,9 @@ pub const SEED_LOOKUP: Duration = Duration::from_secs(2);
 /// Pause between two attempts to listen on a port that is taken.
 pub const PORT_RETRY: Duration = Duration::from_secs(1);
 
+/// Attempts to listen on a port that systemd is about to close, and the pause after each. It takes milliseconds.
+pub(crate) const STORE_RELEASE: (u32, Duration) = (100, Duration::from_millis(10));
+
 /// Largest TCP segment between agents. With its headers it fits into the 1,280 bytes that every path of IPv6 carries, so
 /// long events arrive also where larger packets vanish without a word.
 pub const SEGMENT: u32 = 1220;

@@ -78,7 +78,7 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
     command.args(words.iter().map(|word| OsStr::from_bytes(word)));
     command.process_group(0);
     // The service manager's variables are for the agent, not for its children.
-    for name in notify::VARIABLES {
+    for name in notify::private_variables() {
         command.env_remove(name);
     }
     command.envs(program.env.iter().map(|(name, value)| (OsStr::from_bytes(name), OsStr::from_bytes(value))));

@@ -123,9 +123,10 @@ fn environment(spawn: &Spawn) -> io::Result<Vec<CString>> {
         variables.insert(name.into_vec(), value.into_vec());
     }
     // The service manager's variables are for the agent, not for its children.
-    for name in
-        notify::VARIABLES.iter().map(|name| name.as_bytes()).chain(spawn.unset.iter().map(Vec::as_slice))
-    {
+    for name in notify::private_variables() {
+        variables.remove(name.as_bytes());
+    }
+    for name in &spawn.unset {
         variables.remove(name);
     }
     for (name, value) in &spawn.env {

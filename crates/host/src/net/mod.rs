@@ -5,6 +5,7 @@ pub(crate) mod advertise;
 pub(crate) mod bind;
 pub(crate) mod bind_plan;
 pub(crate) mod datagrams;
+pub(crate) mod fd_store;
 mod hosts;
 pub(crate) mod interface;
 pub(crate) mod listener;

@@ -7,15 +7,16 @@
 //! here.
 //!
 //! Invariant: the environment is only read. It cannot be changed safely while there are other threads, so children are
-//! started without [`VARIABLES`].
+//! started without the [`private_variables`].
 
 use crate::limits;
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use nix::sys::stat::fstat;
 use sd_notify::NotifyState;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;
-use std::io;
-use std::os::fd::AsFd;
+use std::io::{self, IoSlice};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -32,6 +33,9 @@ const JOURNAL: &str = "JOURNAL_STREAM";
 
 /// Variables for this process only. Children must not have them: the agent reads their output, not the journal.
 pub const VARIABLES: [&str; 4] = [SOCKET, JOURNAL, "WATCHDOG_PID", "WATCHDOG_USEC"];
+
+/// Variables that describe the descriptors that this process was passed (`sd_listen_fds(3)`).
+const PASSED: [&str; 5] = ["LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS", "LISTEN_FDNAMES", "FDSTORE"];
 
 /// Status text of a service that stopped because another member has its name.
 const NAME_LOST: &str = "another member has the same name: set a unique node_name and start the agent again";
@@ -57,10 +61,21 @@ impl ServiceManager {
         // A line break would start another assignment of the protocol.
         let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let line: String = line.chars().take(limits::STATUS_CHARS).collect();
-        if let Ok(socket) = connect(&self.socket) {
-            let _ = socket.send(format!("{}\n", NotifyState::Status(&line)).as_bytes());
-        }
+        self.send(&format!("{}\n", NotifyState::Status(&line)), &[]);
     }
+
+    /// Sends a message with copies of these descriptors. A failure is ignored.
+    pub(crate) fn send(&self, message: &str, descriptors: &[RawFd]) {
+        let Ok(socket) = connect(&self.socket) else { return };
+        let rights = (!descriptors.is_empty()).then_some(ControlMessage::ScmRights(descriptors));
+        let message = [IoSlice::new(message.as_bytes())];
+        let _ = sendmsg::<()>(socket.as_raw_fd(), &message, rights.as_slice(), MsgFlags::MSG_NOSIGNAL, None);
+    }
+}
+
+/// All variables that the service manager sets for this process only.
+pub(crate) fn private_variables() -> impl Iterator<Item = &'static str> {
+    VARIABLES.into_iter().chain(PASSED)
 }
 
 /// Finds the service manager that started this process and wants to be told about it, from the environment.

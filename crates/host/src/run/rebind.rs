@@ -7,6 +7,7 @@
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::net::bind::{self, BindError, Listeners};
+use crate::net::fd_store;
 use crate::net::sockets::Sockets;
 use crate::port::Port;
 use std::io;
@@ -43,6 +44,7 @@ impl Taken {
         let mut sockets = none();
         if self.port == Port::Dns {
             sockets.answer_dns(bind::dns(&self.addr).ok()?.0);
+            fd_store::store(&sockets);
         } else {
             sockets.answer_http(vec![bind::clients(&self.addr).ok()?.listener]);
         }

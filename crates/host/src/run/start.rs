@@ -11,6 +11,7 @@ use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::net::bind::{self, Clients, Listeners};
 use crate::net::bind_plan::{BindPlan, is_without_members};
+use crate::net::fd_store::{self, Inherited};
 use crate::net::listener::{Listener, UNIX};
 use crate::net::multicast;
 use crate::net::sinks::Sinks;
@@ -153,13 +154,14 @@ pub(crate) mod extended {
         console: &mut Console,
         choose: impl FnOnce(Runtime) -> Chosen<L>,
     ) -> Result<(L, Boot), String> {
+        let inherited = super::Inherited::take();
         let mut extension = SourcesExtension {
             flags: new_flags,
             machine_id: Some(super::machine::fingerprint()),
             ..SourcesExtension::default()
         };
         let (warnings, lints) = read(&mut sources, &mut extension, console)?;
-        match start_with(sources, extension, [warnings, lints.clone()].concat(), console, choose) {
+        match start_with(sources, extension, [warnings, lints.clone()].concat(), inherited, console, choose) {
             Ok((event_loop, mut boot)) => {
                 boot.driver.remark(lints);
                 Ok((event_loop, boot))
@@ -176,6 +178,7 @@ fn start_with<L>(
     sources: Sources,
     extension: SourcesExtension,
     file_warnings: Vec<String>,
+    inherited: Inherited,
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
@@ -195,7 +198,7 @@ fn start_with<L>(
     let told = place
         .find_advertised(|| is_without_members(file, &node.name, &known))
         .map_err(|why| format!("{FAILED}: {why}"))?;
-    let mut opened = open(file, &place, checked.families.as_deref())?;
+    let mut opened = open(file, &place, checked.families.as_deref(), inherited)?;
     console.say("Starting Serf agent RPC...");
 
     let (surroundings, not_lasting) = process_env::find(file, &node.name);
@@ -238,6 +241,7 @@ fn start_with<L>(
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
     taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
+    fd_store::store(&boot.sockets);
     follow_address(&boot, &place, (told.addr.ip(), port));
     Ok((event_loop, boot))
 }
@@ -334,7 +338,12 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
 
 /// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
 /// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
-fn open(file: &File, place: &BindPlan, families: Option<&[Family]>) -> Result<Opened, String> {
+fn open(
+    file: &File,
+    place: &BindPlan,
+    families: Option<&[Family]>,
+    inherited: Inherited,
+) -> Result<Opened, String> {
     let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
     let rpc_socket = file.rpc_socket.as_ref().map(|path| {
@@ -355,7 +364,7 @@ fn open(file: &File, place: &BindPlan, families: Option<&[Family]>) -> Result<Op
         }
     }
     if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
-        match bind::try_dns(&text) {
+        match inherited.listen(&text) {
             Ok(opened) => dns = Some(opened),
             Err(why) => taken.push(Taken::of(Port::Dns, &text, why)?),
         }
