@@ -1,6 +1,7 @@
 //! Clients that send requests nonstop and count the failures.
 
-use std::io::{Read, Write};
+use crate::support::received;
+use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
@@ -14,6 +15,9 @@ pub(crate) const CLIENTS: usize = 2;
 
 /// Time after which a client gives a request up.
 const GIVES_UP: Duration = Duration::from_secs(8);
+
+/// Time for which the C library waits for the answer to a DNS query.
+const RESOLVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Results of the clients of one service.
 #[derive(Debug, Default)]
@@ -43,17 +47,16 @@ impl Tally {
     }
 }
 
-/// Repeats a request until `is_over`. `ask` returns `None` for an inconclusive response.
-fn keep_asking(is_over: &AtomicBool, ask: impl Fn() -> Option<Result<(), String>>) -> Tally {
+/// Repeats a request until `is_over`.
+fn keep_asking(is_over: &AtomicBool, ask: impl Fn() -> Result<(), String>) -> Tally {
     let mut tally = Tally::default();
     while !is_over.load(Ordering::Relaxed) {
         let began = Instant::now();
         match ask() {
-            Some(Ok(())) => {
+            Ok(()) => {
                 (tally.answered, tally.slowest) = (tally.answered + 1, tally.slowest.max(began.elapsed()));
             }
-            Some(Err(what)) => tally.lost.push((began, what)),
-            None => {}
+            Err(what) => tally.lost.push((began, what)),
         }
     }
     tally
@@ -80,26 +83,26 @@ fn fetch(Page { address, path, body }: Page) -> Result<(), String> {
     if status.contains(" 200 ") && answer.ends_with(body) { Ok(()) } else { Err(status.to_owned()) }
 }
 
-/// Resolves a member's name. Only NXDOMAIN or an empty answer is a failure: resolvers retry after a timeout or SERVFAIL.
-fn resolve(agent: IpAddr, name: &str) -> Option<Result<(), String>> {
-    const SERVFAIL: u8 = 2;
+/// Resolves a name below the domain with one query. Anything but an address is a failure, also silence and SERVFAIL.
+fn resolve(agent: IpAddr, name: &str) -> Result<(), String> {
     let mut question = b"\x00\x07\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00".to_vec();
-    for label in [name, "cluster", "internal", ""] {
+    for label in name.split('.').chain(["cluster", "internal", ""]) {
         question.push(label.len() as u8);
         question.extend(label.as_bytes());
     }
     question.extend(b"\x00\x01\x00\x01");
     let socket = UdpSocket::bind("0.0.0.0:0").expect("there is a free port");
-    socket.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout can be set");
-    socket.send_to(&question, (agent, 53)).ok()?;
+    socket.set_read_timeout(Some(RESOLVER_TIMEOUT)).expect("a timeout can be set");
     let mut answer = [0; 512];
-    socket.recv(&mut answer).ok()?;
+    let sent = socket.connect((agent, 53)).and_then(|()| socket.send(&question));
+    let received = sent.and_then(|_| received(|| socket.recv(&mut answer)));
     // Resolvers cache briefly, and the other clients need the CPU.
     thread::park_timeout(Duration::from_millis(10));
-    match (answer[3] & 0xf, answer[7]) {
-        (0, 1..) => Some(Ok(())),
-        (SERVFAIL, _) => None,
-        (code, _) => Some(Err(format!("no address, code {code}"))),
+    match (received.map_err(|error| error.kind()), answer[3] & 0xf, answer[7]) {
+        (Err(ErrorKind::WouldBlock), ..) => Err(format!("no answer for {name}")),
+        (Err(error), ..) => Err(format!("{error} for {name}")),
+        (Ok(_), 0, 1..) => Ok(()),
+        (Ok(_), code, _) => Err(format!("no address for {name}, code {code}")),
     }
 }
 
@@ -119,7 +122,7 @@ pub(crate) fn during(moment: &str, (balancer, name): (IpAddr, &str), happen: imp
     let tallies = thread::scope(|scope| {
         let end = End(is_over);
         let page = move |port| Page { address: (balancer, port).into(), path: "/health", body: "shop\n" };
-        let client = |port| scope.spawn(move || keep_asking(is_over, || Some(fetch(page(port)))));
+        let client = |port| scope.spawn(move || keep_asking(is_over, || fetch(page(port))));
         let [haproxy, nginx] = BALANCERS.map(|(_, port)| (0..CLIENTS).map(|_| client(port)).collect());
         let dns = vec![scope.spawn(move || keep_asking(is_over, || resolve(balancer, name)))];
         happen();
@@ -137,12 +140,27 @@ pub(crate) fn fetching(moment: &str, page: Page, happen: impl FnOnce()) -> Tally
     let (is_over, began) = (&AtomicBool::new(false), Instant::now());
     let tally = thread::scope(|scope| {
         let end = End(is_over);
-        let client = |_| scope.spawn(move || keep_asking(is_over, || Some(fetch(page))));
+        let client = |_| scope.spawn(move || keep_asking(is_over, || fetch(page)));
         let clients = (0..CLIENTS).map(client).collect();
         happen();
         drop(end);
         Tally::of(clients)
     });
     println!("{moment} ({:.1} s): {}", began.elapsed().as_secs_f64(), tally.report(moment, "HAProxy"));
+    tally
+}
+
+/// Runs `happen` while one client for each of these names resolves it. Prints and returns their results.
+pub(crate) fn resolving(moment: &str, agent: IpAddr, names: &[&str], happen: impl FnOnce()) -> Tally {
+    let (is_over, began) = (&AtomicBool::new(false), Instant::now());
+    let tally = thread::scope(|scope| {
+        let end = End(is_over);
+        let client = |name| scope.spawn(move || keep_asking(is_over, || resolve(agent, name)));
+        let clients = names.iter().copied().map(client).collect();
+        happen();
+        drop(end);
+        Tally::of(clients)
+    });
+    println!("{moment} ({:.1} s): {}", began.elapsed().as_secs_f64(), tally.report(moment, "DNS"));
     tally
 }

@@ -7,6 +7,7 @@
 #[expect(dead_code, reason = "the tests of one host use the rest")]
 mod booted;
 mod clients;
+mod lookups;
 mod reader;
 #[path = "../runtime/mod.rs"]
 #[expect(dead_code, unused_macros, reason = "the tests of clusters use the rest")]
@@ -42,6 +43,7 @@ fn has_programs(programs: &[&str]) -> bool {
     programs.iter().all(|&program| {
         let package = match program {
             "busybox" => "busybox-static",
+            "dig" => "dnsutils",
             "ip" => "iproute2",
             same => same,
         };
