@@ -33,13 +33,13 @@ pub(crate) enum Source {
     Container {
         /// Differs for each start of the container.
         run: String,
-        state: ContainerState,
+        state: ReportedState,
     },
 }
 
 /// What Docker says of a container. The check decides only while it is running.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ContainerState {
+pub(crate) enum ReportedState {
     #[default]
     Running,
     Starting,

@@ -5,7 +5,7 @@
 use super::check::Check;
 use super::drains::{Drains, covers};
 use super::saved::{SavedHealth, SavedResult, SavedService};
-use crate::config::entry::service::{ContainerState, ServiceRule, Source, for_tag};
+use crate::config::entry::service::{ReportedState, ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::io::Clock;
@@ -299,10 +299,10 @@ impl LocalService {
     /// Lets what Docker says override the check.
     fn follow_container(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
         match &self.rule.source {
-            Source::Container { state: ContainerState::Unhealthy(why), .. } => {
+            Source::Container { state: ReportedState::Unhealthy(why), .. } => {
                 self.check.hold(Some(why), abandoned, cx);
             }
-            Source::Container { state: ContainerState::Starting, .. } => self.check.hold(None, abandoned, cx),
+            Source::Container { state: ReportedState::Starting, .. } => self.check.hold(None, abandoned, cx),
             _ if self.check.is_held => self.check.restart(abandoned, cx.clock.now),
             _ => {}
         }

@@ -4,7 +4,7 @@ use super::report::Unavailable;
 use super::{Blocker, CheckOutcome, Health, Input};
 use crate::config::Settings;
 use crate::config::entry::registration;
-use crate::config::entry::service::{ContainerState, Source};
+use crate::config::entry::service::{ReportedState, Source};
 use crate::config::{CheckSpec, Config};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
@@ -111,7 +111,7 @@ fn health_and_drain_follow_a_renamed_container() {
     let container = |id: &str, port: u64| {
         let request =
             Register { name: "web".into(), id: id.into(), port, check: "none".into(), ..Register::default() };
-        let source = Source::Container { run: port.to_string(), state: ContainerState::Running };
+        let source = Source::Container { run: port.to_string(), state: ReportedState::Running };
         registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0
     };
     let (mut health, mut test) = start(config(), "");

@@ -7,7 +7,7 @@
 use super::api::{Config, Details, Event};
 use super::labels::{Labels, is_reachable, label_of};
 use crate::config::entry::registration::{self, from_json, to_json};
-use crate::config::entry::service::{ContainerState, Source};
+use crate::config::entry::service::{ReportedState, Source};
 use crate::cx::request::RegisterError;
 use crate::features::instances::admission::{Candidate, Rejection};
 use crate::limits::{DOCKER_LISTING, DOCKER_STOPPING};
@@ -53,7 +53,7 @@ pub(super) struct Container {
     run: String,
     /// Its instances, as of when it last ran.
     requests: Vec<Register>,
-    state: ContainerState,
+    state: ReportedState,
     has_crashed: bool,
     /// Why it is not announced.
     error: Option<String>,
@@ -74,7 +74,7 @@ pub(in crate::features::instances) struct SavedContainer {
     name: String,
     run: String,
     instances: Vec<Value>,
-    state: ContainerState,
+    state: ReportedState,
     has_crashed: bool,
     is_stopped: bool,
 }
@@ -207,7 +207,7 @@ impl Container {
         } else if self.requests.is_empty() {
             self.error = Some(format!("{why} before its port was known: see 'docker logs {}'", self.name));
         }
-        self.state = ContainerState::Unhealthy(why);
+        self.state = ReportedState::Unhealthy(why);
     }
 
     /// Whether it is worth an inspection although it does not run.
@@ -227,7 +227,7 @@ impl Container {
             why,
         };
         let state = match self.signaled_until {
-            Some(_) => ContainerState::Unhealthy("the container was killed".to_owned()),
+            Some(_) => ReportedState::Unhealthy("the container was killed".to_owned()),
             None => self.state.clone(),
         };
         let parse = |request: &Register| {
@@ -247,12 +247,12 @@ impl Container {
     }
 }
 
-fn running_state(Details { state, .. }: &Details) -> ContainerState {
+fn running_state(Details { state, .. }: &Details) -> ReportedState {
     match (&*state.status, &*state.health.status) {
-        ("paused", _) => ContainerState::Unhealthy("the container is paused".to_owned()),
-        (_, "starting") => ContainerState::Starting,
-        (_, "unhealthy") => ContainerState::Unhealthy("its HEALTHCHECK fails".to_owned()),
-        _ => ContainerState::Running,
+        ("paused", _) => ReportedState::Unhealthy("the container is paused".to_owned()),
+        (_, "starting") => ReportedState::Starting,
+        (_, "unhealthy") => ReportedState::Unhealthy("its HEALTHCHECK fails".to_owned()),
+        _ => ReportedState::Running,
     }
 }
 
