@@ -2,7 +2,7 @@
 
 use crate::Node;
 use crate::config::Config;
-use crate::member::Versions;
+use crate::member::{Member, MemberEventKind, Versions};
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::whole::Snapshot;
 use crate::time::Instant;
@@ -20,6 +20,22 @@ pub fn held_members(node: &Node) -> impl Iterator<Item = &[u8]> {
 /// Whether the member list has a change that the node's events have not reported yet.
 pub fn holds_member_events(node: &Node) -> bool {
     node.serf.holds_member_events()
+}
+
+/// Has a new node also collect its member events as they happen, before they are coalesced. The caller must take them.
+pub fn collect_unmerged_events(node: &mut Node) {
+    let own = node.name().to_vec();
+    node.serf.collect_unmerged(&own);
+}
+
+/// Whether [`take_unmerged_events`] has any.
+pub fn has_unmerged_events(node: &Node) -> bool {
+    node.serf.has_unmerged()
+}
+
+/// The member events since the last call, in order.
+pub fn take_unmerged_events(node: &mut Node) -> Vec<(MemberEventKind, Member)> {
+    node.serf.take_unmerged()
 }
 
 /// Whether the last write of the node's snapshot has failed, so that the next node would not know what this one does.

@@ -88,6 +88,7 @@ impl Agent {
             }
             Transition::Stop => with_cx!(self, out, |cx| self.features.stop(cx)),
             Transition::Close(status) => {
+                self.report_members(out);
                 self.send(duties::Input::Close, out);
                 self.effects.push_back(Effect::Command(ReplyTo::Nobody, Command::Stop));
                 self.effects.push_back(Effect::Transition(Transition::Exit(status)));

@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
-use villein_core::internal::{Snapshot, new_node, new_node_with_catalog};
+use villein_core::internal::{Snapshot, collect_unmerged_events, new_node, new_node_with_catalog};
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -193,9 +193,11 @@ impl Agent {
             now,
         );
         let new_node = if has_catalog { new_node_with_catalog } else { new_node };
+        let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
+        collect_unmerged_events(&mut node);
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
-            node: new_node(settings.node.clone(), node_seed, snapshot, now),
+            node,
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
@@ -275,6 +277,7 @@ impl Agent {
         out.has_extensions = self.has_extensions;
         out.begin_part();
         self.deliver_events(out);
+        self.report_members(out);
         self.report_missed(out);
         self.tick_parts(out);
         self.apply_effects(out);

@@ -6,6 +6,9 @@ use crate::features::{cluster, duties, handlers};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
 use crate::model::service::instance::Instance;
 use crate::text::escape;
+use std::collections::BTreeMap;
+use std::slice;
+use villein_core::internal::{has_unmerged_events, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -122,10 +125,27 @@ impl Agent {
         if let Event::Members { kind, members } = event
             && !self.is_done()
         {
-            let changes = self.service_changes.on_members(*kind, members);
-            self.catch_up.on_reported(*kind, members, !changes.is_empty());
-            self.report_tagged(changes, true, out);
+            self.catch_up.on_reported(*kind, members);
         }
+    }
+
+    /// Reports the services in the tags of members that have changed, without waiting for Serf's coalescing.
+    pub(super) fn report_members(&mut self, out: &mut Outbox) {
+        if !has_unmerged_events(&self.node) {
+            return;
+        }
+        // Listeners need only the last state of each member.
+        let last: BTreeMap<_, _> = take_unmerged_events(&mut self.node)
+            .into_iter()
+            .map(|(kind, member)| (member.name.clone(), (kind, member)))
+            .collect();
+        let mut changes = Vec::new();
+        for (kind, member) in last.into_values() {
+            let found = self.service_changes.on_members(kind, slice::from_ref(&member));
+            self.catch_up.on_changed(kind, member, !found.is_empty());
+            changes.extend(found);
+        }
+        self.report_tagged(changes, true, out);
     }
 
     /// Reports changes of the services in tags, except those that the catalog speaks for.

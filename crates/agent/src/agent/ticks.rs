@@ -7,6 +7,7 @@ use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
+use villein_core::internal::has_unmerged_events;
 use villein_core::time::{Duration, Instant};
 
 /// State that crosses between features, as it was last passed on.
@@ -31,6 +32,7 @@ impl Agent {
             (self.shared.catalog_changes != self.catalog.lists().changes()
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
             .then_some(self.clock.now),
+            (self.has_started && has_unmerged_events(&self.node)).then_some(self.clock.now),
             self.drain_expiry(),
             self.doctor.deadline(),
             self.local.deadline(),

@@ -9,6 +9,7 @@ use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::model::records;
+use crate::model::service::SERVICES;
 use crate::model::service::changes::{self, Changes};
 use crate::model::service::instance::{self, Instance};
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,11 @@ pub(crate) struct CatchUp {
     inherited: BTreeMap<Text, Inherited>,
     /// Members that this agent has reported, while any are inherited.
     reported: BTreeSet<Text>,
+    /// Members whose events are still being coalesced, with the services that listeners know. The file has them as alive, so
+    /// that the next agent reports a departure that this one did not get to.
+    unreported: BTreeMap<Text, Member>,
+    /// Whether the file lacks a change of services, which does not wait for those events.
+    has_early_change: bool,
     /// Tags with which failed members were reported. A change just before the failure is in the node, but in no event.
     failed_with: BTreeMap<Text, Tags>,
     /// State of the node at the last comparison.
@@ -101,16 +107,23 @@ impl CatchUp {
         }
     }
 
-    /// Takes note of a member event that listeners have got, and of whether it has changed any service.
-    pub(crate) fn on_reported(&mut self, kind: MemberEventKind, members: &[Member], changes_services: bool) {
-        self.is_outdated |= kind != MemberEventKind::Update || changes_services;
-        for member in members {
-            if kind == MemberEventKind::Failed {
-                self.failed_with.insert(member.name.clone(), member.tags.clone());
-            } else {
-                self.failed_with.remove(&member.name);
-            }
+    /// Takes note of a change that only `service-change` has reported so far, and of whether it has changed any service.
+    pub(crate) fn on_changed(&mut self, kind: MemberEventKind, mut member: Member, changes_services: bool) {
+        self.has_early_change |= changes_services;
+        if kind == MemberEventKind::Failed {
+            self.failed_with.insert(member.name.clone(), member.tags.clone());
+        } else {
+            self.failed_with.remove(&member.name);
         }
+        if matches!(kind, MemberEventKind::Leave | MemberEventKind::Reap) {
+            member.tags.remove(SERVICES.as_bytes());
+        }
+        self.unreported.insert(member.name.clone(), Member { status: Status::Alive, ..member });
+    }
+
+    /// Takes note of a member event that listeners have got.
+    pub(crate) fn on_reported(&mut self, kind: MemberEventKind, members: &[Member]) {
+        self.is_outdated |= kind != MemberEventKind::Update;
         if self.is_reading || !self.inherited.is_empty() {
             self.reported.extend(members.iter().map(|member| member.name.clone()));
         }
@@ -118,22 +131,36 @@ impl CatchUp {
 
     /// Compares the inherited members of which the node knows the truth by now, and keeps the file up to date.
     pub(crate) fn on_tick(&mut self, changes: &mut Changes, cx: &mut Cx<'_>) -> Vec<Missed> {
-        if self.inherited.is_empty() && !self.is_outdated || self.is_reading || holds_member_events(cx.node) {
+        if self.is_reading {
             return Vec::new();
         }
-        let state = (cx.node.changes(), cx.node.awaited(), self.reported.len(), cx.node.others_live());
-        let missed =
-            if self.compared.replace(state) == Some(state) { Vec::new() } else { self.compare(changes, cx) };
-        // Without handlers, the write at the exit is enough: after a crash, clients of `/v1/events` start anew.
-        if self.busy.is_none() && std::mem::take(&mut self.is_outdated) && handlers_keep_lists(cx) {
-            self.write(cx);
+        let (is_settled, mut missed) = (!holds_member_events(cx.node), Vec::new());
+        if is_settled {
+            self.unreported.clear();
+            let state = || (cx.node.changes(), cx.node.awaited(), self.reported.len(), cx.node.others_live());
+            if let Some(state) = (!self.inherited.is_empty() || !self.reported.is_empty()).then(state)
+                && self.compared.replace(state) != Some(state)
+            {
+                missed = self.compare(changes, cx);
+            }
+        }
+        if self.busy.is_none() && (self.has_early_change || is_settled && self.is_outdated) {
+            (self.has_early_change, self.is_outdated) = (false, false);
+            // Without handlers, the write at the exit is enough: after a crash, clients of `/v1/events` start anew.
+            if handlers_keep_lists(cx) {
+                self.write(cx);
+            }
         }
         missed
     }
 
     /// Writes the file before the process exits.
     pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
-        if !self.is_reading && (cx.settings.answers_http || self.is_outdated && handlers_keep_lists(cx)) {
+        if !holds_member_events(cx.node) {
+            self.unreported.clear();
+        }
+        let is_outdated = self.is_outdated || self.has_early_change;
+        if !self.is_reading && (cx.settings.answers_http || is_outdated && handlers_keep_lists(cx)) {
             self.write(cx);
         }
     }
@@ -172,7 +199,19 @@ impl CatchUp {
         for (name, tags) in &self.failed_with {
             known.entry(name.clone()).and_modify(|member| member.tags.clone_from(tags));
         }
-        known.extend(self.inherited.iter().map(|(name, inherited)| (name.clone(), inherited.member.clone())));
+        known.extend(self.unreported.clone());
+        for (name, Inherited { member, .. }) in &self.inherited {
+            let now = known.insert(name.clone(), member.clone());
+            // Listeners may know both the old services and the new ones.
+            let has_news = self.unreported.contains_key(name) || self.reported.contains(name);
+            if let Some(tag) =
+                now.filter(|_| has_news).and_then(|mut now| now.tags.remove(SERVICES.as_bytes()))
+            {
+                let old =
+                    known.get_mut(name).expect("it was just added").tags.entry(SERVICES.into()).or_default();
+                *old = [&old[..], b";", &tag].concat().into();
+            }
+        }
         let id = cx.ids.new_file(FileOwner::CatchUp);
         cx.out.file(id, path, FileOp::Keep(Contents(&encode(known.into_values()))));
         self.busy = Some(id);

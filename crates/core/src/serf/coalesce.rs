@@ -10,7 +10,7 @@ use crate::config::Coalesce;
 use crate::cx::Cx;
 use crate::io::Outbox;
 use crate::limits;
-use crate::member::{Event, MemberEventKind};
+use crate::member::{Event, Member, MemberEventKind};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
 use std::collections::BTreeMap;
@@ -27,6 +27,8 @@ pub(super) struct Delivery {
     member_window: Window,
     users: UserEvents,
     user_window: Window,
+    /// Member events as they have happened, for an application that takes them; `None` for any other.
+    unmerged: Option<Vec<(MemberEventKind, MemberSnapshot)>>,
 }
 
 impl Delivery {
@@ -37,6 +39,7 @@ impl Delivery {
             member_window: Window::default(),
             users: UserEvents::default(),
             user_window: Window::default(),
+            unmerged: None,
         }
     }
 
@@ -68,11 +71,28 @@ impl Delivery {
         seen: &MemberSnapshot,
         cx: &mut Cx<'_>,
     ) {
+        if let Some(unmerged) = &mut self.unmerged {
+            unmerged.push((kind, seen.clone()));
+        }
         let Some(settings) = self.settings else {
             return cx.out.event(Event::Members { kind, members: vec![seen.member()] });
         };
         self.members.hold(kind, before);
         self.member_window.extend(settings, cx.now);
+    }
+
+    /// Begins to collect member events as they happen, starting with the join of this node.
+    pub(super) fn collect_unmerged(&mut self, own: Option<MemberSnapshot>) {
+        self.unmerged = Some(own.map(|own| (MemberEventKind::Join, own)).into_iter().collect());
+    }
+
+    pub(super) fn has_unmerged(&self) -> bool {
+        self.unmerged.as_ref().is_some_and(|unmerged| !unmerged.is_empty())
+    }
+
+    pub(super) fn take_unmerged(&mut self) -> Vec<(MemberEventKind, Member)> {
+        let all = self.unmerged.as_mut().map(std::mem::take).unwrap_or_default();
+        all.into_iter().map(|(kind, seen)| (kind, seen.member())).collect()
     }
 
     /// Time at which held events must be delivered.

@@ -415,6 +415,18 @@ impl Serf {
         self.delivery.holds_members()
     }
 
+    pub(crate) fn collect_unmerged(&mut self, own: &[u8]) {
+        self.delivery.collect_unmerged(self.members.seen(own));
+    }
+
+    pub(crate) fn has_unmerged(&self) -> bool {
+        self.delivery.has_unmerged()
+    }
+
+    pub(crate) fn take_unmerged(&mut self) -> Vec<(MemberEventKind, Member)> {
+        self.delivery.take_unmerged()
+    }
+
     /// Fingerprint of what is known about live members.
     pub(crate) fn sum(&self) -> u64 {
         self.members.sum()

@@ -1,6 +1,6 @@
 //! The event `service-change`: the difference between the services of members as last published, and as they are now.
 //!
-//! Invariant: applying all changes in order yields the services of the members, as of the last member event.
+//! Invariant: applying all changes in order yields the services of the members, as of their last change.
 
 use super::instance::{self, Instance, state};
 use crate::model::records;
