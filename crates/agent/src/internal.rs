@@ -9,6 +9,10 @@ pub mod agent {
     pub use crate::agent::{knows_instances, lists};
 }
 
+pub mod api {
+    pub use crate::api::consul::CONSUL_CONN;
+}
+
 pub mod client {
     pub mod drain {
         pub use crate::client::drain::*;

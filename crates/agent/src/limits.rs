@@ -1,7 +1,9 @@
 //! Bounds of the crate, each with the reason for its number. The agent logs a line when one is reached.
 
+mod consul;
 mod instances;
 
+pub(crate) use self::consul::*;
 pub(crate) use self::instances::*;
 
 use villein_core::time::Duration;

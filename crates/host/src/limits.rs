@@ -44,6 +44,9 @@ pub const DNS_CONNECTIONS: usize = 40;
 /// Connections of HTTP clients, counted in the same way; the agent keeps 1,024 open.
 pub const HTTP_CONNECTIONS: usize = 1088;
 
+/// Connections to the Consul API, counted in the same way; the agent keeps 4,096 open.
+pub(crate) const CONSUL_CONNECTIONS: usize = 4160;
+
 /// Dialled connections that are closed and still deliver bytes, beside the 32 that the agent has open.
 pub const DIALED_LINGERING: usize = 32;
 

@@ -88,7 +88,7 @@ pub struct Client {
     socket: TcpStream,
     addr: String,
     session: Session,
-    reply_timeout: Option<Duration>,
+    pub(crate) reply_timeout: Option<Duration>,
     record_timeout: Option<Duration>,
     /// `Seq` of each subscription whose records the caller still wants.
     subscriptions: BTreeSet<u64>,

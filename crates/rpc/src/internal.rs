@@ -6,11 +6,12 @@
 use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
-use crate::request::{RequestHeader, StatusOf};
-use crate::response::{FromReply, Member, Reply, Status};
+use crate::request::{Heed, RequestHeader, StatusOf};
+use crate::response::{Finding, FromReply, Member, Reply, Status};
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Sends a request whose reply has no body, and waits for as long as that takes.
 pub fn perform(client: &mut Client, request: &crate::Request) -> Result<(), RpcError> {
@@ -141,6 +142,14 @@ pub fn next_request(decoder: &mut Decoder) -> Result<Option<(RequestHeader, AnyR
 /// request refuses it and closes the connection.
 pub fn call<T: FromReply>(client: &mut Client, request: &AnyRequest) -> Result<T, RpcError> {
     client.call_with_timeout(request)
+}
+
+/// Does what [`Client::heed`] does, with an agent of release 0.4 or later. Findings with the weight `note` name readers that
+/// the drain has not waited for any longer.
+pub fn await_drain(client: &mut Client, request: Heed) -> Result<Vec<Finding>, RpcError> {
+    let more = Duration::from_nanos(request.timeout);
+    client
+        .call(&AnyRequest::AwaitDrain(request), client.reply_timeout.map(|limit| limit.saturating_add(more)))
 }
 
 /// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older ones

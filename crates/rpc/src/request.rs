@@ -191,6 +191,8 @@ requests! {
         Register(crate::internal::Register) = "register" => Header,
         /// `deregister`: remove such an instance.
         Deregister(crate::internal::Deregister) = "deregister" => Header,
+        /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
+        AwaitDrain(Heed) = "await-drain" => Body,
     }
 }
 

@@ -27,6 +27,9 @@ impl Agent {
                 Effect::PublishHealth(reply_to, change) => {
                     self.send(cluster::Input::PublishHealth(reply_to, change), out);
                 }
+                Effect::ChangeInstance(client, change) => {
+                    self.send(instances::Input::Request(client, change), out);
+                }
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
                 Effect::PublishInstances(list) => {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
@@ -109,6 +112,7 @@ impl Agent {
             self.catalog_watch.flush(cx);
             self.history_file.flush(&self.history, &self.journal, cx);
             self.http.close_all(cx);
+            self.consul.close_all(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);
         self.telemetry.flush(out);

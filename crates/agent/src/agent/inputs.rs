@@ -1,6 +1,7 @@
 //! Gives each input of the driver to the part that it is for.
 
 use super::Agent;
+use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, handlers, health, instances};
@@ -123,6 +124,9 @@ impl Agent {
         match conn {
             Conn::Gossip(id) => self.on_gossip_stream(id, event, out),
             Conn::Rpc(conn) => with_cx!(self, out, |cx| self.rpc.on_conn(conn, event, cx)),
+            Conn::Http(conn) if conn & CONSUL_CONN != 0 => {
+                with_cx!(self, out, |cx| self.consul.on_conn(conn, event, sources!(self), cx));
+            }
             Conn::Http(conn) => with_cx!(self, out, |cx| self.http.on_conn(conn, event, view!(self), cx)),
             Conn::Dns(conn) => {
                 let is_complete = self.features.cluster.report().is_complete;

@@ -6,6 +6,7 @@
 use self::observer::{Heard, Observer};
 use self::sd_notify::Notifier;
 use self::ticks::Shared;
+use crate::api::consul::Consul;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
 use crate::config::extension::SourcesExtension;
@@ -28,6 +29,7 @@ use crate::model::records;
 use crate::model::service::changes::Changes;
 use crate::ops::catalog_watch::CatalogWatch;
 use crate::ops::catch_up::CatchUp;
+use crate::ops::discovery::Discovery;
 use crate::ops::doctor::Doctor;
 use crate::ops::drain::DrainBarrier;
 use crate::ops::history_file::HistoryFile;
@@ -80,10 +82,12 @@ pub struct Agent {
     history: History,
     history_file: HistoryFile,
     drain: DrainBarrier,
+    discovery: Discovery,
 
     // Client protocols.
     rpc: Rpc,
     http: Http,
+    consul: Consul,
 
     node_out: node_io::Outbox,
     /// Receiver of the reply to each command that the node has not answered.
@@ -146,6 +150,13 @@ macro_rules! view {
     };
 }
 
+/// What the Consul API of an agent serves from.
+macro_rules! sources {
+    ($agent:ident) => {
+        &mut crate::api::consul::Sources { view: view!($agent), discovery: &mut $agent.discovery }
+    };
+}
+
 // They use the macros above.
 pub(crate) mod catalog;
 mod claim;
@@ -184,7 +195,7 @@ impl Agent {
         }
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
-        let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed, catalog_seed] =
+        let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed, catalog_seed, index_seed] =
             std::array::from_fn(|_| rng.seed());
         let features = Features::new(
             &mut settings,
@@ -214,8 +225,10 @@ impl Agent {
             why: Why::new(why_seed),
             journal: Journal::new(settings.node.name.clone()),
             drain: DrainBarrier::default(),
+            discovery: Discovery::new(index_seed),
             rpc: Rpc::default(),
             http: Http::default(),
+            consul: Consul::default(),
             node_out: node_io::Outbox::new(),
             pending: BTreeMap::new(),
             next_command: 0,

@@ -1,13 +1,14 @@
 //! Routes the requests of clients to features and operations, and the responses back to the clients' protocols.
 
 use super::Agent;
+use crate::api::consul::CONSUL_CONN;
 use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
-use crate::cx::request::{Request, RequestId, Response};
-use crate::features::instances::Change;
+use crate::cx::request::{InstanceChange, Request, RequestId, Response};
 use crate::features::{cluster, duties, exec, health, instances};
 use crate::io::{Conn, Outbox};
 use crate::model::drain::Drain;
+use crate::model::service::terms::Terms;
 use crate::ops::doctor::Examination;
 use villein_rpc::internal::AnyRequest as Body;
 use villein_rpc::response::refusal;
@@ -29,13 +30,17 @@ impl Agent {
                 self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
             }
             Body::Register(body) => {
-                self.send(instances::Input::Request(id, Change::Register(body.into())), out);
+                self.send(
+                    instances::Input::Request(id, InstanceChange::Register(body.into(), Terms::default())),
+                    out,
+                );
             }
             Body::Deregister(body) => {
-                self.send(instances::Input::Request(id, Change::Deregister(body.id)), out);
+                self.send(instances::Input::Request(id, InstanceChange::Deregister(body.id)), out);
             }
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
-            Body::Heed(body) => self.drain.begin(id, &body, self.clock.now),
+            Body::Heed(body) => self.drain.begin(id, &body, false, self.clock.now),
+            Body::AwaitDrain(body) => self.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
             Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
@@ -66,6 +71,8 @@ impl Agent {
     pub(super) fn respond(&mut self, id: RequestId, response: Response, out: &mut Outbox) {
         with_cx!(self, out, |cx| match id.conn {
             Conn::Rpc(conn) => self.rpc.respond(conn, id.seq, response, cx),
+            Conn::Http(conn) if conn & CONSUL_CONN != 0 =>
+                self.consul.respond(conn, response, sources!(self), cx),
             Conn::Http(conn) => self.http.respond(conn, response, view!(self), cx),
             Conn::Gossip(_) | Conn::Dns(_) => unreachable!("only RPC and HTTP clients make requests"),
         });

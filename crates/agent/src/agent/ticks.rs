@@ -7,6 +7,7 @@ use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
+use crate::ops::drain::Parts;
 use villein_core::internal::has_unmerged_events;
 use villein_core::time::{Duration, Instant};
 
@@ -40,6 +41,7 @@ impl Agent {
             self.drain.deadline(),
             self.history_file.deadline(&self.history),
             self.http.deadline(),
+            self.consul.deadline(&self.discovery, [self.node.changes(), self.catalog.lists().changes()]),
             self.rpc.deadline(),
         ];
         features.chain(others).flatten().min()
@@ -68,7 +70,9 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
             self.local.on_tick(cx);
-            self.drain.on_tick(&mut self.features, cx);
+            self.consul.on_tick(sources!(self), cx);
+            self.drain
+                .on_tick(&mut Parts { features: &mut self.features, discovery: &mut self.discovery }, cx);
             self.history_file.on_tick(&self.history, &self.journal, cx);
             self.http.on_tick(cx);
             self.rpc.on_tick(cx);

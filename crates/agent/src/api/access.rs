@@ -39,7 +39,7 @@ impl Need {
             | Request::Stream(_)
             | Request::Doctor(_)
             | Request::Duties
-| Request::Instances(_)
+            | Request::Instances(_)
             | Request::Status(_)
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.
@@ -51,6 +51,7 @@ impl Need {
             | Request::Drain(_)
             | Request::DrainService(_)
             | Request::Heed(_)
+            | Request::AwaitDrain(_)
             | Request::Retire
             | Request::Join(_)
             | Request::Leave
@@ -59,7 +60,7 @@ impl Need {
             | Request::LockState(_)
             | Request::Monitor(_) => Need::Change,
             Request::Register(_) | Request::Deregister(_) => Need::Register,
-Request::ListKeys
+            Request::ListKeys
             | Request::InstallKey(_)
             | Request::UseKey(_)
             | Request::RemoveKey(_)

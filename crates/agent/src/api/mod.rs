@@ -1,7 +1,8 @@
-//! The client protocols, RPC and HTTP: bytes of clients become requests, and responses become bytes.
+//! The client protocols, RPC, HTTP and Consul's API: bytes of clients become requests, and responses become bytes.
 //!
-//! Both use one table of permissions ([`access`]).
+//! All use one table of permissions ([`access`]).
 
 mod access;
+pub(crate) mod consul;
 pub(crate) mod http;
 pub(crate) mod rpc;

@@ -87,6 +87,8 @@ pub enum Outcome {
     Confirmed {
         /// Failed members. One that is only partitioned may still send traffic.
         passed_over: Vec<Text>,
+        /// Members with clients of the Consul API that have not fetched the change in time.
+        late: Vec<Finding>,
     },
     /// The change is in force, but these blockers remained at the timeout.
     Unconfirmed(Vec<Finding>),
@@ -101,6 +103,7 @@ pub enum Outcome {
 pub struct DrainClient {
     order: Order,
     stage: Stage,
+    late: Vec<Finding>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +124,7 @@ impl DrainClient {
             }
             Target::Shutdown => Request::Retire,
         };
-        (DrainClient { order, stage: Stage::Changing }, Step::Change(change))
+        (DrainClient { order, stage: Stage::Changing, late: Vec::new() }, Step::Change(change))
     }
 
     /// Takes the answer to the last step, and returns the next one.
@@ -131,13 +134,13 @@ impl DrainClient {
                 self.stage = Stage::Awaiting;
                 return Step::Await(self.barrier());
             }
-            (_, Answer::Blockers(blockers)) if blockers.is_empty() => {
-                self.stage = Stage::Listing;
+            (_, Answer::Blockers(blockers)) if blockers.iter().all(|one| one.weight == "note") => {
+                (self.stage, self.late) = (Stage::Listing, blockers);
                 return Step::List(MemberFilter { status: "failed".into(), ..MemberFilter::default() });
             }
             (_, Answer::Blockers(blockers)) => Outcome::Unconfirmed(blockers),
             (_, Answer::Members(failed)) => {
-                Outcome::Confirmed { passed_over: failed.into_iter().map(|member| member.name).collect() }
+                self.confirmed(failed.into_iter().map(|member| member.name).collect())
             }
             (Stage::Changing, Answer::Refused(why)) => Outcome::Refused(why),
             (Stage::Awaiting, Answer::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
@@ -146,9 +149,13 @@ impl DrainClient {
             (Stage::Awaiting, Answer::Refused(what)) => {
                 Outcome::Unconfirmed(vec![Finding { node: "the agent".into(), what, ..Finding::default() }])
             }
-            (Stage::Listing, Answer::Refused(_)) => Outcome::Confirmed { passed_over: Vec::new() },
+            (Stage::Listing, Answer::Refused(_)) => self.confirmed(Vec::new()),
         };
         Step::End(outcome)
+    }
+
+    fn confirmed(&mut self, passed_over: Vec<Text>) -> Outcome {
+        Outcome::Confirmed { passed_over, late: std::mem::take(&mut self.late) }
     }
 
     fn barrier(&self) -> Heed {
@@ -188,7 +195,7 @@ mod tests {
         assert_eq!(outcome([refused("no")]), Some(Outcome::Refused("no".into())));
         assert!(matches!(outcome([Answer::Done, refused("no")]), Some(Outcome::Unconfirmed(_))));
         assert_eq!(outcome([Answer::Done, refused(refusal::UNSUPPORTED_COMMAND)]), Some(Outcome::Unasked));
-        let confirmed = Outcome::Confirmed { passed_over: Vec::new() };
+        let confirmed = Outcome::Confirmed { passed_over: Vec::new(), late: Vec::new() };
         assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), refused("no")]), Some(confirmed));
     }
 
@@ -225,7 +232,7 @@ mod tests {
     #[test]
     fn a_confirmation_names_the_failed_members() {
         let failed = Answer::Members(vec![Member { name: "lb2".into(), ..Member::default() }]);
-        let confirmed = Outcome::Confirmed { passed_over: vec!["lb2".into()] };
+        let confirmed = Outcome::Confirmed { passed_over: vec!["lb2".into()], late: Vec::new() };
         assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), failed]), Some(confirmed));
     }
 }

@@ -51,6 +51,7 @@ pub(crate) struct Settings {
     pub(crate) http_read_token: Secret,
     pub(crate) http_register_token: Secret,
     pub(crate) http_hosts: Vec<String>,
+    pub(crate) consul_datacenter: String,
     /// Domain that this agent serves; `None` if it does not answer DNS.
     pub(crate) dns_zone: Option<Domain>,
     /// Domain of the cluster, whichever agent serves it.
@@ -147,6 +148,11 @@ impl Settings {
             http_read_token: config.http_read_token,
             http_register_token: extension.keys.http_register_token.clone().unwrap_or_default(),
             http_hosts: config.http_hosts,
+            consul_datacenter: extension
+                .keys
+                .consul_datacenter
+                .as_ref()
+                .map_or_else(|| "dc1".to_owned(), Text::to_string),
             dns_zone: config.dns_domain.and_then(|domain| Domain::parse(&domain).ok()),
             dns_domain: merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), Text::to_string),
             start_join: config.start_join,

@@ -436,6 +436,10 @@ pub(super) mod added {
         "Addresses": {
             /// Token that only allows HTTP clients to register and deregister instances
             http_register_token: Secret {},
+            /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
+            consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
+            /// Name of the datacenter in Consul's catalog API
+            consul_datacenter: Text { default: "dc1" },
         }
         "Service discovery": {
             /// Announce labelled containers: true, or the path of Docker's socket

@@ -5,7 +5,7 @@
 
 use super::fanout::FanOut;
 use super::ids::CallOwner;
-use super::request::{Request, RequestId, RequestKind, Response};
+use super::request::{InstanceChange, Request, RequestId, RequestKind, Response};
 use crate::config::entry::service::ServiceRule;
 use crate::io::Conn;
 use crate::model::shutdown::Departure;
@@ -35,6 +35,8 @@ pub(crate) enum Effect {
     ChangeTags(ReplyTo, TagChange),
     /// Change the health tags at once. The tags file follows, because bad news must not wait for a disk.
     PublishHealth(ReplyTo, TagChange),
+    /// Change a registration for a client.
+    ChangeInstance(RequestId, InstanceChange),
     /// These are the registrations and containers of this host now.
     Discovered(Vec<ServiceRule>),
     /// These are this host's instances in the catalog now.

@@ -4,9 +4,11 @@
 //! its [`RequestId`], and never learns which protocol the client speaks.
 
 use crate::io::Conn;
+use crate::model::service::terms::{Heartbeat, Terms};
 use std::sync::Arc;
 use villein_core::io::StreamId;
-use villein_rpc::internal::{AnyReply, AnyRequest};
+use villein_core::text::Text;
+use villein_rpc::internal::{AnyReply, AnyRequest, Register};
 use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
 
 /// Identifies a request that has not been answered.
@@ -45,6 +47,15 @@ pub(crate) enum Response {
     Lease(LeaseRecord),
     /// A registration or its removal has failed, for this reason.
     Unregistered(RegisterError, String),
+}
+
+/// A change of this host's registrations.
+#[derive(Debug)]
+pub(crate) enum InstanceChange {
+    Register(Box<Register>, Terms),
+    Deregister(Text),
+    /// A result of the TTL check with this ID.
+    Heartbeat(String, Heartbeat),
 }
 
 /// Kinds of failures of a registration, which HTTP tells apart.

@@ -4,6 +4,7 @@
 
 pub(crate) mod catalog_watch;
 pub(crate) mod catch_up;
+pub(crate) mod discovery;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod history_file;

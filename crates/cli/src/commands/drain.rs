@@ -31,6 +31,13 @@ To drain another host, run 'ssh HOST villein drain'. If that host's exec.allow
 permits it, 'villein exec -node=HOST -- villein drain' works too.
 To drain one service, use -service=NAME or -instance=ID. To end a drain, use -off.";
 
+/// What is known of the agent.
+struct Agent {
+    host: String,
+    /// Whether it knows the request `await-drain`. An older one would close the connection.
+    has_notes: bool,
+}
+
 pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let seconds = seconds(args)?;
     let Some(timeout) = u64::try_from(args.timeout_ns).ok().filter(|nanos| *nanos > 0) else {
@@ -48,12 +55,12 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let is_whole_host = targets == [Target::Host];
     let mut client = connect(&args.rpc)?;
     // A shutdown must not wait for anything else.
-    let name = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
-    let host = name.as_deref().unwrap_or("this host");
+    let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
+    let agent = agent.unwrap_or_else(|| Agent { host: "this host".to_owned(), has_notes: false });
     let mut unconfirmed = Vec::new();
     for target in targets {
         let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
-        unconfirmed.extend(drain_one(&mut client, order, host, out)?);
+        unconfirmed.extend(drain_one(&mut client, order, &agent, out)?);
     }
     if is_whole_host && !args.off {
         warn_of_duties(args);
@@ -61,9 +68,9 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
 }
 
-/// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns the host's name,
-/// if the agent reports it.
-fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Result<Option<String>, Failure> {
+/// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns `None` if the
+/// agent does not say who it is.
+fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Result<Option<Agent>, Failure> {
     let began = Instant::now();
     loop {
         // If this fails, so does the drain itself, with a better message.
@@ -86,7 +93,8 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
             ));
         }
         warn_of_unaware(&catalog, host, targets);
-        return Ok(Some(escape::line(host).into_owned()));
+        let has_notes = catalog.stats.contains_key(&b"catalog"[..]);
+        return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes }));
     }
 }
 
@@ -126,11 +134,11 @@ fn warn_of_duties(args: &DrainArgs) {
     }
 }
 
-/// Performs one order on `host`. Returns the error message if the change was made but not confirmed.
+/// Performs one order on the agent's host. Returns the error message if the change was made but not confirmed.
 fn drain_one(
     client: &mut Client,
     order: Order,
-    host: &str,
+    Agent { host, has_notes }: &Agent,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
     let (subject, context) = match &order.target {
@@ -140,7 +148,7 @@ fn drain_one(
         Target::Instance(id) => {
             (format!("instance {} on {host}", escape::line(id)), "Error draining the instance")
         }
-        Target::Host | Target::Shutdown => (host.to_owned(), "Error draining this host"),
+        Target::Host | Target::Shutdown => (host.clone(), "Error draining this host"),
     };
     let context = if order.off { "Error ending the drain" } else { context };
     let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
@@ -149,8 +157,15 @@ fn drain_one(
     } else {
         (format!("Drained {subject}"), "out of the load balancers")
     };
-    match perform(client, order, context)? {
-        drain::Outcome::Confirmed { passed_over } => {
+    let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
+    match perform(client, order, *has_notes, context)? {
+        drain::Outcome::Confirmed { passed_over, late } => {
+            if !late.is_empty() {
+                let late: String = late.into_iter().map(line).collect();
+                warn(&format!(
+                    "Warning: stopped waiting for clients of the Consul API, which may still use the old state:{late}"
+                ));
+            }
             if !passed_over.is_empty() && !is_off {
                 warn(&format!(
                     "Warning: not confirmed by failed members: {}. A load balancer there may still send traffic.",
@@ -170,8 +185,6 @@ fn drain_one(
             } else {
                 format!("timed out after {} waiting for", duration(timeout))
             };
-            let line =
-                |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
             let blockers: String = blockers.into_iter().map(line).collect();
             return Ok(Some(format!("{done}, but {outcome}:{blockers}")));
         }
@@ -202,7 +215,12 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
 }
 
 /// Drives the client to its outcome. `Err` means that the connection has broken.
-fn perform(client: &mut Client, order: Order, context: &'static str) -> Result<drain::Outcome, Failure> {
+fn perform(
+    client: &mut Client,
+    order: Order,
+    has_notes: bool,
+    context: &'static str,
+) -> Result<drain::Outcome, Failure> {
     let (mut drain, mut step) = DrainClient::start(order);
     loop {
         let (reply, context) = match step {
@@ -210,7 +228,12 @@ fn perform(client: &mut Client, order: Order, context: &'static str) -> Result<d
                 (villein_rpc::internal::perform(client, &request).map(|()| Answer::Done), context)
             }
             Step::Await(barrier) => {
-                (client.heed(barrier).map(Answer::Blockers), "Error waiting for the members")
+                let reply = if has_notes {
+                    villein_rpc::internal::await_drain(client, barrier)
+                } else {
+                    client.heed(barrier)
+                };
+                (reply.map(Answer::Blockers), "Error waiting for the members")
             }
             // The drain is confirmed, even if the agent exits now.
             Step::List(filter) => {

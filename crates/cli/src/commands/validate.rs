@@ -196,7 +196,8 @@ fn combine(errors: &mut [Diagnostic], warnings: &mut Vec<Diagnostic>) {
         let is_same = |warning: &Diagnostic| {
             warning.severity == Severity::Warning
                 && (warning.key == error.key
-                    || error.key == "http_addr" && warning.key.starts_with("http_addr"))
+                    || ["http_addr", "consul_addr"].contains(&&*error.key)
+                        && warning.key.starts_with(&error.key))
         };
         let Some(at) = warnings.iter().position(is_same) else { continue };
         // The released address parsers return their reason and their advice as one string.

@@ -17,8 +17,9 @@ use self::writers::Writers;
 use crate::children::Children;
 use crate::inbox::{AnyArrival, Arrival, ConnArrival, Credit, Inbox, Sender};
 use crate::limits;
+use crate::net::listener::Listener;
 use crate::net::resolve::Resolver;
-use crate::net::sockets::Sockets;
+use crate::net::sockets::{Late, Sockets};
 use crate::net::unix_requests::UnixRequests;
 use crate::os::clock::Clock;
 use crate::port::Port;
@@ -65,6 +66,10 @@ pub trait Net {
     fn listen(&mut self, _: Sockets) -> io::Result<Vec<RawFd>> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Accepts clients of the Consul API on this socket too. Returns the descriptors of all sockets.
+    fn listen_for_consul(&mut self, _: Listener) -> io::Result<Vec<RawFd>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// How a turn ended.
@@ -88,7 +93,7 @@ pub struct Driver {
     process_env: ProcessEnv,
     started: bool,
     /// Sockets that were opened after the start, and the way for more.
-    late: (mpsc::Sender<Sockets>, mpsc::Receiver<Sockets>),
+    late: (mpsc::Sender<Late>, mpsc::Receiver<Late>),
     /// Deadline of the agent after the last turn.
     deadline: Option<Virtual>,
     next_overflow: Virtual,
@@ -182,15 +187,20 @@ impl Driver {
     }
 
     /// Way for sockets that are opened after the start.
-    pub(crate) fn late_sockets(&self) -> mpsc::Sender<Sockets> {
+    pub(crate) fn late_sockets(&self) -> mpsc::Sender<Late> {
         self.late.0.clone()
     }
 
     /// Has the sockets read that were opened since the last call.
     fn listen(&mut self, net: &mut impl Net) {
-        while let Ok(sockets) = self.late.1.try_recv() {
-            let port = sockets.tcp.first().map_or(Port::Gossip, |(port, _)| *port);
-            match net.listen(sockets) {
+        while let Ok(late) = self.late.1.try_recv() {
+            let (port, result) = match late {
+                Late::Sockets(sockets) => {
+                    (sockets.tcp.first().map_or(Port::Gossip, |(port, _)| *port), net.listen(sockets))
+                }
+                Late::Consul(listener) => (Port::Http, net.listen_for_consul(listener)),
+            };
+            match result {
                 Ok(descriptors) => self.withhold(descriptors),
                 Err(error) => {
                     self.machine.answers.push(Arrival::AcceptFailed { port, why: os_words(&error) });
@@ -216,6 +226,7 @@ impl Driver {
         let (mut ended, end) = (None, self.clock.now() + limits::TURN);
         if !self.started {
             self.started = true;
+            self.listen(net);
             let process_env = std::mem::take(&mut self.process_env);
             // The clock of leases is told first too, so that the agent never counts on another one.
             ended = (self.dispatch(ExtInput::Enable, net))

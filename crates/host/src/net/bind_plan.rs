@@ -193,14 +193,6 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
     let anywhere = Bind { ip: Ipv4Addr::UNSPECIFIED.into(), port: GOSSIP_PORT, host_is_empty: false };
     let advertise = file.advertise.as_ref().map(|text| advertised(text, bind.clone().unwrap_or(anywhere)));
     let rpc_addr = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
-    let can_listen = |text: &str| {
-        if let Some(path) = text.strip_prefix(UNIX) {
-            return check_place(Path::new(path));
-        }
-        let (parsed, _, hosts) = bind::client_addrs(text)?;
-        let ip = hosts.first().filter(|_| !parsed.host.is_empty()).map(SocketAddr::ip);
-        ip.map_or(Ok(()), is_here)
-    };
     let rpc = can_listen(&rpc_addr);
     let http = file.http_addr.iter().try_for_each(|text| can_listen(&text.to_string()));
     let dns = file.dns_addr.as_ref().map_or(Ok(()), |text| can_listen(&text.to_string()));
@@ -230,6 +222,16 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
     ];
     found.extend(reasons.into_iter().filter_map(|(key, why)| Some((key, why?))));
     found
+}
+
+/// Checks that this machine has an address for clients. `Err` says why not.
+pub(crate) fn can_listen(text: &str) -> Result<(), String> {
+    if let Some(path) = text.strip_prefix(UNIX) {
+        return check_place(Path::new(path));
+    }
+    let (parsed, _, hosts) = bind::client_addrs(text)?;
+    let ip = hosts.first().filter(|_| !parsed.host.is_empty()).map(SocketAddr::ip);
+    ip.map_or(Ok(()), is_here)
 }
 
 /// Warning about an address at which other hosts will hardly reach this agent, with its key.

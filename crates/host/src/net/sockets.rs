@@ -19,6 +19,15 @@ pub struct Sockets {
     pub memberships: Vec<Membership>,
 }
 
+/// Sockets that reach the event loop through the driver.
+#[derive(Debug)]
+pub(crate) enum Late {
+    /// They were opened after the start.
+    Sockets(Sockets),
+    /// [`Port`] has no variant for the Consul API.
+    Consul(Listener),
+}
+
 impl Sockets {
     /// Collects the sockets of an agent. `multicast` is empty without discovery.
     pub fn new(gossip: Listeners, rpc: impl Into<Listener>, multicast: Vec<Pair>) -> Sockets {

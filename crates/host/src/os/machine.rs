@@ -36,8 +36,13 @@ pub fn machine() -> Machine {
 /// Raises this process's limit of open files to [`limits::OPEN_FILES`], or as far as the system allows. The usual limit
 /// is meant for programs that wait with `select`, and is too low for all connections and children.
 pub fn allow_open_files() {
+    allow_more_open_files(0);
+}
+
+/// The same, with room for this many further connections.
+pub(crate) fn allow_more_open_files(more: usize) {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
-    let wanted = hard.min(limits::OPEN_FILES);
+    let wanted = hard.min(limits::OPEN_FILES + more as u64);
     if soft < wanted {
         // If this fails, some connections and children fail later, and report it.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard);

@@ -90,16 +90,21 @@ pub fn diagnose(file: &File, extension: &Extension, is_here: bool) -> Diagnostic
     let host_name = is_here.then(machine::host_name).unwrap_or_default();
     let name = file.node_name.clone().unwrap_or_else(|| Text::from(host_name));
     found.settings.extend(warnings::of_node(file, &name, open_rpc(file).as_deref()));
+    found.settings.extend(warnings::of_consul(file, &extension.keys));
     if !is_here {
-        found.settings.extend(addresses(file));
-        found.settings.extend(clashes(file));
+        found.settings.extend(addresses(file, extension));
+        found.settings.extend(clashes(file, extension));
         return found;
     }
     found.settings.extend(warnings::of_machine(file));
-    found.settings.extend(clashes(file));
+    found.settings.extend(clashes(file, extension));
     found
         .settings
         .extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| Diagnostic::fatal(key, reason)));
+    found.refuse(
+        "consul_addr",
+        extension.keys.consul_addr.iter().try_for_each(|text| bind_plan::can_listen(&text.to_string())),
+    );
     if let Ok(Some(_)) = check::syslog(file) {
         found.refuse("enable_syslog", sinks::syslog_available());
     }
@@ -255,15 +260,14 @@ fn unusable_peers(file: &File) -> Vec<Diagnostic> {
 }
 
 /// Finds addresses of the agent itself that no machine can have.
-fn addresses(file: &File) -> Vec<Diagnostic> {
+fn addresses(file: &File, extension: &Extension) -> Vec<Diagnostic> {
     let given = [
         ("bind", &file.bind, false),
         ("advertise", &file.advertise, false),
         ("dns_addr", &file.dns_addr, true),
     ];
     let rpc = file.rpc_addr.iter().map(|text| ("rpc_addr".to_owned(), text));
-    let http = file.http_addr.iter().enumerate().map(|(index, text)| (format!("http_addr[{index}]"), text));
-    let for_clients = rpc.chain(http).filter_map(|(key, text)| {
+    let for_clients = rpc.chain(http_addresses(file, extension)).filter_map(|(key, text)| {
         let text = text.to_string();
         let checked = match text.strip_prefix(UNIX) {
             Some(path) => check_place(Path::new(path)),
@@ -278,8 +282,16 @@ fn addresses(file: &File) -> Vec<Diagnostic> {
     malformed(given).chain(for_clients).chain(socket).collect()
 }
 
+/// The elements of `http_addr` and `consul_addr`, each with its key.
+fn http_addresses<'a>(file: &'a File, extension: &'a Extension) -> impl Iterator<Item = (String, &'a Text)> {
+    let lists = [("http_addr", &file.http_addr), ("consul_addr", &extension.keys.consul_addr)];
+    lists
+        .into_iter()
+        .flat_map(|(key, all)| all.iter().enumerate().map(move |(at, text)| (format!("{key}[{at}]"), text)))
+}
+
 /// Finds addresses that two parts of the agent would listen on.
-fn clashes(file: &File) -> Vec<Diagnostic> {
+fn clashes(file: &File, extension: &Extension) -> Vec<Diagnostic> {
     let text =
         |text: &Option<Text>, usual: &str| text.as_ref().map_or_else(|| usual.to_owned(), Text::to_string);
     let mut given = vec![
@@ -289,9 +301,7 @@ fn clashes(file: &File) -> Vec<Diagnostic> {
     let socket = file.rpc_socket.iter().map(|path| format!("{UNIX}{}", path.display()));
     given.extend(socket.map(|text| ("rpc_socket".to_owned(), text)));
     given.extend(file.dns_addr.iter().map(|text| ("dns_addr".to_owned(), text.to_string())));
-    given.extend(
-        file.http_addr.iter().zip(0..).map(|(text, at)| (format!("http_addr[{at}]"), text.to_string())),
-    );
+    given.extend(http_addresses(file, extension).map(|(key, text)| (key, text.to_string())));
     let usual = |key: &str| if key == "bind" { 7946 } else { 0 };
     let place = |(key, text): &(String, String)| {
         let HostPort { host, port } = HostPort::parse(text).ok().filter(|_| !text.starts_with(UNIX))?;
@@ -301,7 +311,8 @@ fn clashes(file: &File) -> Vec<Diagnostic> {
         (port != 0).then_some((port, host, is_any))
     };
     let clashes = |one: &(String, String), other: &(String, String)| {
-        if one.0.starts_with("http") && other.0.starts_with("http") && one.1 == other.1 {
+        // A list may repeat an address.
+        if one.0.split('[').next() == other.0.split('[').next() && one.1 == other.1 {
             return false;
         }
         let places = place(one).zip(place(other));

@@ -12,11 +12,21 @@ use villein_agent::config::decode::Problem;
 use villein_agent::config::table::Slot;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::extension::Extension;
+use villein_agent::internal::config::extension::NewKeys;
 use villein_core::text::Text;
 use villein_core::{character, limits};
 
 /// Warning about a file with a key or a token.
 const EXPOSED: &str = "the file is world-readable and contains a key or token that gives access to the cluster: run chmod o-r on it";
+
+/// The warning about a Consul API that listens for other hosts, and would refuse them all.
+pub(crate) fn of_consul(file: &File, keys: &NewKeys) -> Option<Diagnostic> {
+    let has_token =
+        file.rpc_auth.is_some() || file.http_read_token.is_some() || keys.http_register_token.is_some();
+    let shown = keys.consul_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token)?;
+    let why = "without a token, it refuses containers and other hosts: set http_read_token";
+    Some(about("consul_addr", format!("the Consul API listens on '{shown}': {why}")))
+}
 
 /// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
 pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {

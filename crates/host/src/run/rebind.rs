@@ -8,7 +8,8 @@ use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::net::bind::{self, BindError, Listeners};
 use crate::net::fd_store;
-use crate::net::sockets::Sockets;
+use crate::net::listener::Listener;
+use crate::net::sockets::{Late, Sockets};
 use crate::port::Port;
 use std::io;
 use std::sync::mpsc;
@@ -18,14 +19,22 @@ use villein_agent::io::Socket;
 /// Way to the driver.
 #[derive(Clone, Debug)]
 pub(crate) struct Rebinder {
-    pub(crate) sockets: mpsc::Sender<Sockets>,
+    pub(crate) sockets: mpsc::Sender<Late>,
     pub(crate) inbox: Sender,
 }
 
-/// An address for HTTP or DNS that another program has.
+/// A protocol without which the agent still runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Optional {
+    Http,
+    Consul,
+    Dns,
+}
+
+/// An address for such a protocol that another program has.
 #[derive(Debug)]
 pub(crate) struct Taken {
-    pub(crate) port: Port,
+    pub(crate) port: Optional,
     pub(crate) addr: String,
     /// The message for the operator.
     pub(crate) why: String,
@@ -33,22 +42,24 @@ pub(crate) struct Taken {
 
 impl Taken {
     /// `Err` is the message of any error but a port in use, because such an error would not go away by itself.
-    pub(crate) fn of(port: Port, addr: &str, error: BindError) -> Result<Taken, String> {
+    pub(crate) fn of(port: Optional, addr: &str, error: BindError) -> Result<Taken, String> {
         match error.kind {
             Some(io::ErrorKind::AddrInUse) => Ok(Taken { port, addr: addr.to_owned(), why: error.message }),
             _ => Err(error.message),
         }
     }
 
-    fn open(&self) -> Option<Sockets> {
+    fn open(&self) -> Option<Late> {
         let mut sockets = none();
-        if self.port == Port::Dns {
-            sockets.answer_dns(bind::dns(&self.addr).ok()?.0);
-            fd_store::store(&sockets);
-        } else {
-            sockets.answer_http(vec![bind::clients(&self.addr).ok()?.listener]);
+        match self.port {
+            Optional::Dns => {
+                sockets.answer_dns(bind::dns(&self.addr).ok()?.0);
+                fd_store::store(&sockets);
+            }
+            Optional::Http => sockets.answer_http(vec![bind::clients(&self.addr).ok()?.listener]),
+            Optional::Consul => return Some(Late::Consul(bind::clients(&self.addr).ok()?.listener)),
         }
-        Some(sockets)
+        Some(Late::Sockets(sockets))
     }
 }
 
@@ -62,7 +73,12 @@ impl Rebinder {
         let sockets =
             Sockets { udp: vec![(Socket::Gossip, udp)], tcp: vec![(Port::Gossip, tcp.into())], ..none() };
         // This fails only when the agent has ended.
-        let _ = self.sockets.send(sockets);
+        let _ = self.sockets.send(Late::Sockets(sockets));
+    }
+
+    /// Hands over a socket for the Consul API, before the agent's first turn.
+    pub(crate) fn add_consul(&self, listener: Listener) {
+        let _ = self.sockets.send(Late::Consul(listener));
     }
 
     /// Tells the agent of a port that is taken, and tries it until it is free.
@@ -82,7 +98,11 @@ impl Rebinder {
                 }
             };
             self.sockets.send(sockets).ok()?;
-            let what = if taken.port == Port::Dns { "DNS" } else { "HTTP" };
+            let what = match taken.port {
+                Optional::Http => "HTTP",
+                Optional::Consul => "the Consul API",
+                Optional::Dns => "DNS",
+            };
             report(true, format!("{what} is now listening on {}", taken.addr))
         };
         // The address may be a name, and the system's resolver needs a stack of the usual size.

@@ -30,6 +30,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
+use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::io::{Conn, Socket};
 use villein_core::mdns::Via;
 use villein_rpc::system::os_words;
@@ -141,7 +142,7 @@ fn take_errors(socket: &Datagrams, inbox: &Sender) -> bool {
 }
 
 async fn accept<L: EventLoop>(
-    port: Port,
+    (port, most): (Port, usize),
     (listener, watch): (Rc<Listener>, L::Watch),
     numbers: impl Iterator<Item = u64>,
     links: Weak<Links<L>>,
@@ -149,12 +150,7 @@ async fn accept<L: EventLoop>(
 ) {
     let (shortest, longest) = limits::ACCEPT_BACKOFF;
     let mut pause = shortest;
-    let places = ConnectionSlots::new(match port {
-        Port::Gossip => limits::GOSSIP_CONNECTIONS,
-        Port::Rpc => limits::RPC_CONNECTIONS,
-        Port::Dns => limits::DNS_CONNECTIONS,
-        Port::Http => limits::HTTP_CONNECTIONS,
-    });
+    let places = ConnectionSlots::new(most);
     let callers = (port == Port::Rpc).then(Callers::new);
     for number in numbers {
         let (stream, from) = loop {
@@ -226,6 +222,23 @@ struct Network<L: EventLoop> {
 }
 
 impl<L: EventLoop> Network<L> {
+    /// Starts to accept up to `most` connections at a time, whose numbers have the bits of `mark`.
+    fn accept(&mut self, (port, most): (Port, usize), listener: Listener, mark: u64) -> io::Result<()> {
+        let executor = self.executor.upgrade().expect("the executor runs this");
+        let (descriptor, listener, accepted) =
+            (listener.as_raw_fd(), Rc::new(listener), self.accepted.clone());
+        let numbers = std::iter::repeat_with(move || accepted.replace(accepted.get() + 1) | mark);
+        let (watch, links) = (L::watch(listener.clone())?, Rc::downgrade(&self.links));
+        let task =
+            executor.spawn(accept((port, most), (listener, watch), numbers, links, self.inbox.clone()));
+        self.readers.push(Reader { task, descriptor, is_for_gossip: port == Port::Gossip });
+        Ok(())
+    }
+
+    fn descriptors(&self) -> Vec<RawFd> {
+        self.readers.iter().map(|reader| reader.descriptor).collect()
+    }
+
     /// Closes all sockets on the agent's addresses. Accepted connections stay open; they do not keep another program
     /// from listening on the same address.
     async fn close_sockets(&mut self) {
@@ -296,13 +309,19 @@ impl<L: EventLoop> Net for Network<L> {
             self.udp.push((route, socket));
         }
         for (port, listener) in tcp {
-            let (descriptor, listener, accepted) =
-                (listener.as_raw_fd(), Rc::new(listener), self.accepted.clone());
-            let numbers = std::iter::repeat_with(move || accepted.replace(accepted.get() + 1));
-            let (watch, links) = (L::watch(listener.clone())?, Rc::downgrade(&self.links));
-            let task = executor.spawn(accept(port, (listener, watch), numbers, links, self.inbox.clone()));
-            self.readers.push(Reader { task, descriptor, is_for_gossip: port == Port::Gossip });
+            let most = match port {
+                Port::Gossip => limits::GOSSIP_CONNECTIONS,
+                Port::Rpc => limits::RPC_CONNECTIONS,
+                Port::Dns => limits::DNS_CONNECTIONS,
+                Port::Http => limits::HTTP_CONNECTIONS,
+            };
+            self.accept((port, most), listener, 0)?;
         }
-        Ok(self.readers.iter().map(|reader| reader.descriptor).collect())
+        Ok(self.descriptors())
+    }
+
+    fn listen_for_consul(&mut self, listener: Listener) -> io::Result<Vec<RawFd>> {
+        self.accept((Port::Http, limits::CONSUL_CONNECTIONS), listener, CONSUL_CONN)?;
+        Ok(self.descriptors())
     }
 }

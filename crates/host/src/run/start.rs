@@ -18,7 +18,7 @@ use crate::net::sinks::Sinks;
 use crate::net::sockets::Sockets;
 use crate::os::machine;
 use crate::os::notify::{self, ServiceManager};
-use crate::port::Port;
+
 pub use crate::preflight::lints::command_flaw;
 use crate::preflight::plan::{
     FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot, events_file, prepare,
@@ -29,7 +29,7 @@ use crate::preflight::{lints, warnings};
 use crate::run::address_watch::Announced;
 use crate::run::boot::{self, Boot};
 use crate::run::process_env;
-use crate::run::rebind::Taken;
+use crate::run::rebind::{Optional, Taken};
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -87,6 +87,7 @@ struct Opened {
     rpc: Clients,
     rpc_socket: Option<Listener>,
     http: Vec<Clients>,
+    consul: Vec<Clients>,
     /// Sockets for resolvers, and their address as it is shown.
     dns: Option<(Listeners, String)>,
     gossip: Listeners,
@@ -117,7 +118,9 @@ impl Opened {
         let dns = self.dns.as_ref().zip(dns_domain);
         let dns =
             dns.map(|((_, shown), domain)| format!("DNS for {domain} listening on {shown} (UDP and TCP)"));
-        http.chain(dns).map(|line| (Level::Info, line)).collect()
+        let consul =
+            self.consul.iter().map(|Clients { shown, .. }| format!("Consul API listening on {shown}"));
+        http.chain(consul).chain(dns).map(|line| (Level::Info, line)).collect()
     }
 }
 
@@ -198,13 +201,14 @@ fn start_with<L>(
     let told = place
         .find_advertised(|| is_without_members(file, &node.name, &known))
         .map_err(|why| format!("{FAILED}: {why}"))?;
-    let mut opened = open(file, &place, checked.families.as_deref(), inherited)?;
+    let mut opened = open(file, &extension.merged.keys, &place, checked.families.as_deref(), inherited)?;
     console.say("Starting Serf agent RPC...");
 
     let (surroundings, not_lasting) = process_env::find(file, &node.name);
     let answers = opened.answers(checked.dns_domain.as_deref());
     let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
-    let warnings = [warnings::of_node(file, &node.name, open_rpc), warnings::of_machine(file)].concat();
+    let mut warnings = [warnings::of_node(file, &node.name, open_rpc), warnings::of_machine(file)].concat();
+    warnings.extend(warnings::of_consul(file, &extension.merged.keys));
     let warnings = file_warnings
         .into_iter()
         .chain([fallback, told.warning, not_kept, not_lasting].into_iter().flatten())
@@ -234,11 +238,15 @@ fn start_with<L>(
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
     let config = extension.merged.config(sources, found).map_err(creating)?;
     let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
+    let consul = std::mem::take(&mut opened.consul);
     let sockets = opened.sockets();
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
     let mut boot =
         Boot::restored(config, extension, sockets, (kept, restored), io::stdout()).map_err(failed)?;
     boot.driver.settle_in(surroundings);
+    for clients in consul {
+        boot.late().add_consul(clients.listener);
+    }
     boot.watch_signals().map_err(failed)?;
     taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
     fd_store::store(&boot.sockets);
@@ -340,6 +348,7 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
 /// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
 fn open(
     file: &File,
+    new_keys: &NewKeys,
     place: &BindPlan,
     families: Option<&[Family]>,
     inherited: Inherited,
@@ -350,23 +359,17 @@ fn open(
         Listener::unix(path).map_err(|why| format!("Error starting RPC listener: {why} (see rpc_socket)"))
     });
     let rpc_socket = rpc_socket.transpose()?;
-    // Several files may name the same address.
-    let http_addrs: BTreeSet<&Text> = file.http_addr.iter().collect();
-    let (mut http, mut dns, mut taken) = (Vec::new(), None, Vec::new());
-    for text in http_addrs.into_iter().map(Text::to_string) {
-        let failed = |bind::BindError { message, kind }| bind::BindError {
-            message: format!("Cannot serve HTTP on '{text}': {message} (see http_addr)"),
-            kind,
-        };
-        match bind::try_clients(&text).map_err(failed) {
-            Ok(clients) => http.push(clients),
-            Err(why) => taken.push(Taken::of(Port::Http, &text, why)?),
-        }
+    let (mut dns, mut taken) = (None, Vec::new());
+    let http = open_all(&file.http_addr, (Optional::Http, "HTTP", "http_addr"), &mut taken)?;
+    let consul =
+        open_all(&new_keys.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
+    if !new_keys.consul_addr.is_empty() {
+        machine::allow_more_open_files(crate::limits::CONSUL_CONNECTIONS);
     }
     if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
         match inherited.listen(&text) {
             Ok(opened) => dns = Some(opened),
-            Err(why) => taken.push(Taken::of(Port::Dns, &text, why)?),
+            Err(why) => taken.push(Taken::of(Optional::Dns, &text, why)?),
         }
     }
     let gossip = place.listen().map_err(|why| format!("{FAILED}: {why}"))?;
@@ -374,5 +377,26 @@ fn open(
         Some(families) => multicast::open(place.discovery().as_ref(), families)?,
         None => multicast::Opened::default(),
     };
-    Ok(Opened { rpc, rpc_socket, http, dns, gossip, multicast, taken })
+    Ok(Opened { rpc, rpc_socket, http, consul, dns, gossip, multicast, taken })
+}
+
+/// Listens on the addresses of a setting, or adds them to those that are `taken`.
+fn open_all(
+    addrs: &[Text],
+    (port, name, key): (Optional, &str, &str),
+    taken: &mut Vec<Taken>,
+) -> Result<Vec<Clients>, String> {
+    let mut opened = Vec::new();
+    // Several files may name the same address.
+    for text in addrs.iter().collect::<BTreeSet<_>>().into_iter().map(Text::to_string) {
+        let failed = |bind::BindError { message, kind }| bind::BindError {
+            message: format!("Cannot serve {name} on '{text}': {message} (see {key})"),
+            kind,
+        };
+        match bind::try_clients(&text).map_err(failed) {
+            Ok(clients) => opened.push(clients),
+            Err(why) => taken.push(Taken::of(port, &text, why)?),
+        }
+    }
+    Ok(opened)
 }

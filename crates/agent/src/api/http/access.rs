@@ -14,16 +14,24 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
 
 /// Whether a request has a token that is none of this agent's.
-pub(super) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
-    let tokens = [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token];
-    let mut known = tokens.into_iter().filter(|token| !token.is_empty()).peekable();
-    let given = request.token.as_deref().filter(|token| !token.is_empty() && !is_on_socket(peer));
-    known.peek().is_some()
-        && given.is_some_and(|given| !known.any(|token| equal_in_constant_time(given, token.reveal())))
+pub(crate) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
+    let is_given = request.token.as_ref().is_some_and(|token| !token.is_empty() && !is_on_socket(peer));
+    is_given
+        && tokens(settings).any(|token| !token.is_empty())
+        && !tokens(settings).any(|token| knows(request, token))
+}
+
+fn tokens(settings: &Settings) -> impl Iterator<Item = &Secret> {
+    [&settings.rpc_auth, &settings.http_read_token, &settings.http_register_token].into_iter()
+}
+
+fn knows(request: &Request, token: &Secret) -> bool {
+    !token.is_empty()
+        && request.token.as_deref().is_some_and(|given| equal_in_constant_time(given, token.reveal()))
 }
 
 /// Checks a request. `Err` is the answer.
-pub(super) fn check(
+pub(crate) fn check(
     request: &Request,
     peer: SocketAddr,
     need: Need,
@@ -32,23 +40,61 @@ pub(super) fn check(
     if is_on_socket(peer) {
         return Ok(());
     }
+    check_origin(request, settings).map_err(|why| refuse(403, &why))?;
+    authorize(request, peer, need, settings).map_err(|(status, why)| refuse(status, why))
+}
+
+/// Checks a request of the Consul API. `Err` is the reason.
+///
+/// Its clients have one token for everything, so the one for registering reads too. Containers reach their host under any
+/// name, and no web site knows a token, so a request with a token may have any `Host`.
+pub(crate) fn check_consul(
+    request: &Request,
+    peer: SocketAddr,
+    need: Need,
+    settings: &Settings,
+) -> Result<(), String> {
+    if is_on_socket(peer) || need == Need::Read && knows(request, &settings.http_register_token) {
+        return Ok(());
+    }
+    if !tokens(settings).any(|token| knows(request, token)) {
+        check_origin(request, settings)?;
+    }
+    authorize(request, peer, need, settings).map_err(|(status, why)| {
+        if status == 401 {
+            "a valid token is required: set CONSUL_HTTP_TOKEN, or send the header X-Consul-Token"
+        } else {
+            why
+        }
+        .to_owned()
+    })
+}
+
+/// Refuses what a web site may have made a browser send.
+fn check_origin(request: &Request, settings: &Settings) -> Result<(), String> {
     let host = request.host.as_deref().unwrap_or_default();
     if !host.is_empty() && !is_own(name_of(host), settings) {
-        let why = format!(
+        return Err(format!(
             "unknown host name '{}': use the agent's IP address, or add the name to http_hosts",
             name_of(host)
-        );
-        return Err(refuse(403, &why));
+        ));
     }
     if let Some(origin) = &request.origin
         && origin.split_once("://").is_none_or(|(_, place)| place != host)
     {
-        return Err(refuse(403, "cross-origin requests are not allowed"));
+        return Err("cross-origin requests are not allowed".to_owned());
     }
-    let knows = |token: &Secret| {
-        !token.is_empty()
-            && request.token.as_deref().is_some_and(|given| equal_in_constant_time(given, token.reveal()))
-    };
+    Ok(())
+}
+
+/// `Err` is the status and the reason.
+fn authorize(
+    request: &Request,
+    peer: SocketAddr,
+    need: Need,
+    settings: &Settings,
+) -> Result<(), (u16, &'static str)> {
+    let knows = |token| knows(request, token);
     let may_change = knows(&settings.rpc_auth);
     let is_free = peer.ip().to_canonical().is_loopback()
         && settings.rpc_auth.is_empty()
@@ -58,21 +104,21 @@ pub(super) fn check(
         Need::Read if is_free || may_change || knows(&settings.http_read_token) => Ok(()),
         Need::Change | Need::Register | Need::Keys if may_change => Ok(()),
         Need::Register if knows(&settings.http_register_token) => Ok(()),
-        _ if knows(&settings.http_register_token) => Err(refuse(403, "this token only registers instances")),
+        _ if knows(&settings.http_register_token) => Err((403, "this token only registers instances")),
         Need::Register if settings.rpc_auth.is_empty() && settings.http_register_token.is_empty() => {
-            Err(refuse(403, "registering needs the Unix socket or a token: set http_register_token"))
+            Err((403, "registering needs the Unix socket or a token: set http_register_token"))
         }
         Need::Change | Need::Keys if settings.rpc_auth.is_empty() => {
-            Err(refuse(403, "write requests need the Unix socket or a token: set rpc_auth"))
+            Err((403, "write requests need the Unix socket or a token: set rpc_auth"))
         }
         Need::Read if settings.rpc_auth.is_empty() && settings.http_read_token.is_empty() => {
-            Err(refuse(403, "remote access needs a token: set http_read_token or rpc_auth"))
+            Err((403, "remote access needs a token: set http_read_token or rpc_auth"))
         }
         Need::Change | Need::Register | Need::Keys if knows(&settings.http_read_token) => {
-            Err(refuse(403, "this token is read-only"))
+            Err((403, "this token is read-only"))
         }
         Need::Read | Need::Change | Need::Register | Need::Keys => {
-            Err(refuse(401, "a token is required: send the header 'Authorization: Bearer TOKEN'"))
+            Err((401, "a token is required: send the header 'Authorization: Bearer TOKEN'"))
         }
     }
 }

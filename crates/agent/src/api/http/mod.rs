@@ -4,30 +4,28 @@
 //! [`access`] who may ask. Bytes come in and bytes go out, as on the RPC port. Invariant: a client costs only its own
 //! connection, and a bounded amount.
 
-mod access;
+pub(super) mod access;
 mod event_log;
 mod member_list;
 mod metrics;
 mod query;
 pub(crate) mod records;
-mod request;
-mod response;
+pub(super) mod request;
+pub(super) mod response;
 mod routes;
 mod services;
-mod session;
+pub(super) mod session;
 
 use self::event_log::EventLog;
-use self::request::{Method, Request};
+use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
-use self::session::{Doing, Session};
+use self::session::{Doing, Incoming, Session};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
-use crate::limits::{
-    HTTP_BODY, HTTP_CONNECTIONS, HTTP_HEAD, HTTP_IDLE, HTTP_SIGN_OF_LIFE, HTTP_SWEEP, WRONG_TOKENS,
-};
+use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use crate::ops::{View, status};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -56,39 +54,14 @@ pub(crate) struct Http {
 impl Http {
     /// Handles an event of a connection.
     pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, view: View<'_>, cx: &mut Cx<'_>) {
-        if let ConnEvent::Accepted { from } = event {
-            return self.accept(conn, from, cx);
-        }
-        let Some(session) = self.sessions.get_mut(&conn) else { return };
         match event {
-            ConnEvent::Data(bytes) => {
-                session.active_at = cx.clock.now;
-                // Bytes behind the request for a stream are never read.
-                if !session.is_streaming() {
-                    session.began_at.get_or_insert(cx.clock.now);
-                    session.input.extend_from_slice(bytes);
-                }
-                if session.input.len() > HTTP_HEAD + HTTP_BODY {
-                    return self.close(conn, cx);
-                }
+            ConnEvent::Accepted { from } => self.accept(conn, from, cx),
+            ConnEvent::Failed(_) => self.forget(conn, cx),
+            _ if self.sessions.get_mut(&conn).is_some_and(|session| !session.on_event(event, cx)) => {
+                self.close(conn, cx);
             }
-            ConnEvent::Drained => {
-                if session.on_drained(cx) {
-                    return self.close(conn, cx);
-                }
-            }
-            // A client that has sent its request may close its side and still read the answer.
-            ConnEvent::End if session.is_streaming() || session.input.is_empty() && session.is_free() => {
-                return self.close(conn, cx);
-            }
-            ConnEvent::End => session.is_last = true,
-            ConnEvent::Failed(_) => return self.forget(conn, cx),
-            ConnEvent::Accepted { .. }
-            | ConnEvent::Client { .. }
-            | ConnEvent::Identified { .. }
-            | ConnEvent::Connected => return,
+            _ => self.run(conn, view, cx),
         }
-        self.run(conn, view, cx);
     }
 
     fn accept(&mut self, conn: u64, from: SocketAddr, cx: &mut Cx<'_>) {
@@ -112,39 +85,14 @@ impl Http {
 
     /// Handles the waiting requests, until one has to wait or none is whole.
     fn run(&mut self, conn: u64, view: View<'_>, cx: &mut Cx<'_>) {
-        while let Some(session) = self.sessions.get_mut(&conn)
-            && session.is_free()
-        {
-            let (request, head) = match Request::read(&session.input) {
-                Ok(Some(read)) => read,
-                Ok(None) if session.is_last => return self.close(conn, cx),
-                Ok(None) => return,
-                Err(refusal) => {
-                    session.is_last = true;
-                    return self.answer(conn, &refusal, true, cx);
-                }
+        while let Some(session) = self.sessions.get_mut(&conn) {
+            let (request, body) = match session.next_request(cx) {
+                Incoming::Request(request, body) => (request, body),
+                Incoming::Refused(refusal) => return self.answer(conn, &refusal, true, cx),
+                Incoming::Nothing => return,
+                Incoming::End => return self.close(conn, cx),
             };
-            let end = head + request.length;
-            if session.input.len() < end {
-                if session.is_last {
-                    return self.close(conn, cx);
-                }
-                if request.asks_first && !session.is_permitted {
-                    session.is_permitted = true;
-                    session.write(b"HTTP/1.1 100 Continue\r\n\r\n", cx);
-                }
-                return;
-            }
-            let body: Vec<u8> = session.input.drain(..end).skip(head).collect();
-            session.is_permitted = false;
-            session.began_at = (!session.input.is_empty()).then_some(cx.clock.now);
-            session.is_last |= request.is_last;
-            session.in_chunks = request.takes_chunks;
-            if access::has_wrong_token(&request, session.peer, cx.settings) {
-                cx.count_wrong_token(session.peer);
-                session.wrong_tokens += 1;
-                session.is_last |= session.wrong_tokens >= WRONG_TOKENS;
-            }
+            session.count_token(&request, cx);
             let next = routes::next(&request, &body, session.peer, view, cx);
             self.begin(conn, &request, next, cx);
         }
@@ -154,13 +102,13 @@ impl Http {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let id = RequestId { conn: Conn::Http(conn), seq: 0 };
         match next {
-            Next::Answer(answer) => self.answer(conn, &answer, request.method != Method::Head, cx),
+            Next::Answer(answer) => self.answer(conn, &answer, request.wants_body(), cx),
             Next::Events { for_browser, since } => {
                 let kind = if for_browser { "text/event-stream" } else { "application/x-ndjson" };
                 let mut head = Vec::new();
                 begin_stream(kind, session.in_chunks, session.is_last, cx.clock, &mut head);
                 session.write(&head, cx);
-                if request.method != Method::Head {
+                if request.wants_body() {
                     session.doing = Doing::Resuming { for_browser, since };
                     self.catch_up(conn, cx);
                 } else if session.is_last {
@@ -168,12 +116,11 @@ impl Http {
                 }
             }
             Next::Forward { body, may_change } => {
-                session.doing = Doing::Looking { has_body: request.method != Method::Head, services: None };
+                session.doing = Doing::Looking { has_body: request.wants_body(), services: None };
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
             }
             Next::Services(selection) => {
-                session.doing =
-                    Doing::Looking { has_body: request.method != Method::Head, services: Some(selection) };
+                session.doing = Doing::Looking { has_body: request.wants_body(), services: Some(selection) };
                 let body = AnyRequest::Status(StatusOf::default());
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
                     id,
@@ -270,12 +217,7 @@ impl Http {
     }
 
     fn answer(&mut self, conn: u64, answer: &Response, has_body: bool, cx: &mut Cx<'_>) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let mut bytes = Vec::with_capacity(answer.body.len() + 256);
-        answer.write(session.is_last, has_body, cx.clock, &mut bytes);
-        session.write(&bytes, cx);
-        session.doing = Doing::Reading;
-        if session.is_last {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(answer, has_body, cx)) {
             self.close(conn, cx);
         }
     }
@@ -380,13 +322,8 @@ impl Http {
         }
         self.state.tend(cx);
         let silent = |session: &Session| cx.clock.now.since(session.active_at);
-        // A request that comes byte by byte has no more time than none at all.
-        let since =
-            |session: &Session| session.began_at.filter(|_| session.is_free()).unwrap_or(session.active_at);
-        let is_idle = |session: &&Session| {
-            matches!(session.doing, Doing::Reading) && cx.clock.now.since(since(session)) >= HTTP_IDLE
-        };
-        let idle: Vec<u64> = self.sessions.values().filter(is_idle).map(|session| session.conn).collect();
+        let idle = self.sessions.values().filter(|session| session.is_idle(cx.clock.now));
+        let idle: Vec<u64> = idle.map(|session| session.conn).collect();
         let quiet = self
             .sessions
             .values()

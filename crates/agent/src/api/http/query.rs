@@ -17,7 +17,7 @@ use villein_core::time::Duration;
 
 /// A running query.
 #[derive(Debug, Default)]
-pub(super) struct PendingQuery {
+pub(crate) struct PendingQuery {
     /// Members that were asked and have not confirmed it.
     silent: BTreeSet<Text>,
     acks: u64,

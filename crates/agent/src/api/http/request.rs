@@ -4,12 +4,12 @@
 //! examined.
 
 use super::response::{Refusal, refuse};
-use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS};
+use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS, HTTP_USER_AGENT};
 use villein_core::text::Text;
 
 /// Methods of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
+pub(crate) enum Method {
     Get,
     /// As `Get`, but without the body of the answer.
     Head,
@@ -21,34 +21,38 @@ pub(super) enum Method {
 
 /// A request without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Request {
-    pub(super) method: Method,
+pub(crate) struct Request {
+    pub(crate) method: Method,
     /// Parts of the path between its slashes, decoded.
-    pub(super) path: Vec<Text>,
+    pub(crate) path: Vec<Text>,
     /// Parameters in their order, decoded.
-    pub(super) query: Vec<(Text, Text)>,
+    pub(crate) query: Vec<(Text, Text)>,
     /// Name and port that the client wants to reach.
-    pub(super) host: Option<String>,
+    pub(crate) host: Option<String>,
     /// The web page that sends the request, if a browser does.
-    pub(super) origin: Option<String>,
+    pub(crate) origin: Option<String>,
     /// Token of the header `Authorization`.
-    pub(super) token: Option<Vec<u8>>,
-    pub(super) accept: String,
-    pub(super) last_event: Option<String>,
+    pub(crate) token: Option<Vec<u8>>,
+    /// Value of the header `X-Consul-Token`.
+    pub(crate) consul_token: Option<Vec<u8>>,
+    /// Beginning of the header `User-Agent`.
+    pub(crate) user_agent: String,
+    pub(crate) accept: String,
+    pub(crate) last_event: Option<String>,
     /// Length of the body.
-    pub(super) length: usize,
+    pub(crate) length: usize,
     /// Whether the client waits for a permission to send the body.
-    pub(super) asks_first: bool,
+    pub(crate) asks_first: bool,
     /// Whether the connection ends with the answer.
-    pub(super) is_last: bool,
+    pub(crate) is_last: bool,
     /// Whether the client understands an answer in chunks.
-    pub(super) takes_chunks: bool,
+    pub(crate) takes_chunks: bool,
 }
 
 impl Request {
     /// Reads a request from the beginning of `bytes`, and returns it with the length of its head. `None` if more bytes
     /// are needed.
-    pub(super) fn read(bytes: &[u8]) -> Result<Option<(Request, usize)>, Refusal> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Option<(Request, usize)>, Refusal> {
         let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS];
         let mut parsed = httparse::Request::new(&mut headers);
         let length = match parsed.parse(&bytes[..bytes.len().min(HTTP_HEAD)]) {
@@ -79,6 +83,8 @@ impl Request {
             host: None,
             origin: None,
             token: None,
+            consul_token: None,
+            user_agent: String::new(),
             accept: String::new(),
             last_event: None,
             length: 0,
@@ -94,6 +100,8 @@ impl Request {
                 "host" => request.host = Some(value()),
                 "origin" => request.origin = Some(value()),
                 "authorization" => request.token = token(header.value),
+                "x-consul-token" => request.consul_token = Some(header.value.trim_ascii().to_vec()),
+                "user-agent" => request.user_agent = value().chars().take(HTTP_USER_AGENT).collect(),
                 "accept" => request.accept = value(),
                 "last-event-id" => request.last_event = Some(value()).filter(|id| !id.is_empty()),
                 "connection" => {
@@ -126,13 +134,17 @@ impl Request {
         Ok(request)
     }
 
+    pub(crate) fn wants_body(&self) -> bool {
+        self.method != Method::Head
+    }
+
     /// The last value of a parameter.
-    pub(super) fn parameter(&self, name: &str) -> Option<&Text> {
+    pub(crate) fn parameter(&self, name: &str) -> Option<&Text> {
         self.query.iter().rev().find(|(known, _)| *known == *name).map(|(_, value)| value)
     }
 
     /// The value of a boolean parameter.
-    pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool, String> {
+    pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, String> {
         match self.parameter(name).map(Text::as_bytes) {
             None => Ok(default),
             Some(b"true") => Ok(true),
@@ -142,7 +154,7 @@ impl Request {
     }
 
     /// All values of a parameter.
-    pub(super) fn parameters(&self, name: &str) -> impl Iterator<Item = &Text> {
+    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = &Text> {
         self.query.iter().filter(move |(known, _)| *known == *name).map(|(_, value)| value)
     }
 }

@@ -3,46 +3,47 @@
 use crate::io::Clock;
 use crate::text::time::civil_date;
 use serde_json::json;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Type of answers that programs read.
-pub(super) const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 
 /// A complete answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Response {
-    pub(super) status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     /// Value of `Content-Type`.
-    pub(super) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// Further headers, each with its line end.
-    pub(super) headers: &'static str,
-    pub(super) body: Arc<[u8]>,
+    pub(crate) headers: Cow<'static, str>,
+    pub(crate) body: Arc<[u8]>,
 }
 
 /// An answer that says why a request is refused.
-pub(super) type Refusal = Response;
+pub(crate) type Refusal = Response;
 
 /// Refuses a request for this reason.
-pub(super) fn refuse(status: u16, why: &str) -> Refusal {
+pub(crate) fn refuse(status: u16, why: &str) -> Refusal {
     let body = format!("{}\n", json!({"error": why}));
     let headers = match status {
         401 => "WWW-Authenticate: Bearer\r\n",
         503 => "Retry-After: 1\r\n",
         _ => "",
     };
-    Response { status, kind: JSON, headers, body: body.into_bytes().into() }
+    Response { status, kind: JSON, headers: headers.into(), body: body.into_bytes().into() }
 }
 
 impl Response {
     /// A successful answer.
-    pub(super) fn new(kind: &'static str, body: impl Into<Arc<[u8]>>) -> Response {
-        Response { status: 200, kind, headers: "", body: body.into() }
+    pub(crate) fn new(kind: &'static str, body: impl Into<Arc<[u8]>>) -> Response {
+        Response { status: 200, kind, headers: "".into(), body: body.into() }
     }
 
     /// Appends the answer to `out`, without its body if only the head is wanted.
-    pub(super) fn write(&self, is_last: bool, has_body: bool, clock: Clock, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, is_last: bool, has_body: bool, clock: Clock, out: &mut Vec<u8>) {
         let length = format!("Content-Length: {}\r\n", self.body.len());
-        head(self.status, self.kind, &[&date(clock.unix_seconds), &length, self.headers], is_last, out);
+        head(self.status, self.kind, &[&date(clock.unix_seconds), &length, &self.headers], is_last, out);
         if has_body {
             out.extend_from_slice(&self.body);
         }
@@ -50,7 +51,7 @@ impl Response {
 }
 
 /// Appends the head of a stream. Without chunks, the end of the connection is the end of the stream.
-pub(super) fn begin_stream(kind: &str, in_chunks: bool, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
+pub(crate) fn begin_stream(kind: &str, in_chunks: bool, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
     let chunks = if in_chunks { "Transfer-Encoding: chunked\r\n" } else { "" };
     // Without this header some proxies gather what they should pass on.
     head(
@@ -63,7 +64,7 @@ pub(super) fn begin_stream(kind: &str, in_chunks: bool, is_last: bool, clock: Cl
 }
 
 /// Appends a piece of a stream, which is not empty.
-pub(super) fn piece(bytes: &[u8], in_chunks: bool, out: &mut Vec<u8>) {
+pub(crate) fn piece(bytes: &[u8], in_chunks: bool, out: &mut Vec<u8>) {
     if in_chunks {
         out.extend_from_slice(format!("{:x}\r\n", bytes.len()).as_bytes());
     }
@@ -74,7 +75,7 @@ pub(super) fn piece(bytes: &[u8], in_chunks: bool, out: &mut Vec<u8>) {
 }
 
 /// The end of a stream in chunks.
-pub(super) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
+pub(crate) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
 /// The header `Date` (RFC 9110 5.6.7).
 fn date(unix_seconds: i64) -> String {
@@ -100,6 +101,8 @@ fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<
         411 => "Length Required",
         413 => "Content Too Large",
         431 => "Request Header Fields Too Large",
+        500 => "Internal Server Error",
+        501 => "Not Implemented",
         507 => "Insufficient Storage",
         _ => "Service Unavailable",
     };

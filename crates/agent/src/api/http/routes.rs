@@ -120,9 +120,10 @@ pub(super) fn next(
         may_change: access::check(request, peer, Need::Change, cx.settings).is_ok(),
     };
     let result = match path[..] {
-        [""] => {
-            Ok(Response { headers: POLICY, ..Response::new("text/html; charset=utf-8", PAGE.as_bytes()) })
-        }
+        [""] => Ok(Response {
+            headers: POLICY.into(),
+            ..Response::new("text/html; charset=utf-8", PAGE.as_bytes())
+        }),
         ["livez"] => Ok(health(true, "the agent is running", cx)),
         ["readyz"] if view.features.cluster.report().is_ready => Ok(health(true, "ready", cx)),
         ["readyz"] => Ok(health(false, "the first join attempt is in progress", cx)),
@@ -202,7 +203,7 @@ fn wrong_method(wanted: Method, path: &[&str]) -> Response {
         }
         _ => ("this endpoint requires GET", "Allow: GET, HEAD\r\n"),
     };
-    Response { headers, ..refuse(405, why) }
+    Response { headers: headers.into(), ..refuse(405, why) }
 }
 
 /// Security headers of the web UI: it may talk only to this agent.

@@ -18,7 +18,7 @@ use villein_rpc::response::StatusFault;
 
 /// The instances that a client asks for.
 #[derive(Debug)]
-pub(super) struct Selection {
+pub(crate) struct Selection {
     name: Option<String>,
     state: Option<&'static str>,
     pub(super) wants_reasons: bool,

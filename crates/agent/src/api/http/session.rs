@@ -2,12 +2,14 @@
 //!
 //! Invariant: a slow client uses a bounded amount of memory, and its stream is closed at that bound.
 
+use super::access;
 use super::query::PendingQuery;
-use super::response::{LAST_CHUNK, piece};
+use super::request::Request;
+use super::response::{LAST_CHUNK, Response, piece};
 use super::services::Selection;
 use crate::cx::Cx;
-use crate::io::{Conn, ConnOp};
-use crate::limits::{HTTP_BACKLOG_BYTES, RPC_WINDOW_BYTES};
+use crate::io::{Conn, ConnEvent, ConnOp};
+use crate::limits::{HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, RPC_WINDOW_BYTES, WRONG_TOKENS};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
@@ -15,27 +17,27 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 
 #[derive(Debug)]
-pub(super) struct Session {
-    pub(super) conn: u64,
-    pub(super) peer: SocketAddr,
+pub(crate) struct Session {
+    pub(crate) conn: u64,
+    pub(crate) peer: SocketAddr,
     /// Bytes of requests that are not handled yet.
-    pub(super) input: Vec<u8>,
-    pub(super) doing: Doing,
-    pub(super) wrong_tokens: u8,
+    input: Vec<u8>,
+    pub(crate) doing: Doing,
+    wrong_tokens: u8,
     /// Whether the connection ends with the present answer.
-    pub(super) is_last: bool,
+    pub(crate) is_last: bool,
     /// Whether the present stream is sent in chunks.
-    pub(super) in_chunks: bool,
+    pub(crate) in_chunks: bool,
     /// Whether the client was allowed to send the body of its request.
-    pub(super) is_permitted: bool,
+    is_permitted: bool,
     /// Whether the connection is closed once the client has read everything.
-    pub(super) closes: bool,
+    closes: bool,
     /// Time at which the request began that is not whole yet.
-    pub(super) began_at: Option<Instant>,
+    began_at: Option<Instant>,
     /// Time of the last byte from or to the client.
-    pub(super) active_at: Instant,
+    pub(crate) active_at: Instant,
     /// Members as the stream's state has shown them, if that was ahead of the events.
-    pub(super) ahead: Vec<(Text, Option<Member>)>,
+    pub(crate) ahead: Vec<(Text, Option<Member>)>,
     /// Bytes written since the driver last reported that everything was sent.
     in_flight: usize,
     backlog: VecDeque<Vec<u8>>,
@@ -44,7 +46,7 @@ pub(super) struct Session {
 
 /// Present work of a connection.
 #[derive(Debug)]
-pub(super) enum Doing {
+pub(crate) enum Doing {
     /// It reads the next request.
     Reading,
     /// The agent works on a forwarded request. With `services`, its status only supplies the reasons for them.
@@ -59,8 +61,21 @@ pub(super) enum Doing {
     Asking(PendingQuery),
 }
 
+/// What the input of a connection holds.
+#[derive(Debug)]
+pub(crate) enum Incoming {
+    /// A request with its body.
+    Request(Box<Request>, Vec<u8>),
+    /// Bytes that are no valid request. The connection ends with this answer.
+    Refused(Response),
+    /// No complete request, or the previous one is not answered yet.
+    Nothing,
+    /// The client has no further request.
+    End,
+}
+
 impl Session {
-    pub(super) fn new(conn: u64, peer: SocketAddr, now: Instant) -> Session {
+    pub(crate) fn new(conn: u64, peer: SocketAddr, now: Instant) -> Session {
         Session {
             conn,
             peer,
@@ -80,12 +95,87 @@ impl Session {
         }
     }
 
+    /// Takes data, room or the end of the input. Returns whether the connection stays open.
+    pub(crate) fn on_event(&mut self, event: ConnEvent<'_>, cx: &mut Cx<'_>) -> bool {
+        match event {
+            ConnEvent::Data(bytes) => {
+                self.active_at = cx.clock.now;
+                // Bytes behind the request for a stream are never read.
+                if !self.is_streaming() {
+                    self.began_at.get_or_insert(cx.clock.now);
+                    self.input.extend_from_slice(bytes);
+                }
+                self.input.len() <= HTTP_HEAD + HTTP_BODY
+            }
+            ConnEvent::Drained => !self.on_drained(cx),
+            // A client that has sent its request may close its side and still read the answer.
+            ConnEvent::End => {
+                self.is_last = true;
+                !(self.is_streaming() || self.input.is_empty() && self.is_free())
+            }
+            _ => true,
+        }
+    }
+
+    pub(crate) fn next_request(&mut self, cx: &mut Cx<'_>) -> Incoming {
+        if !self.is_free() {
+            return Incoming::Nothing;
+        }
+        let incomplete = if self.is_last { Incoming::End } else { Incoming::Nothing };
+        let (request, head) = match Request::read(&self.input) {
+            Ok(Some(read)) => read,
+            Ok(None) => return incomplete,
+            Err(refusal) => {
+                self.is_last = true;
+                return Incoming::Refused(refusal);
+            }
+        };
+        let end = head + request.length;
+        if self.input.len() < end {
+            if request.asks_first && !self.is_permitted && !self.is_last {
+                self.is_permitted = true;
+                self.write(b"HTTP/1.1 100 Continue\r\n\r\n", cx);
+            }
+            return incomplete;
+        }
+        let body = self.input.drain(..end).skip(head).collect();
+        self.is_permitted = false;
+        self.began_at = (!self.input.is_empty()).then_some(cx.clock.now);
+        self.is_last |= request.is_last;
+        self.in_chunks = request.takes_chunks;
+        Incoming::Request(Box::new(request), body)
+    }
+
+    /// Counts a wrong token. After a few, the connection ends.
+    pub(crate) fn count_token(&mut self, request: &Request, cx: &mut Cx<'_>) {
+        if access::has_wrong_token(request, self.peer, cx.settings) {
+            cx.count_wrong_token(self.peer);
+            self.wrong_tokens += 1;
+            self.is_last |= self.wrong_tokens >= WRONG_TOKENS;
+        }
+    }
+
+    /// Answers the present request. Returns whether the connection is to be closed.
+    pub(crate) fn answer(&mut self, response: &Response, has_body: bool, cx: &mut Cx<'_>) -> bool {
+        let mut bytes = Vec::with_capacity(response.body.len() + 512);
+        response.write(self.is_last, has_body, cx.clock, &mut bytes);
+        self.write(&bytes, cx);
+        self.doing = Doing::Reading;
+        self.is_last
+    }
+
+    /// Whether the client has taken too long for its next request. One that comes byte by byte has no more time.
+    pub(crate) fn is_idle(&self, now: Instant) -> bool {
+        let since = self.began_at.filter(|_| self.is_free()).unwrap_or(self.active_at);
+        matches!(self.doing, Doing::Reading) && now.since(since) >= HTTP_IDLE
+    }
+
     /// Whether the next request may be handled.
-    pub(super) fn is_free(&self) -> bool {
+    fn is_free(&self) -> bool {
         matches!(self.doing, Doing::Reading) && self.has_room()
     }
 
-    pub(super) fn is_streaming(&self) -> bool {
+    pub(crate) fn is_streaming(&self) -> bool {
         matches!(self.doing, Doing::Streaming { .. } | Doing::Resuming { .. })
     }
 
@@ -93,7 +183,7 @@ impl Session {
         self.in_flight < RPC_WINDOW_BYTES && self.backlog.is_empty()
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
+    pub(crate) fn write(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         let was_below = self.in_flight < RPC_WINDOW_BYTES;
         self.in_flight += bytes.len();
         self.active_at = cx.clock.now;
@@ -104,7 +194,7 @@ impl Session {
     }
 
     /// Sends a piece of a stream, or keeps it until the client has read more. Returns false if the client is too slow.
-    pub(super) fn stream(&mut self, bytes: &[u8], cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn stream(&mut self, bytes: &[u8], cx: &mut Cx<'_>) -> bool {
         let mut sent = Vec::with_capacity(bytes.len() + 16);
         piece(bytes, self.in_chunks, &mut sent);
         if self.has_room() {
@@ -117,7 +207,7 @@ impl Session {
     }
 
     /// Ends a stream. Returns whether the connection can be closed now.
-    pub(super) fn end_stream(&mut self, cx: &mut Cx<'_>) -> bool {
+    pub(crate) fn end_stream(&mut self, cx: &mut Cx<'_>) -> bool {
         self.doing = Doing::Reading;
         if self.in_chunks {
             if self.has_room() {
@@ -131,7 +221,7 @@ impl Session {
     }
 
     /// Handles the report that everything written was sent. Returns whether the connection can be closed now.
-    pub(super) fn on_drained(&mut self, cx: &mut Cx<'_>) -> bool {
+    fn on_drained(&mut self, cx: &mut Cx<'_>) -> bool {
         self.in_flight = 0;
         while self.in_flight < RPC_WINDOW_BYTES
             && let Some(bytes) = self.backlog.pop_front()

@@ -30,6 +30,8 @@ pub(crate) struct ServiceRule {
 pub(crate) enum Source {
     File,
     Registration,
+    /// A registration with a TTL check.
+    Heartbeats(ReportedState),
     Container {
         /// Differs for each start of the container.
         run: String,
@@ -37,7 +39,20 @@ pub(crate) enum Source {
     },
 }
 
-/// What Docker says of a container. The check decides only while it is running.
+impl Source {
+    pub(crate) fn is_registration(&self) -> bool {
+        matches!(self, Source::Registration | Source::Heartbeats(_))
+    }
+
+    pub(crate) fn reported(&self) -> Option<&ReportedState> {
+        match self {
+            Source::Heartbeats(state) | Source::Container { state, .. } => Some(state),
+            Source::File | Source::Registration => None,
+        }
+    }
+}
+
+/// What Docker says of a container, or an instance of itself. The check decides only while it is running.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReportedState {
     #[default]

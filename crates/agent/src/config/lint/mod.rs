@@ -70,7 +70,7 @@ impl Kind {
             "advertise" => Kind::Address(Purpose::Advertise),
             "start_join" | "retry_join" => Kind::Address(Purpose::Join),
             "rpc_addr" => Kind::Address(Purpose::Rpc),
-            "http_addr" => Kind::Address(Purpose::Http),
+            "http_addr" | "consul_addr" => Kind::Address(Purpose::Http),
             "dns_addr" => Kind::Address(Purpose::Dns),
             "statsd_addr" | "statsite_addr" => Kind::Address(Purpose::Metrics),
             "files.name" | "files.status" => Kind::Choice,

@@ -36,7 +36,7 @@ pub(super) struct Check {
     is_inherited: bool,
     /// Until then, failures before the first success only mean that the instance is starting.
     warm_until: Instant,
-    /// Whether it does not run, because Docker has decided its result.
+    /// Whether it does not run, because Docker or the instance itself has reported its result.
     pub(super) is_held: bool,
     pub(super) last: Option<CheckResult>,
 }
@@ -152,7 +152,8 @@ impl Check {
     /// Discards earlier results, and waits for a success.
     pub(super) fn reset(&mut self, now: Instant) {
         self.forget_runs(now);
-        (self.is_pending, self.is_outdated) = (self.rule.method != Method::Nothing, self.running.is_some());
+        self.is_pending = self.rule.method != Method::Nothing || self.is_held && self.is_pending;
+        self.is_outdated = self.running.is_some();
     }
 
     fn forget_runs(&mut self, now: Instant) {

@@ -4,9 +4,11 @@ use super::Health;
 use super::check::{Check, CheckResult};
 use super::services::has_own_socket;
 use crate::config::entry::check::CheckTarget;
+use crate::config::entry::service::Source;
 use crate::model::drain::Drain;
 use crate::model::problem::listed;
 use crate::model::service::State;
+use crate::model::service::endpoint::Endpoint;
 use std::fmt;
 use std::net::IpAddr;
 use villein_core::internal::catalog::List;
@@ -111,17 +113,24 @@ impl<'a> Report<'a> {
 
     /// The checks with a result, except those of what is drained, shuts down, or may fail.
     pub(crate) fn expected_checks(self) -> impl Iterator<Item = ExpectedCheck<'a>> {
-        let services =
-            self.0.services.undrained().filter_map(|(check, rule)| (!rule.may_fail).then_some(check));
-        let all = self.0.checks.0.iter().chain(services).filter(move |_| !self.is_in_maintenance());
-        all.filter_map(|check: &'a Check| {
+        let services = self.0.services.undrained().filter(|(_, rule)| !rule.may_fail);
+        let services = services.map(|(check, rule)| (check, !rule.source.is_registration()));
+        let all = self
+            .0
+            .checks
+            .0
+            .iter()
+            .map(|check| (check, false))
+            .chain(services)
+            .filter(move |_| !self.is_in_maintenance());
+        all.filter_map(|(check, may_be_container): (&'a Check, bool)| {
             let (target, name, is_flapping) = (check.rule.target, &*check.rule.name, check.is_flapping());
             Some(ExpectedCheck {
                 target,
                 name,
                 last: check.last.as_ref()?,
                 is_flapping,
-                is_held: check.is_held,
+                is_held: check.is_held && may_be_container,
             })
         })
     }
@@ -143,6 +152,11 @@ impl<'a> Report<'a> {
             (&*check.rule.name, port, self.0.listeners.elsewhere(port, own))
         });
         all.filter(|(.., addresses)| !addresses.is_empty())
+    }
+
+    /// The instances of this host, each with its source; `None` until all sources have been read.
+    pub(crate) fn instances(self) -> Option<impl Iterator<Item = (Endpoint, &'a Source)>> {
+        self.0.services.is_complete().then(|| self.0.services.with_sources())
     }
 
     pub(crate) fn excess(self) -> Option<&'a Excess> {

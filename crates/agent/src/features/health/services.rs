@@ -99,7 +99,7 @@ impl Services {
                 Some(local) => local.changed(rule, abandoned, cx.clock.now),
                 None => LocalService::new(rule, &stored, boot, cx.clock.now),
             };
-            local.follow_container(abandoned, cx);
+            local.follow_reports(abandoned, cx);
             self.all.push(local);
         }
         for mut removed in before.into_values() {
@@ -149,6 +149,11 @@ impl Services {
     /// All instances as others are to see them.
     pub(super) fn announced(&self) -> impl Iterator<Item = Endpoint> {
         self.all.iter().map(|local| self.announce(local))
+    }
+
+    /// The same, each with its source.
+    pub(super) fn with_sources(&self) -> impl Iterator<Item = (Endpoint, &Source)> {
+        self.all.iter().map(|local| (self.announce(local), &local.rule.source))
     }
 
     /// Those of them that the tag carries if it has room.
@@ -296,13 +301,11 @@ impl LocalService {
         LocalService { rule, ..self }
     }
 
-    /// Lets what Docker says override the check.
-    fn follow_container(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
-        match &self.rule.source {
-            Source::Container { state: ReportedState::Unhealthy(why), .. } => {
-                self.check.hold(Some(why), abandoned, cx);
-            }
-            Source::Container { state: ReportedState::Starting, .. } => self.check.hold(None, abandoned, cx),
+    /// Lets what Docker or the instance itself reports override the check.
+    fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
+        match self.rule.source.reported() {
+            Some(ReportedState::Unhealthy(why)) => self.check.hold(Some(why), abandoned, cx),
+            Some(ReportedState::Starting) => self.check.hold(None, abandoned, cx),
             _ if self.check.is_held => self.check.restart(abandoned, cx.clock.now),
             _ => {}
         }

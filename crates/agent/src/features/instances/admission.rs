@@ -46,7 +46,7 @@ struct Taken {
 fn subject(rule: &ServiceRule) -> String {
     let kind = match rule.source {
         Source::File => "configured service",
-        Source::Registration => "registration",
+        Source::Registration | Source::Heartbeats(_) => "registration",
         Source::Container { .. } => "container",
     };
     format!("{kind} {}", rule.endpoint.id)

@@ -5,21 +5,23 @@
 
 mod admission;
 pub(crate) mod docker;
+mod registration;
 mod saved;
 
 pub(crate) use self::admission::Rejection;
 
 use self::admission::{Admission, Candidate};
 use self::docker::Docker;
+use self::registration::{Lapse, Registration};
 use self::saved::Saved;
-use crate::config::entry::registration;
-use crate::config::entry::service::{ServiceRule, Source};
+use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::ids::FileOwner;
-use crate::cx::request::{RegisterError, RequestId, Response};
+use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::limits::{DOCKER_START, WRITABLE_RETRY};
+use crate::model::service::terms::{Heartbeat, Terms};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -39,7 +41,7 @@ pub(crate) struct Instances {
     /// Whether a source has changed since the last admission.
     is_dirty: bool,
     /// Requests that have come before the file was read.
-    early: Vec<(RequestId, Change)>,
+    early: Vec<(RequestId, InstanceChange)>,
     file: File,
 }
 
@@ -58,13 +60,6 @@ enum Phase {
     Ended,
 }
 
-#[derive(Debug)]
-struct Registration {
-    request: Register,
-    rule: ServiceRule,
-    expires: Option<Instant>,
-}
-
 /// The state file, and the clients that wait for it.
 #[derive(Debug, Default)]
 struct File {
@@ -79,13 +74,6 @@ struct File {
     failure: Option<(String, Instant)>,
 }
 
-/// What a client asks for.
-#[derive(Debug)]
-pub(crate) enum Change {
-    Register(Box<Register>),
-    Deregister(Text),
-}
-
 /// Inputs of [`Instances`].
 pub(crate) enum Input<'a> {
     Start,
@@ -96,7 +84,7 @@ pub(crate) enum Input<'a> {
     ProcessStarted,
     /// The boot ID would not reveal a soft reboot, or the restart of a container.
     HostShutsDown,
-    Request(RequestId, Change),
+    Request(RequestId, InstanceChange),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// Bytes of the response of Docker with this number.
     DockerData(u64, &'a [u8]),
@@ -147,7 +135,7 @@ impl Instances {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let own = match self.phase {
             Phase::Discovering { until, .. } => Some(until),
-            Phase::Running => self.registrations.values().filter_map(|one| one.expires).min(),
+            Phase::Running => self.registrations.values().filter_map(Registration::deadline).min(),
             Phase::New | Phase::Reading(_) | Phase::Ended => return None,
         };
         let retry = self.file.failure.as_ref().filter(|_| self.file.writing.is_none()).map(|(_, at)| *at);
@@ -180,7 +168,9 @@ impl Instances {
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
         self.file.contents = file.unwrap_or_default();
         let Saved { registrations, containers, images } = saved.unwrap_or_default();
-        let parsed = registrations.into_iter().filter_map(|request| Registration::parse(request, cx).ok());
+        let parsed = registrations
+            .into_iter()
+            .filter_map(|(request, terms)| Registration::parse(request, terms, cx).ok());
         self.registrations = parsed.map(|one| (one.rule.endpoint.id.clone(), one)).collect();
         self.docker.configure(cx);
         self.docker.restore(containers, images, cx.clock.now);
@@ -192,12 +182,13 @@ impl Instances {
             return;
         }
         self.docker.on_tick(cx);
-        let is_over = |_: &String, one: &mut Registration| one.expires.is_some_and(|at| at <= cx.clock.now);
-        let expired: Vec<_> = self.registrations.extract_if(.., is_over).collect();
-        for (id, _) in expired {
-            cx.log(Level::Warn, "agent", &format!("instance '{id}' was not registered again within its TTL"));
-            self.is_dirty = true;
-        }
+        self.registrations.retain(|id, one| {
+            let lapse = one.on_tick(cx);
+            self.is_dirty |= lapse.is_some();
+            let Some(Lapse::Over(why)) = lapse else { return true };
+            cx.log(Level::Warn, "agent", &format!("instance '{id}' {why}"));
+            false
+        });
         self.advance(cx);
     }
 
@@ -237,13 +228,14 @@ impl Instances {
         (self.admission, self.file.is_dirty) = (admission, true);
     }
 
-    fn on_request(&mut self, client: RequestId, change: Change, cx: &mut Cx<'_>) {
+    fn on_request(&mut self, client: RequestId, change: InstanceChange, cx: &mut Cx<'_>) {
         let result = match change {
             _ if !cx.settings.has_catalog || self.phase != Phase::Running => {
                 Err((RegisterError::Invalid, "this agent does not accept registrations now".to_owned()))
             }
-            Change::Register(request) => self.register(*request, cx),
-            Change::Deregister(id) => self.deregister(&id, cx),
+            InstanceChange::Register(request, terms) => self.register(*request, terms, cx),
+            InstanceChange::Heartbeat(check, heartbeat) => self.heartbeat(&check, heartbeat, cx),
+            InstanceChange::Deregister(id) => self.deregister(&id, cx),
         };
         match result {
             Ok(()) => {
@@ -254,15 +246,31 @@ impl Instances {
         }
     }
 
-    fn register(&mut self, request: Register, cx: &mut Cx<'_>) -> Result<(), (RegisterError, String)> {
-        let new = Registration::parse(request, cx).map_err(|why| (RegisterError::Invalid, why))?;
+    fn register(
+        &mut self,
+        request: Register,
+        terms: Terms,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), (RegisterError, String)> {
+        let mut new = Registration::parse(request, terms, cx).map_err(|why| (RegisterError::Invalid, why))?;
         let id = new.rule.endpoint.id.clone();
-        let is_admitted = self.admission.admitted.contains(&new.rule);
-        if let Some(known) =
-            self.registrations.get_mut(&id).filter(|known| is_admitted && known.request == new.request)
+        if let Some(check) = &new.terms.ttl_check
+            && let Some((other, _)) =
+                self.registrations.iter().find(|(other, one)| **other != id && one.has_check(&check.id))
         {
-            known.expires = new.expires;
-            return Ok(());
+            return Err((
+                RegisterError::Conflict,
+                format!("the check of the instance '{other}' has the same ID: choose another one"),
+            ));
+        }
+        if let Some(known) = self.registrations.get_mut(&id) {
+            new.inherit(known, cx.clock.now);
+            if self.admission.admitted.contains(&new.rule)
+                && (&known.request, &known.terms) == (&new.request, &new.terms)
+            {
+                *known = new;
+                return Ok(());
+            }
         }
         if self.file.path.is_none() && self.registrations.is_empty() {
             cx.log(
@@ -280,6 +288,29 @@ impl Instances {
             return Err(refusal);
         }
         self.adopt(admission, cx);
+        Ok(())
+    }
+
+    fn heartbeat(
+        &mut self,
+        check: &str,
+        heartbeat: Heartbeat,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), (RegisterError, String)> {
+        // Some clients look for these words, and then register again.
+        let unknown = || {
+            (
+                RegisterError::Unknown,
+                format!(
+                    "Unknown check ID {}: register the instance with a TTL check",
+                    quote(check.as_bytes())
+                ),
+            )
+        };
+        let one = self.registrations.values_mut().find(|one| one.has_check(check)).ok_or_else(unknown)?;
+        if one.on_heartbeat(heartbeat, cx.clock.now) {
+            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+        }
         Ok(())
     }
 
@@ -313,7 +344,8 @@ impl Instances {
         }
         let clients = std::mem::take(&mut self.file.waiting);
         if std::mem::take(&mut self.file.is_dirty) || is_due {
-            let registrations = self.registrations.values().map(|one| one.request.clone()).collect();
+            let registrations =
+                self.registrations.values().map(|one| (one.request.clone(), one.terms.clone())).collect();
             let saved =
                 Saved { registrations, containers: self.docker.saved(), images: self.docker.saved_images() };
             let is_needless = saved.registrations.is_empty() && cx.settings.dynamic.docker.is_none();
@@ -352,14 +384,6 @@ impl Instances {
         }
         self.file.failure = why.map(|why| (why, cx.clock.now + WRITABLE_RETRY));
         self.store(cx);
-    }
-}
-
-impl Registration {
-    fn parse(request: Register, cx: &Cx<'_>) -> Result<Registration, String> {
-        let (rule, ttl) = registration::parse(&request, Source::Registration, cx.settings.node.addr.ip())
-            .map_err(|error| format!("'{}' {}", error.key, error.reason))?;
-        Ok(Registration { request, rule, expires: ttl.map(|ttl| cx.clock.now + ttl) })
     }
 }
 

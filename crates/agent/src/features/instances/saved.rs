@@ -1,10 +1,12 @@
 //! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent in the same boot.
 //!
-//! The file is JSON: `{"format": 1, "boot": ID, "registrations": [...], "containers": {...}, "images": {...}}`.
+//! The file is JSON: `{"format": 1, "boot": ID, "registrations": [...], "containers": {...}, "images": {...},
+//! "terms": {...}}`.
 //! Unknown keys are ignored.
 
 use super::docker::{SavedContainer, SavedImages};
 use crate::config::entry::registration::{from_json, to_json};
+use crate::model::service::terms::Terms;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ const FORMAT: u32 = 1;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
-    pub(super) registrations: Vec<Register>,
+    pub(super) registrations: Vec<(Register, Terms)>,
     /// By the ID that Docker has given them.
     pub(super) containers: BTreeMap<String, SavedContainer>,
     /// These count in later boots too.
@@ -29,17 +31,22 @@ struct File {
     containers: BTreeMap<String, SavedContainer>,
     #[serde(default)]
     images: SavedImages,
+    /// By the ID of their registration.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    terms: BTreeMap<String, Terms>,
 }
 
 impl Saved {
     pub(super) fn encode(self, boot: &str) -> Vec<u8> {
-        let registrations = self.registrations.iter().map(to_json).collect();
+        let registrations = self.registrations.iter().map(|(request, _)| to_json(request)).collect();
+        let terms = self.registrations.into_iter().filter(|(_, terms)| *terms != Terms::default());
         let file = File {
             format: FORMAT,
             boot: boot.to_owned(),
             registrations,
             containers: self.containers,
             images: self.images,
+            terms: terms.map(|(request, terms)| (request.id.to_string(), terms)).collect(),
         };
         serde_json::to_vec(&file).expect("keys are strings")
     }
@@ -50,7 +57,12 @@ impl Saved {
         if file.boot != boot {
             return Some(Saved { images: file.images, ..Saved::default() });
         }
-        let registrations = file.registrations.iter().filter_map(|value| from_json(value).ok()).collect();
+        let with_terms = |request: Register| {
+            let terms = file.terms.get(&request.id.to_string()).cloned().unwrap_or_default();
+            (request, terms)
+        };
+        let registrations =
+            file.registrations.iter().filter_map(|value| from_json(value).ok()).map(with_terms).collect();
         Some(Saved { registrations, containers: file.containers, images: file.images })
     }
 }

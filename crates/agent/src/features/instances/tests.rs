@@ -72,7 +72,7 @@ impl Host {
         self.give(Input::Tick);
     }
 
-    fn ask(&mut self, change: Change) -> Result<(), RegisterError> {
+    fn ask(&mut self, change: InstanceChange) -> Result<(), RegisterError> {
         self.test.effects.clear();
         self.give(Input::Request(CLIENT, change));
         match self.test.responses()[..] {
@@ -90,7 +90,7 @@ impl Host {
     ) -> Result<(), RegisterError> {
         let mut request = Register { name: "web".into(), id: id.into(), port, ..Register::default() };
         change(&mut request);
-        self.ask(Change::Register(request.into()))
+        self.ask(InstanceChange::Register(request.into(), Terms::default()))
     }
 
     fn ids(&self) -> String {
@@ -137,8 +137,8 @@ fn a_registration_never_replaces_another_instance() {
     assert_eq!(host.register("a", 82, |_| {}), Ok(()));
     assert_eq!(host.register("a", 81, |_| {}), Err(RegisterError::Conflict));
     assert_eq!(host.register("a", 0, |_| {}), Err(RegisterError::Invalid));
-    assert_eq!(host.ask(Change::Deregister("web".into())), Err(RegisterError::Conflict));
-    assert_eq!(host.ask(Change::Deregister("c".into())), Err(RegisterError::Unknown));
+    assert_eq!(host.ask(InstanceChange::Deregister("web".into())), Err(RegisterError::Conflict));
+    assert_eq!(host.ask(InstanceChange::Deregister("c".into())), Err(RegisterError::Unknown));
     assert_eq!(host.ids(), "a b");
     let next = Host::start(r#"{"services": [{"name": "db", "id": "a", "port": 1}]}"#, "1", host.file);
     assert_eq!((&*next.ids(), &*next.feature.report().rejected[0].subject), ("b", "registration a"));

@@ -16,6 +16,9 @@ use villein_rpc::response::Member;
 /// never gossiped, and never shown.
 pub const INSTANCE_TAG: &str = "villein_instance";
 
+/// Tag of a healthy instance whose TTL check has reported a warning.
+pub(crate) const WARNING_TAG: &str = "consul.warning";
+
 /// An instance as its host announces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
@@ -60,7 +63,16 @@ pub fn identity(tags: &Tags) -> Option<(&str, &str)> {
 
 /// The instances of a member. `wanted` selects them by the name of their service, before their tags are decoded.
 pub fn of(member: &Member, lists: &Lists, wanted: impl Fn(&[u8]) -> bool) -> Vec<Endpoint> {
-    merge(&member.tags, lists.get(&member.name).map(|list| &**list), wanted, Endpoint::read)
+    with_list(member, lists.get(&member.name).map(|list| &**list), wanted)
+}
+
+/// The same, given the member's list.
+pub(crate) fn with_list(
+    member: &Member,
+    list: Option<&List>,
+    wanted: impl Fn(&[u8]) -> bool,
+) -> Vec<Endpoint> {
+    merge(&member.tags, list, wanted, Endpoint::read)
 }
 
 /// The instances of a member, for those who need none of their tags.

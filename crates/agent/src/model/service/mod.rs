@@ -7,6 +7,7 @@ pub(crate) mod changes;
 pub(crate) mod endpoint;
 pub(crate) mod instance;
 mod tag;
+pub(crate) mod terms;
 
 pub use self::tag::{SERVICES, Service, State, is_name, read, write};
 

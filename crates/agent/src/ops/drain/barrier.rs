@@ -4,14 +4,14 @@
 //! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`DRAIN_UNCONFIRMED`]). Invariant: each client is
 //! answered once, at its timeout at the latest.
 
-use super::{Announcement, HealthTags};
+use super::{Announcement, Blocker, HealthTags, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::features::Features;
 use crate::features::health;
 use crate::io::Conn;
-use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_RETRY, DRAIN_UNCONFIRMED};
+use crate::limits::{DRAIN_CALLS, DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY, DRAIN_UNCONFIRMED};
 use crate::model::contact::StaleReason;
 use crate::model::drain::INSTANCE_MARK;
 use crate::model::peer::PeerMessage;
@@ -38,6 +38,10 @@ pub(crate) struct Barrier {
 #[derive(Debug)]
 struct Client {
     until: Instant,
+    /// When readers stop counting: early enough for the drain to succeed in time.
+    patience: Instant,
+    /// Whether it tells notes from blockers.
+    wants_notes: bool,
     /// The service that it means; empty for the host.
     service: Text,
     /// Whether it waits for this host to be in service, or to be out of service.
@@ -59,6 +63,8 @@ struct Inquiry {
     others: BTreeMap<Text, Other>,
     /// Time at which all had followed.
     applied_at: Option<Instant>,
+    /// The readers on this host that were given up on.
+    late: String,
     /// Time of the next look.
     next: Option<Instant>,
 }
@@ -67,8 +73,8 @@ struct Inquiry {
 struct Other {
     to: SocketAddr,
     step: Step,
-    /// What hinders it.
-    why: String,
+    /// What hinders it, or did when it was given up on.
+    why: Blocker,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,10 +91,18 @@ enum Step {
 }
 
 impl Barrier {
-    pub(crate) fn begin(&mut self, client: RequestId, wanted: &request::Heed, now: Instant) {
-        let until = now + Duration::from_nanos(wanted.timeout);
+    pub(crate) fn begin(
+        &mut self,
+        client: RequestId,
+        wanted: &request::Heed,
+        wants_notes: bool,
+        now: Instant,
+    ) {
+        let timeout = Duration::from_nanos(wanted.timeout);
         let client_of = Client {
-            until,
+            until: now + timeout,
+            patience: now + timeout.saturating_sub(DRAIN_RETRY).min(DRAIN_READERS).saturating_sub(DRAIN_LAG),
+            wants_notes,
             service: wanted.service.clone(),
             wants_in_service: wanted.work,
             wants_duties: wanted.duties,
@@ -123,7 +137,10 @@ impl Barrier {
         };
         let answer = match news {
             CallNews::Heard { body, .. } => match PeerMessage::decode(body) {
-                Some(PeerMessage::DrainProgress(blocker)) => Some(blocker.map(str::to_owned)),
+                Some(PeerMessage::DrainProgress(blocker)) => Some(blocker.map(|why| {
+                    postcard::from_bytes(PeerMessage::trailer(body))
+                        .map_or_else(|_| Blocker::Agent(why.to_owned()), Blocker::Readers)
+                })),
                 _ => None,
             },
             CallNews::Lost(_) => None,
@@ -133,16 +150,16 @@ impl Barrier {
                 other.why = blocker;
                 return;
             }
-            Some(None) => other.step = Step::Applied,
+            Some(None) => (other.step, other.why) = (Step::Applied, Blocker::Agent(String::new())),
             None => {
-                "is not responding".clone_into(&mut other.why);
+                other.why = Blocker::Agent("is not responding".to_owned());
                 other.step = Step::Waiting(cx.clock.now + DRAIN_RETRY);
             }
         }
         cx.hang_up(call);
     }
 
-    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
         if self.clients.is_empty() && self.inquiries.is_empty() {
             return;
         }
@@ -150,7 +167,7 @@ impl Barrier {
         let mut versions = BTreeMap::<Text, u64>::new();
         for client in self.clients.values_mut() {
             let version = versions.entry(client.service.clone()).or_default();
-            *version = client.version(features, cx).max(*version);
+            *version = client.version(parts.features, cx).max(*version);
         }
         let is_obsolete = |service: &Text, Inquiry { announcement, .. }: &mut Inquiry| {
             versions.get(service) != Some(&announcement.version) || announcement.tags != tags
@@ -159,7 +176,7 @@ impl Barrier {
             hang_up(&inquiry.others, cx);
         }
         for (service, version) in &versions {
-            self.advance((service, *version), &tags, features, cx);
+            self.advance((service, *version), &tags, parts, cx);
         }
     }
 
@@ -168,22 +185,29 @@ impl Barrier {
         &mut self,
         (service, version): (&Text, u64),
         tags: &HealthTags,
-        features: &mut Features,
+        parts: &mut Parts<'_>,
         cx: &mut Cx<'_>,
     ) {
         let new = || {
             let target = service.to_string();
             // The files of all services follow an instance that has gone meanwhile.
             let unknown = if target.starts_with(INSTANCE_MARK) { "" } else { &target };
-            let followed = features.health.report().service_of(&target).unwrap_or(unknown).into();
+            let followed = parts.features.health.report().service_of(&target).unwrap_or(unknown).into();
             Inquiry::new(
                 service.clone(),
                 Announcement::new(cx.node.name().into(), (followed, version), tags.clone()),
             )
         };
         let (inquiry, now) = (self.inquiries.entry(service.clone()).or_insert_with(new), cx.clock.now);
-        let blockers = inquiry.blockers(features, cx);
-        inquiry.next = inquiry.next_poll(now);
+        let patience = self
+            .clients
+            .values()
+            .filter(|client| client.service == *service)
+            .map(|client| client.patience)
+            .min();
+        let blockers = inquiry.blockers(patience.is_some_and(|until| now < until), parts, cx);
+        inquiry.next = inquiry.next_poll(patience, now);
+        let features = &*parts.features;
         let own = |client: &Client| client.local_blockers(features);
         let is_over = |_: &RequestId, client: &mut Client| {
             client.service == *service
@@ -196,7 +220,9 @@ impl Barrier {
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =
                 |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
-            let left = left.into_iter().map(finding).take(DRAIN_NAMED).collect();
+            let note = |late| Finding { weight: "note".into(), ..finding(late) };
+            let notes = inquiry.late_readers().filter(|_| wanted.wants_notes).map(note);
+            let left = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
             cx.respond(client, Response::Body(Body::Findings(left).into()));
         }
     }
@@ -250,7 +276,15 @@ impl Client {
 
 impl Inquiry {
     fn new(target: Text, announcement: Announcement) -> Inquiry {
-        Inquiry { target, announcement, changes: None, others: BTreeMap::new(), applied_at: None, next: None }
+        Inquiry {
+            target,
+            announcement,
+            changes: None,
+            others: BTreeMap::new(),
+            applied_at: None,
+            late: String::new(),
+            next: None,
+        }
     }
 
     /// Adds the members that have come, and drops those that are gone: they get the state of all members when they return.
@@ -261,7 +295,11 @@ impl Inquiry {
             let is_other = |member: &Member| member.status == Status::Alive && *member.name != *node.name();
             for member in node.members().filter(is_other) {
                 let to = member.socket_addr();
-                let new = || Other { to, step: Step::Unknown, why: "has not responded yet".to_owned() };
+                let new = || Other {
+                    to,
+                    step: Step::Unknown,
+                    why: Blocker::Agent("has not responded yet".to_owned()),
+                };
                 let other = before.remove(&member.name).unwrap_or_else(new);
                 self.others.insert(member.name, Other { to, ..other });
             }
@@ -278,9 +316,19 @@ impl Inquiry {
 
     /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
     /// services have followed as well.
-    fn blockers(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Vec<(Text, String)> {
+    fn blockers(
+        &mut self,
+        awaits_readers: bool,
+        parts: &mut Parts<'_>,
+        cx: &mut Cx<'_>,
+    ) -> Vec<(Text, String)> {
         let now = cx.clock.now;
         self.follow_members(cx);
+        let mut own = self.announcement.blocker(parts, cx);
+        if !awaits_readers {
+            self.give_up_on_readers(&mut own, cx);
+        }
+        let features = &*parts.features;
         self.call(cx);
         let is_behind = |other: &Other| match other.step {
             Step::Unsupported(until) => now < until,
@@ -288,10 +336,10 @@ impl Inquiry {
         };
         let behind = self.others.iter().filter(|(_, other)| is_behind(other));
         let mut behind: Vec<(Text, String)> =
-            behind.map(|(name, other)| (name.clone(), other.why.clone())).collect();
-        let own = self.announcement.blocker(features, cx);
+            behind.map(|(name, other)| (name.clone(), other.why.text().to_owned())).collect();
         behind.extend(
-            own.into_iter()
+            own.iter()
+                .map(|own| own.text().to_owned())
                 .chain(agent_blocker(features, cx))
                 .map(|why| (self.announcement.node.clone(), why)),
         );
@@ -309,6 +357,30 @@ impl Inquiry {
             self.announcement.node.clone(),
             "services and DNS resolvers may still be applying the change".to_owned(),
         )]
+    }
+
+    /// Counts the members as done that only wait for their readers. `own` is the blocker of this agent.
+    fn give_up_on_readers(&mut self, own: &mut Option<Blocker>, cx: &mut Cx<'_>) {
+        self.late = match own.take_if(|own| matches!(own, Blocker::Readers(_))) {
+            Some(Blocker::Readers(who)) => who,
+            _ => String::new(),
+        };
+        for other in self.others.values_mut() {
+            if let (Step::Asked(call), Blocker::Readers(_)) = (other.step, &other.why) {
+                other.step = Step::Applied;
+                cx.hang_up(call);
+            }
+        }
+    }
+
+    /// The members whose readers were given up on, each with the text that names them.
+    fn late_readers(&self) -> impl Iterator<Item = (Text, String)> {
+        let others = self.others.iter().filter_map(|(name, other)| match (other.step, &other.why) {
+            (Step::Applied, Blocker::Readers(who)) => Some((name, who)),
+            _ => None,
+        });
+        let all = others.chain([(&self.announcement.node, &self.late)]);
+        all.filter(|(_, who)| !who.is_empty()).map(|(name, who)| (name.clone(), who.clone()))
     }
 
     fn call(&mut self, cx: &mut Cx<'_>) {
@@ -330,13 +402,14 @@ impl Inquiry {
     }
 
     /// Time at which something changes although nobody says anything.
-    fn next_poll(&self, now: Instant) -> Option<Instant> {
+    fn next_poll(&self, patience: Option<Instant>, now: Instant) -> Option<Instant> {
         let due = |other: &Other| match other.step {
             Step::Waiting(at) | Step::Unsupported(at) => Some(at),
             _ => None,
         };
         // A member that waits for a free call gets it when another one has ended.
-        let others = self.others.values().filter_map(due);
+        let others =
+            self.others.values().filter_map(due).chain(patience).chain(self.announcement.readers.next);
         others.chain(self.applied_at.map(|applied_at| applied_at + DRAIN_LAG)).filter(|at| *at > now).min()
     }
 }

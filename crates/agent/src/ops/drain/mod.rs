@@ -1,16 +1,19 @@
 //! The drain barrier: `drain` returns only when every member has applied the health of this host.
 //!
 //! A host announces in its tags whether it and its services are in service. A member has applied that when its generated
-//! files are written, their services have reloaded them, and its DNS answers accordingly. [`barrier`] is the side of the
+//! files are written, their services have reloaded them, its DNS answers accordingly, and the
+//! clients of its Consul API have fetched it. [`barrier`] is the side of the
 //! host, which calls each live member; [`responder`] is the side of the members. Both use [`Announcement`], because the host
 //! has files of its own as well.
 //!
-//! Invariant: no member confirms before it has applied the change.
+//! Invariant: no member confirms before it has applied the change. Only clients are given up on, and then they are named.
 
 mod barrier;
+mod readers;
 mod responder;
 
 use self::barrier::Barrier;
+use self::readers::ReaderWait;
 use self::responder::Responder;
 use crate::cx::Cx;
 use crate::cx::request::RequestId;
@@ -20,6 +23,7 @@ use crate::features::files;
 use crate::io::Conn;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::ops::discovery::Discovery;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
@@ -35,10 +39,39 @@ pub(crate) struct DrainBarrier {
     responder: Responder,
 }
 
+/// The parts of this agent that must follow a drain.
+pub(crate) struct Parts<'a> {
+    pub(crate) features: &'a mut Features,
+    pub(crate) discovery: &'a mut Discovery,
+}
+
+/// Why a member has not applied a change yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Blocker {
+    Agent(String),
+    /// Only clients of its Consul API are behind. The text is empty if they have the change and are applying it.
+    Readers(String),
+}
+
+impl Blocker {
+    fn text(&self) -> &str {
+        match self {
+            Blocker::Readers(why) if why.is_empty() => "clients of its Consul API are applying the change",
+            Blocker::Agent(why) | Blocker::Readers(why) => why,
+        }
+    }
+}
+
 impl DrainBarrier {
     /// Makes a client wait until all members have applied the health of this host.
-    pub(crate) fn begin(&mut self, client: RequestId, request: &request::Heed, now: Instant) {
-        self.barrier.begin(client, request, now);
+    pub(crate) fn begin(
+        &mut self,
+        client: RequestId,
+        request: &request::Heed,
+        wants_notes: bool,
+        now: Instant,
+    ) {
+        self.barrier.begin(client, request, wants_notes, now);
     }
 
     /// Whether a client waits for this host to be back in service.
@@ -59,17 +92,17 @@ impl DrainBarrier {
         if call.is_dialed() {
             self.barrier.on_call(call, news, cx);
         } else {
-            self.responder.on_call(call, news);
+            self.responder.on_call(call, news, cx.clock.now);
         }
     }
 
-    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
-        self.responder.on_tick(features, cx);
-        self.barrier.on_tick(features, cx);
+    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+        self.responder.on_tick(parts, cx);
+        self.barrier.on_tick(parts, cx);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.barrier.deadline()
+        self.barrier.deadline().into_iter().chain(self.responder.deadline()).min()
     }
 }
 
@@ -91,11 +124,12 @@ struct Announcement {
     version: u64,
     /// State of the member table in which this agent knew it first.
     known: Option<u64>,
+    readers: ReaderWait,
 }
 
 impl Announcement {
     fn new(node: Text, (service, version): (Text, u64), tags: HealthTags) -> Announcement {
-        Announcement { node, service, tags, version, known: None }
+        Announcement { node, service, tags, version, known: None, readers: ReaderWait::default() }
     }
 
     /// What follows the question. Releases before 0.4 ignore it, and send none.
@@ -106,7 +140,17 @@ impl Announcement {
     }
 
     /// Why this agent has not followed yet; `None` if it has.
-    fn blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
+    fn blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<Blocker> {
+        let of_agent = self.agent_blocker(parts.features, cx);
+        if self.known.is_none() {
+            self.readers = ReaderWait::default();
+            return of_agent.map(Blocker::Agent);
+        }
+        let of_readers = self.readers.blocker((&self.node, &self.service), parts.discovery, cx);
+        of_agent.map(Blocker::Agent).or(of_readers.map(Blocker::Readers))
+    }
+
+    fn agent_blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
         let has_list = !cx.settings.has_catalog || cx.lists.version(&self.node) >= self.version;
         let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {

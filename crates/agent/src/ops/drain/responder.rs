@@ -1,8 +1,13 @@
 //! The side of a member: confirms when it has applied another host's health, and until then reports what blocks it.
 
-use super::Announcement;
+use super::{Announcement, Blocker, Parts};
 use crate::cx::Cx;
-use crate::features::Features;
+use crate::cx::effect::ReplyTo;
+use crate::limits::DRAIN_READERS;
+use villein_core::command::Command;
+use villein_core::time::Instant;
+use villein_core::wire::native;
+
 use crate::model::peer::PeerMessage;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
@@ -17,12 +22,14 @@ pub(crate) struct Responder {
 struct Question {
     call: StreamId,
     announcement: Announcement,
-    /// Hindrance that the host has been told.
-    sent: String,
+    /// Blocker that the host has been told.
+    sent: Option<Blocker>,
+    /// When readers stop counting. A host of release 0.4 or later decides that itself.
+    patience: Option<Instant>,
 }
 
 impl Responder {
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews) {
+    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, now: Instant) {
         self.questions.retain(|question| question.call != call);
         if let CallNews::Heard { body, .. } = news
             && let Some(PeerMessage::AwaitDrain { node, out, services }) = PeerMessage::decode(body)
@@ -32,16 +39,28 @@ impl Responder {
                 postcard::from_bytes(PeerMessage::trailer(body)).unwrap_or_default(),
                 [out, services].map(|tag| tag.map(Into::into)),
             );
-            self.questions.push(Question { call, announcement: saying, sent: String::new() });
+            let patience = PeerMessage::trailer(body).is_empty().then_some(now + DRAIN_READERS);
+            self.questions.push(Question { call, announcement: saying, sent: None, patience });
         }
     }
 
-    pub(crate) fn on_tick(&mut self, features: &mut Features, cx: &mut Cx<'_>) {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.questions.iter().filter_map(|question| question.announcement.readers.next).min()
+    }
+
+    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
         self.questions.retain_mut(|question| {
-            let blocker = question.announcement.blocker(features, cx);
-            if blocker.as_ref() != Some(&question.sent) {
-                cx.send(question.call, &PeerMessage::DrainProgress(blocker.as_deref()));
-                question.sent = blocker.clone().unwrap_or_default();
+            let mut blocker = question.announcement.blocker(parts, cx);
+            let is_late = question.patience.is_some_and(|until| until <= cx.clock.now);
+            blocker.take_if(|blocker| is_late && matches!(blocker, Blocker::Readers(_)));
+            if blocker.is_none() || blocker != question.sent {
+                let mut body =
+                    PeerMessage::DrainProgress(blocker.as_ref().map(Blocker::text)).encode().into_vec();
+                if let Some(Blocker::Readers(who)) = &blocker {
+                    native::append(who, &mut body);
+                }
+                cx.command(ReplyTo::Nobody, Command::Say { call: question.call, body: body.into() });
+                question.sent.clone_from(&blocker);
             }
             // The other side hangs up.
             blocker.is_some()

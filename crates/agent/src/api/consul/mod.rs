@@ -1,0 +1,269 @@
+//! Consul's catalog API, for tools that know it: a view of the members and instances, and registration on this host.
+//!
+//! This file holds the connections and their blocking queries. [`routes`] says what a request means, and [`catalog`] and
+//! [`local`] what it returns. Invariant: a query that waits costs nothing until its own resource changes.
+
+mod cache;
+mod catalog;
+mod json;
+mod local;
+mod params;
+mod register;
+mod routes;
+mod tags;
+
+use self::cache::Cache;
+use self::routes::{Next, Query};
+use super::http::response::{JSON, Response};
+use super::http::session::{Doing, Incoming, Session};
+use crate::cx::Cx;
+use crate::cx::request::{RegisterError, RequestId, Response as Outcome};
+use crate::io::{Conn, ConnEvent, ConnOp};
+use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
+use crate::ops::View;
+use crate::ops::discovery::Discovery;
+use crate::ops::discovery::index::Topic;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use villein_core::note::Level;
+use villein_core::time::Instant;
+
+/// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`. The released type has no variant for it.
+pub const CONSUL_CONN: u64 = 1 << 62;
+
+/// All connections of the Consul API.
+#[derive(Debug, Default)]
+pub(crate) struct Consul {
+    sessions: BTreeMap<u64, Session>,
+    /// The queries that wait, by their connections, topics and timeouts.
+    blocked: BTreeMap<u64, (Query, Instant)>,
+    by_topic: BTreeSet<(Topic, u64)>,
+    by_timeout: BTreeSet<(Instant, u64)>,
+    cache: Cache,
+    /// Time at which idle connections and absent readers are looked for.
+    sweep: Option<Instant>,
+}
+
+/// What a request is served from.
+pub(crate) struct Sources<'a> {
+    pub(crate) view: View<'a>,
+    pub(crate) discovery: &'a mut Discovery,
+}
+
+impl Consul {
+    pub(crate) fn on_conn(
+        &mut self,
+        conn: u64,
+        event: ConnEvent<'_>,
+        from: &mut Sources<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        match event {
+            ConnEvent::Accepted { from: peer } => self.accept(conn, peer, from, cx),
+            ConnEvent::Failed(_) => self.forget(conn, from),
+            ConnEvent::End if self.blocked.contains_key(&conn) => self.close(conn, from, cx),
+            _ if self.sessions.get_mut(&conn).is_some_and(|session| !session.on_event(event, cx)) => {
+                self.close(conn, from, cx);
+            }
+            _ => self.run(conn, from, cx),
+        }
+    }
+
+    fn accept(&mut self, conn: u64, peer: SocketAddr, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        if self.sessions.len() >= CONSUL_CONNECTIONS {
+            let silent = self
+                .sessions
+                .values()
+                .min_by_key(|session| (self.blocked.contains_key(&session.conn), session.active_at));
+            if let Some(conn) = silent.map(|session| session.conn) {
+                cx.counters.rpc += 1;
+                let text = "too many connections to the Consul API: closed the one that was idle longest";
+                cx.log_sparingly("Consul connection limit", (Level::Warn, "agent"), text);
+                self.close(conn, from, cx);
+            }
+        }
+        self.sessions.insert(conn, Session::new(conn, peer, cx.clock.now));
+        self.sweep.get_or_insert(cx.clock.now + HTTP_SWEEP);
+    }
+
+    /// Handles the requests of a connection, until one has to wait or none is complete.
+    fn run(&mut self, conn: u64, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        while let Some(session) = self.sessions.get_mut(&conn) {
+            let (mut request, body) = match session.next_request(cx) {
+                Incoming::Request(request, body) => (request, body),
+                Incoming::Refused(refusal) => return self.answer(conn, &refusal, true, from, cx),
+                Incoming::Nothing => return,
+                Incoming::End => return self.close(conn, from, cx),
+            };
+            routes::choose_token(&mut request);
+            session.count_token(&request, cx);
+            let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
+            session.doing = Doing::Looking { has_body, services: None };
+            match routes::next(&request, &body, (client, session.peer), from.view, cx)
+                .unwrap_or_else(Next::Answer)
+            {
+                Next::Answer(response) => self.answer(conn, &response, has_body, from, cx),
+                Next::Read(query) => self.read(conn, query, from, cx),
+                Next::Change(effect) => cx.emit(effect),
+            }
+        }
+    }
+
+    /// Answers a query, unless its client has the present state and wants to wait for the next one.
+    fn read(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let Discovery { index, readers } = &mut *from.discovery;
+        let is_known = cx.stale_services().is_none();
+        if is_known {
+            index.refresh(cx);
+        }
+        // Any other index may be from before a restart, or from another agent.
+        if !is_known || query.index != Some(index.of(&query.topic)) {
+            return self.finish(conn, query, from, cx);
+        }
+        if let Some(subscription) = &query.subscription {
+            readers.on_blocked(subscription, conn, index, cx.clock.now);
+        }
+        let until = cx.clock.now + query.wait;
+        self.by_topic.insert((query.topic.clone(), conn));
+        self.by_timeout.insert((until, conn));
+        self.blocked.insert(conn, (query, until));
+    }
+
+    fn finish(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let Discovery { index, readers } = &mut *from.discovery;
+        let response = if let Some(reason) = cx.stale_services() {
+            // After an error, clients keep their lists. After an empty list, they drop everything.
+            refuse(503, reason.text())
+        } else {
+            let current = index.of(&query.topic);
+            let body =
+                self.cache.get(&query.read, current, || catalog::render(&query.read, current, index, cx));
+            if let Some(subscription) = query.subscription {
+                readers.on_read(subscription, conn, index, cx.clock.now);
+            }
+            let headers = format!(
+                "X-Consul-Index: {current}\r\nX-Consul-KnownLeader: true\r\nX-Consul-LastContact: 0\r\n"
+            );
+            Response { headers: headers.into(), ..Response::new(JSON, body) }
+        };
+        self.answer(conn, &response, query.has_body, from, cx);
+    }
+
+    fn unblock(&mut self, conn: u64) -> Option<Query> {
+        let (query, until) = self.blocked.remove(&conn)?;
+        self.by_topic.remove(&(query.topic.clone(), conn));
+        self.by_timeout.remove(&(until, conn));
+        Some(query)
+    }
+
+    /// Sends a client the outcome of its change.
+    pub(crate) fn respond(&mut self, conn: u64, outcome: Outcome, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let response = match outcome {
+            Outcome::Done(Ok(())) => done(),
+            Outcome::Unregistered(
+                RegisterError::Invalid | RegisterError::Conflict | RegisterError::Full,
+                why,
+            ) => refuse(400, &why),
+            Outcome::Unregistered(RegisterError::Unknown, why) => refuse(404, &why),
+            Outcome::Unregistered(RegisterError::NotStored, why) | Outcome::Done(Err(why)) => {
+                refuse(500, &why)
+            }
+            other => unreachable!("no route makes a request with the response {other:?}"),
+        };
+        self.answer(conn, &response, true, from, cx);
+        self.run(conn, from, cx);
+    }
+
+    /// Answers the queries whose resource has changed or whose time is over, and closes idle connections.
+    pub(crate) fn on_tick(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
+        if self.deadline(from.discovery, [cx.node.changes(), cx.lists.changes()]).is_none_or(|due| due > now)
+        {
+            return;
+        }
+        let Discovery { index, readers } = &mut *from.discovery;
+        index.refresh(cx);
+        let changed = index.take_changed();
+        let mut due: Vec<u64> = self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn).collect();
+        let watchers = |topic: Topic| self.by_topic.range((topic.clone(), 0)..=(topic, u64::MAX));
+        let woken: Vec<_> = if changed.has_all {
+            self.by_topic.iter().collect()
+        } else {
+            changed.topics.into_iter().flat_map(watchers).collect()
+        };
+        // A query that has arrived since the change is up to date.
+        let woken =
+            woken.into_iter().filter(|(topic, conn)| self.blocked[conn].0.index != Some(index.of(topic)));
+        due.extend(woken.map(|(_, conn)| *conn));
+        if self.sweep.take_if(|at| *at <= now).is_some() {
+            readers.sweep(index, now);
+            self.sweep = (!self.sessions.is_empty() || !readers.is_empty()).then_some(now + HTTP_SWEEP);
+            self.cache.sweep();
+            let idle = self.sessions.values().filter(|session| session.is_idle(now));
+            for conn in idle.map(|session| session.conn).collect::<Vec<_>>() {
+                self.close(conn, from, cx);
+            }
+        }
+        let due: Vec<_> = due.into_iter().filter_map(|conn| Some((conn, self.unblock(conn)?))).collect();
+        for (conn, query) in due {
+            self.finish(conn, query, from, cx);
+            self.run(conn, from, cx);
+        }
+    }
+
+    /// `counters` are those of the changes of the node and of the catalog.
+    pub(crate) fn deadline(&self, discovery: &Discovery, counters: [u64; 2]) -> Option<Instant> {
+        let watched = self
+            .by_timeout
+            .first()
+            .map(|(until, _)| discovery.index.deadline(counters).map_or(*until, |due| due.min(*until)));
+        watched.into_iter().chain(self.sweep).min()
+    }
+
+    /// Closes all connections, before the process ends.
+    pub(crate) fn close_all(&mut self, cx: &mut Cx<'_>) {
+        for conn in std::mem::take(self).sessions.into_keys() {
+            cx.out.on(Conn::Http(conn), ConnOp::Close);
+        }
+    }
+
+    fn answer(
+        &mut self,
+        conn: u64,
+        response: &Response,
+        has_body: bool,
+        from: &mut Sources<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(response, has_body, cx)) {
+            self.close(conn, from, cx);
+        }
+    }
+
+    fn close(&mut self, conn: u64, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        self.forget(conn, from);
+        cx.out.on(Conn::Http(conn), ConnOp::Close);
+    }
+
+    fn forget(&mut self, conn: u64, from: &mut Sources<'_>) {
+        self.sessions.remove(&conn);
+        let blocked = self.unblock(conn).and_then(|query| query.subscription);
+        from.discovery.readers.on_closed(conn, blocked.as_ref());
+    }
+}
+
+/// An error. Consul's clients show its text as it is.
+fn refuse(status: u16, why: &str) -> Response {
+    let headers = if status == 503 { "Retry-After: 1\r\n" } else { "" };
+    Response {
+        status,
+        kind: "text/plain; charset=utf-8",
+        headers: headers.into(),
+        body: why.as_bytes().into(),
+    }
+}
+
+/// The response to a change that has succeeded.
+fn done() -> Response {
+    refuse(200, "")
+}

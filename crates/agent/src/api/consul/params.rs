@@ -1,0 +1,106 @@
+//! The parameters of a request.
+//!
+//! Invariant: one that would change the response is honoured or refused, never ignored.
+
+use super::catalog::Filter;
+use super::refuse;
+use crate::api::http::request::Request;
+use crate::api::http::response::Response;
+use crate::cx::Cx;
+use crate::limits::{CONSUL_WAIT, CONSUL_WAIT_MAX};
+use villein_core::gotext::parse_duration;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+
+/// Parameters of every route. Every response is this agent's own view, so the three modes of consistency are the same.
+const COMMON: [&str; 10] =
+    ["token", "pretty", "dc", "ns", "partition", "stale", "consistent", "cached", "index", "wait"];
+
+/// Refuses the parameters that a route does not have, beside the `known` ones, and places that do not exist.
+pub(super) fn check(request: &Request, known: &[&str], cx: &Cx<'_>) -> Result<(), Response> {
+    let datacenter = &*cx.settings.consul_datacenter;
+    for (name, value) in &request.query {
+        let is = |names: &[&str]| names.iter().any(|known| *name == **known);
+        let is_default = value.is_empty() || *value == "default";
+        let (status, why) = match &**name {
+            b"dc" if !value.is_empty() && !value.eq_ignore_ascii_case(datacenter.as_bytes()) => (
+                400,
+                format!(
+                    "there is no datacenter '{value}', only '{datacenter}': set consul_datacenter to rename it"
+                ),
+            ),
+            b"ns" | b"partition" if !is_default => {
+                (501, "Villein has no namespaces or partitions: use tags".to_owned())
+            }
+            b"filter" | b"peer" if value.is_empty() => continue,
+            b"filter" => (
+                501,
+                "Villein has no filter expressions: use the parameters passing, tag and node-meta".to_owned(),
+            ),
+            b"segment" if is(known) && !value.is_empty() && *value != "_all" => {
+                (501, "Villein has no network segments: use tags".to_owned())
+            }
+            _ if is(&COMMON) || is(known) => continue,
+            _ => (
+                400,
+                format!(
+                    "unknown parameter '{name}': this endpoint takes {}",
+                    [known, &COMMON].concat().join(", ")
+                ),
+            ),
+        };
+        return Err(refuse(status, &why));
+    }
+    Ok(())
+}
+
+/// A boolean in any form that Consul takes. Without a value it is true.
+pub(super) fn flag(request: &Request, name: &str) -> Result<Option<bool>, Response> {
+    let parse = |value: &Text| match &*value.to_ascii_lowercase() {
+        b"" | b"1" | b"t" | b"true" => Ok(true),
+        b"0" | b"f" | b"false" => Ok(false),
+        _ => Err(refuse(400, &format!("{name}={value}: expected true or false"))),
+    };
+    request.parameter(name).map(parse).transpose()
+}
+
+/// The index that the client has, and how long it waits for another one.
+pub(super) fn blocking(request: &Request) -> Result<(Option<u64>, Duration), Response> {
+    let given = |name| request.parameter(name).filter(|value| !value.is_empty()).map(Text::to_string);
+    let index = given("index").map(|text| {
+        text.parse().map_err(|_| {
+            refuse(400, &format!("index={text}: expected the value of the header X-Consul-Index"))
+        })
+    });
+    let wait = given("wait").map(|text| {
+        let nanos = parse_duration(&text).ok().and_then(|nanos| u64::try_from(nanos).ok());
+        nanos
+            .map(Duration::from_nanos)
+            .ok_or_else(|| refuse(400, &format!("wait={text}: expected a duration such as 30s")))
+    });
+    let wait = wait.transpose()?.filter(|wait| !wait.is_zero()).unwrap_or(CONSUL_WAIT);
+    Ok((index.transpose()?, wait.min(CONSUL_WAIT_MAX)))
+}
+
+pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response> {
+    let pair = |text: &Text| {
+        let mut parts = text.splitn(2, |byte| *byte == b':').map(Text::from);
+        (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
+    };
+    let near = request.parameter("near").filter(|name| !name.is_empty());
+    Ok(Filter {
+        only_passing: flag(request, "passing")?.unwrap_or(false),
+        tags: request.parameters("tag").filter(|tag| !tag.is_empty()).map(Text::to_string).collect(),
+        node_meta: request.parameters("node-meta").map(pair).collect(),
+        near: near.map(|name| if *name == "_agent" { cx.node.name().into() } else { name.clone() }),
+    })
+}
+
+/// Fingerprint of the parameters that a client sends with each of its requests.
+pub(super) fn shape(request: &Request) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    for (name, _) in request.query.iter().filter(|(name, _)| *name != "index" && *name != "wait") {
+        hasher.update(name);
+    }
+    hasher.finalize()
+}

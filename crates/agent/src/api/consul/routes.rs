@@ -1,0 +1,253 @@
+//! What a request means: its route, the permission that it needs, and what is refused.
+
+use super::catalog::{Read, Resource};
+use super::json::Status;
+use super::local::{self, Local};
+use super::{done, params, refuse, register, tags};
+use crate::api::access::Need;
+use crate::api::http::access;
+use crate::api::http::request::{Method, Request};
+use crate::api::http::response::Response;
+use crate::config::entry::service::Source;
+use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::request::{self, InstanceChange, RequestId};
+use crate::model::drain::INSTANCE_MARK;
+use crate::ops::View;
+use crate::ops::discovery::index::Topic;
+use crate::ops::discovery::readers::{Client, Subscription};
+use crate::text::escape;
+use std::net::SocketAddr;
+use villein_core::text::Text;
+use villein_core::time::Duration;
+use villein_rpc::internal::AnyRequest;
+use villein_rpc::request::{Drain, DrainService};
+
+/// Consequence of a request.
+#[derive(Debug)]
+pub(super) enum Next {
+    Answer(Response),
+    Read(Query),
+    /// Answer when the agent has applied this.
+    Change(Effect),
+}
+
+/// A request that may block.
+#[derive(Debug)]
+pub(super) struct Query {
+    pub(super) read: Read,
+    pub(super) topic: Topic,
+    /// The index that the client has.
+    pub(super) index: Option<u64>,
+    pub(super) wait: Duration,
+    pub(super) has_body: bool,
+    /// Set if a drain should wait for this client.
+    pub(super) subscription: Option<Subscription>,
+}
+
+#[derive(Debug)]
+enum Route {
+    Cluster(Resource),
+    Local(Local),
+    Register,
+    Deregister(String),
+    /// Of the instance with this ID, or of the host.
+    Maintenance(Option<String>),
+    /// Of the check with this ID. Without a status, the body has it.
+    Heartbeat(String, Option<Status>),
+}
+
+/// The route of a path below `/v1`, and its own parameters. IDs may contain slashes.
+fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
+    use Route::{Cluster, Heartbeat};
+    let lower = |name: &str| name.to_ascii_lowercase();
+    let checks = |status| (Cluster(Resource::Checks(status)), &["node-meta", "near"][..]);
+    Some(match *path {
+        [.., ""] => return None,
+        ["catalog", "services"] => (Cluster(Resource::Services), &["node-meta"]),
+        ["catalog", "service", name] => {
+            (Cluster(Resource::Service(lower(name))), &["tag", "node-meta", "near"])
+        }
+        ["catalog", "nodes"] => (Cluster(Resource::Nodes), &["node-meta", "near"]),
+        ["catalog", "node", name] => (Cluster(Resource::Node(name.into())), &[]),
+        ["catalog", "datacenters"] => (Route::Local(Local::Datacenters), &[]),
+        ["health", "service", name] => {
+            (Cluster(Resource::ServiceHealth(lower(name))), &["passing", "tag", "node-meta", "near"])
+        }
+        ["health", "checks", name] => (Cluster(Resource::ServiceChecks(lower(name))), &["node-meta", "near"]),
+        ["health", "node", name] => (Cluster(Resource::NodeChecks(name.into())), &[]),
+        ["health", "state", "any"] => checks(None),
+        ["health", "state", status] => checks(Some(register::status(status)?)),
+        ["status", "leader"] => (Route::Local(Local::Leader), &[]),
+        ["status", "peers"] => (Route::Local(Local::Peers), &[]),
+        ["agent", "self"] => (Route::Local(Local::Agent), &[]),
+        ["agent", "members"] => (Route::Local(Local::Members), &["segment"]),
+        ["agent", "services"] => (Route::Local(Local::Services), &[]),
+        ["agent", "checks"] => (Route::Local(Local::Checks), &[]),
+        ["agent", "maintenance"] => (Route::Maintenance(None), &["enable", "reason"]),
+        // An instance has one check, which a registration always replaces.
+        ["agent", "service", "register"] => (Route::Register, &["replace-existing-checks"]),
+        ["agent", "service", "deregister", _, ..] => (Route::Deregister(path[3..].join("/")), &[]),
+        ["agent", "service", "maintenance", _, ..] => {
+            (Route::Maintenance(Some(path[3..].join("/"))), &["enable", "reason"])
+        }
+        ["agent", "service", _, ..] => (Route::Local(Local::Service(path[2..].join("/"))), &[]),
+        ["agent", "check", "pass", _, ..] => {
+            (Heartbeat(path[3..].join("/"), Some(Status::Passing)), &["note"])
+        }
+        ["agent", "check", "warn", _, ..] => {
+            (Heartbeat(path[3..].join("/"), Some(Status::Warning)), &["note"])
+        }
+        ["agent", "check", "fail", _, ..] => {
+            (Heartbeat(path[3..].join("/"), Some(Status::Critical)), &["note"])
+        }
+        ["agent", "check", "update", _, ..] => (Heartbeat(path[3..].join("/"), None), &[]),
+        _ => return None,
+    })
+}
+
+/// Why a part of Consul's API is missing, and what to use instead.
+fn unsupported(path: &[&str]) -> Option<&'static str> {
+    Some(match path {
+        ["kv", ..] => {
+            "Villein has no key/value store, because that needs consensus: use 'villein lock' or a duty for locks and leaders, and tags or files for settings"
+        }
+        ["session", ..] => "Villein has no sessions: use 'villein lock' or a duty for locks and leaders",
+        ["txn", ..] => {
+            "Villein has no transactions, because they need consensus: use 'villein lock' around the changes"
+        }
+        ["catalog", "register" | "deregister"] => {
+            "each host owns its instances: use /v1/agent/service/register there, with an Address for an external service"
+        }
+        ["agent", "check", "register" | "deregister", ..] => {
+            "a check belongs to its instance: put it in the registration, or in the agent's 'checks' for the whole host"
+        }
+        ["event", ..] => {
+            "Villein has events of its own: use 'villein event', or POST /v1/events/NAME at http_addr"
+        }
+        ["query", ..] => {
+            "Villein has no prepared queries: use /v1/health/service/NAME with tag and near, or DNS"
+        }
+        ["acl", ..] | ["agent", "token", ..] => {
+            "Villein has no ACLs: set rpc_auth, http_read_token and http_register_token"
+        }
+        ["connect" | "config" | "discovery-chain" | "peering" | "peerings", ..]
+        | ["agent" | "catalog" | "health", "connect" | "ingress", ..] => {
+            "Villein has no service mesh: connect to the instances of /v1/health/service/NAME"
+        }
+        ["operator" | "snapshot", ..] => {
+            "Villein has no servers to operate or back up: see 'villein status' and 'villein keys'"
+        }
+        ["coordinate", ..] => "use 'villein rtt', or the parameter near",
+        ["agent", "join" | "leave" | "force-leave" | "reload" | "monitor" | "metrics", ..] => {
+            "manage this agent with the 'villein' command; its metrics are at http_addr"
+        }
+        _ => return None,
+    })
+}
+
+/// Takes the token from wherever Consul's clients put it.
+pub(super) fn choose_token(request: &mut Request) {
+    let in_query = request.parameter("token").map(|token| token.to_vec());
+    let all = [in_query, request.consul_token.take(), request.token.take()];
+    request.token = all.into_iter().flatten().find(|token| !token.is_empty());
+}
+
+/// Finds out what a request asks for, and whether the client may. `Err` is a refusal.
+pub(super) fn next(
+    request: &Request,
+    body: &[u8],
+    (client, peer): (RequestId, SocketAddr),
+    view: View<'_>,
+    cx: &mut Cx<'_>,
+) -> Result<Next, Response> {
+    let parts: Vec<String> = request.path.iter().map(Text::to_string).collect();
+    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let path = parts.strip_prefix(&["v1"]).unwrap_or_default();
+    let (route, parameters) = route(path).ok_or_else(|| match unsupported(path) {
+        Some(why) => refuse(501, why),
+        None => refuse(404, "no such endpoint in Villein's Consul API"),
+    })?;
+    let settings = cx.settings;
+    let permit = |need| {
+        access::check_consul(request, peer, need, settings)
+            .map_err(|why| refuse(403, &format!("Permission denied: {why}")))
+    };
+    let is_read = matches!(route, Route::Cluster(_) | Route::Local(_));
+    permit(if is_read { Need::Read } else { Need::Register })?;
+    match (is_read, request.method) {
+        (true, Method::Get | Method::Head) | (false, Method::Put) => {}
+        (true, _) => {
+            return Err(Response {
+                headers: "Allow: GET, HEAD\r\n".into(),
+                ..refuse(405, "this endpoint requires GET")
+            });
+        }
+        (false, _) => {
+            return Err(Response {
+                headers: "Allow: PUT\r\n".into(),
+                ..refuse(405, "this endpoint requires PUT")
+            });
+        }
+    }
+    params::check(request, parameters, cx)?;
+    let change = |change| Next::Change(Effect::ChangeInstance(client, change));
+    let invalid = |why: String| refuse(400, &why);
+    Ok(match route {
+        Route::Cluster(resource) => Next::Read(query(resource, request, peer, cx)?),
+        Route::Local(what) => {
+            Next::Answer(local::respond(&what, request.parameter("pretty").is_some(), view, cx)?)
+        }
+        Route::Register => change(register::parse(body, cx.settings).map_err(invalid)?),
+        Route::Heartbeat(check, status) => {
+            let note = request.parameter("note").map(Text::to_string).unwrap_or_default();
+            change(InstanceChange::Heartbeat(
+                check,
+                register::heartbeat(status, &note, body).map_err(invalid)?,
+            ))
+        }
+        // As in Consul, removing what is not there succeeds.
+        Route::Deregister(id) if source(&id, view)?.is_none() => Next::Answer(done()),
+        Route::Deregister(id) => change(InstanceChange::Deregister(tags::native_id(&id).into())),
+        Route::Maintenance(id) => {
+            let off = !params::flag(request, "enable")?
+                .ok_or_else(|| refuse(400, "add enable=true or enable=false"))?;
+            let found =
+                id.as_ref().map(|id| source(id, view)?.ok_or_else(|| local::unknown(id))).transpose()?;
+            if !found.is_some_and(Source::is_registration) {
+                permit(Need::Change)?;
+            }
+            let body = id.map_or(AnyRequest::Drain(Drain { off, seconds: 0 }), |id| {
+                let name = format!("{INSTANCE_MARK}{}", tags::native_id(&id)).into();
+                AnyRequest::DrainService(DrainService { name, off, seconds: 0 })
+            });
+            Next::Change(Effect::Request(Box::new(request::Request { id: client, may_change: false, body })))
+        }
+    })
+}
+
+/// Where the instance with this ID comes from, if this host has it.
+fn source<'a>(id: &str, view: View<'a>) -> Result<Option<&'a Source>, Response> {
+    let (mut all, id) =
+        (view.features.health.report().instances().ok_or_else(local::starting)?, tags::native_id(id));
+    Ok(all.find(|(endpoint, _)| endpoint.id == id).map(|(_, source)| source))
+}
+
+fn query(resource: Resource, request: &Request, peer: SocketAddr, cx: &Cx<'_>) -> Result<Query, Response> {
+    let ((index, wait), topic) = (params::blocking(request)?, resource.topic());
+    let subscription = resource.shows_drains().then(|| Subscription {
+        topic: topic.clone(),
+        client: Client {
+            address: peer.ip().to_canonical(),
+            user_agent: escape::line(request.user_agent.as_bytes()).into_owned(),
+        },
+        shape: params::shape(request),
+        is_watch: index.is_some() || request.parameter("wait").is_some(),
+    });
+    let read = Read {
+        resource,
+        filter: params::filter(request, cx)?,
+        is_pretty: request.parameter("pretty").is_some(),
+    };
+    Ok(Query { read, topic, index, wait, has_body: request.wants_body(), subscription })
+}

@@ -1,0 +1,46 @@
+//! Bounds for the Consul API and its readers.
+
+use villein_core::time::Duration;
+
+/// Connections at once. Prometheus keeps one for each service.
+pub(crate) const CONSUL_CONNECTIONS: usize = 4096;
+
+/// Time for which a blocking query waits by default, and at most. Both are Consul's.
+pub(crate) const CONSUL_WAIT: Duration = Duration::from_mins(5);
+pub(crate) const CONSUL_WAIT_MAX: Duration = Duration::from_mins(10);
+
+/// Bytes of encoded responses that are kept for the next client. A single larger one is kept too.
+pub(crate) const CONSUL_CACHE_BYTES: usize = 8 << 20;
+
+/// Shortest time for which an instance must be critical before it is removed. It is Consul's, and clients rely on it.
+pub(crate) const CONSUL_REMOVE_AFTER: Duration = Duration::from_mins(1);
+
+/// Bytes that are kept of the reason in a failing heartbeat.
+pub(crate) const HEARTBEAT_OUTPUT: usize = 256;
+
+/// Services without instances whose index is remembered. Beyond that, the watchers of all of them wake once.
+pub(crate) const INDEX_EMPTY_SERVICES: usize = 4096;
+
+/// Pause for each member between two comparisons of the member list, so that a mass failure does not stall the agent.
+pub(crate) const INDEX_PAUSE_PER_MEMBER: Duration = Duration::from_micros(20);
+
+/// Pairs of a client and a service that a drain can wait for.
+pub(crate) const READERS: usize = 1 << 14;
+
+/// Time after its last request for which a client that keeps its connection counts as a reader.
+pub(crate) const READER_RECENT: Duration = Duration::from_mins(2);
+
+/// Time in which a client that has closed its connection may come back late.
+pub(crate) const READER_SLACK: Duration = Duration::from_secs(2);
+
+/// Time that a poller gets to apply a change, beside [`DRAIN_LAG`](super::DRAIN_LAG). Traefik applies at most one in 2 s.
+pub(crate) const READER_LAG: Duration = Duration::from_millis(1500);
+
+/// Time between two looks at the readers that a drain waits for, some of which may have gone.
+pub(crate) const READER_POLL: Duration = Duration::from_millis(500);
+
+/// Longest wait of a drain for readers. Traefik polls every 15 s by default.
+pub(crate) const DRAIN_READERS: Duration = Duration::from_secs(20);
+
+/// Characters of a `User-Agent` that tell clients apart, and name them.
+pub(crate) const HTTP_USER_AGENT: usize = 48;
