@@ -166,6 +166,7 @@ pub(crate) mod extended {
         let (warnings, lints) = read(&mut sources, &mut extension, console)?;
         match start_with(sources, extension, [warnings, lints.clone()].concat(), inherited, console, choose) {
             Ok((event_loop, mut boot)) => {
+                super::fd_store::store(&boot.sockets);
                 boot.driver.remark(lints);
                 Ok((event_loop, boot))
             }
@@ -249,7 +250,6 @@ fn start_with<L>(
     }
     boot.watch_signals().map_err(failed)?;
     taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
-    fd_store::store(&boot.sockets);
     follow_address(&boot, &place, (told.addr.ip(), port));
     Ok((event_loop, boot))
 }
