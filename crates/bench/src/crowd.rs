@@ -4,8 +4,8 @@
 //! make none, and hang up on calls that are not for the catalog.
 
 use crate::cluster::{host, name};
+use crate::process::raise_file_limit;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -42,8 +42,7 @@ pub(crate) struct Crowd {
 impl Crowd {
     /// One member for each list, with the names and addresses of the agents from number 1 on.
     pub(crate) fn new(lists: Vec<List>) -> io::Result<Crowd> {
-        let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
-        setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+        raise_file_limit()?;
         let (epoll, mut rng, mut members) =
             (Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?, Rng::new([1; 32]), Vec::new());
         for at in 0..lists.len() {

@@ -22,11 +22,11 @@ pub(crate) enum Unit {
 /// Goal for a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Target {
-    /// At most this multiple of Serf's figure in the same run.
+    /// At most this multiple of the reference's figure in the same run.
     AtMost(f64),
-    /// At least this multiple of Serf's figure in the same run.
+    /// At least this multiple of the reference's figure in the same run.
     AtLeast(f64),
-    /// At most this value, whatever Serf's figure is.
+    /// At most this value, whatever the reference's figure is.
     Within(f64),
 }
 
@@ -71,7 +71,8 @@ struct Row {
     values: Vec<Vec<f64>>,
 }
 
-/// Figures of one scenario. If Serf takes part, it is the last program, and the others are compared with it.
+/// Figures of one scenario. If a reference (Serf or Consul) takes part, it is the last program, and the others are
+/// compared with it.
 #[derive(Debug)]
 pub(crate) struct Results {
     programs: Vec<String>,
@@ -105,18 +106,18 @@ impl Results {
         }
     }
 
-    /// Whether this program is compared with Serf, which needs a run of Serf and a program that is not Serf.
+    /// Whether this program is compared with the reference: there is one, and this is another program.
     fn is_compared(&self, program: usize) -> bool {
         self.has_reference && program + 1 < self.programs.len()
     }
 
-    /// Median of Serf, for a program that is compared with it.
+    /// Median of the reference, for a program that is compared with it.
     fn reference(&self, row: &Row, program: usize) -> Option<f64> {
         let theirs = row.values.last().filter(|_| self.is_compared(program))?;
         Some(median(theirs)).filter(|median| !median.is_nan())
     }
 
-    /// Median of a program divided by Serf's; `None` if that is not defined.
+    /// Median of a program divided by the reference's; `None` if that is not defined.
     fn ratio(&self, row: &Row, program: usize) -> Option<f64> {
         let ratio = median(&row.values[program]) / self.reference(row, program)?;
         // A figure that results from a subtraction can be negative, and then a ratio means nothing.
@@ -163,7 +164,9 @@ impl Results {
         };
         let compared = ratio.map_or(String::new(), |ratio| {
             let of = if ratio < 0.99 { " of" } else { "" };
-            format!(", {}{of} Serf's", times(ratio))
+            let mut reference = self.programs[self.programs.len() - 1].clone();
+            reference[..1].make_ascii_uppercase();
+            format!(", {}{of} {reference}'s", times(ratio))
         });
         let ours = row.unit.show(ours);
         Some((holds, format!("{}: {name} {ours}{compared}; the target is {wanted}", row.name)))

@@ -1,4 +1,4 @@
-//! Measures Villein and Serf on real sockets: `cargo xtask bench`.
+//! Measures Villein beside Serf or Consul on real sockets: `cargo xtask bench`.
 //!
 //! Every binary is measured externally and in the same way. Their runs are interleaved, so that other load on the
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.
@@ -6,9 +6,11 @@
 mod beat;
 mod cluster;
 mod crowd;
+mod datacenter;
 mod delay;
 mod figures;
 mod hosts;
+mod http;
 mod lines;
 mod network;
 mod process;
@@ -38,6 +40,8 @@ struct Arguments {
     #[arg(long)]
     villein: Vec<PathBuf>,
     #[arg(long)]
+    consul: Option<PathBuf>,
+    #[arg(long)]
     alone: bool,
     #[arg(long, default_value = "target/bench")]
     out: PathBuf,
@@ -51,7 +55,8 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --quick          Smoke test: small clusters and a single run
   --runs N         Number of interleaved runs per binary [default: 3]
   --villein PATH   Measure this binary instead of building one; can be repeated
-  --alone          Skip the comparison with Serf
+  --consul PATH    The binary of Consul [default: consul in $PATH]
+  --alone          Skip the comparison with Serf or Consul
   --out DIR        Output directory for HTML reports, plots and JSON [default: target/bench]
 
 Scenarios (default: all):
@@ -93,10 +98,16 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     if chosen.is_empty() {
         chosen.extend(scenarios::ALL);
     }
-    let (programs, has_reference) = programs(arguments)?;
+    if let Some(path) = arguments.consul.as_ref().filter(|path| !path.is_file()) {
+        return Err(format!("--consul {}: no such file; give the path of Consul's binary", path.display()));
+    }
+    let villeins = villeins(arguments)?;
     let _turn = turn().map_err(|error| format!("lock: {error}"))?;
     let mut failures = Vec::new();
     for scenario in chosen {
+        let reference = reference(scenario.reference, arguments);
+        let has_reference = reference.is_some();
+        let programs: Vec<Program> = villeins.iter().cloned().chain(reference).collect();
         let results = measure(scenario, arguments, &programs, has_reference, &mut failures);
         show(scenario, arguments, &programs, &results)?;
     }
@@ -168,8 +179,8 @@ fn show(
     fs::write(&file, format!("{value:#}\n")).map_err(|error| format!("write {}: {error}", file.display()))
 }
 
-/// Programs to measure, and whether the last one is Serf.
-fn programs(arguments: &Arguments) -> Result<(Vec<Program>, bool), String> {
+/// The binaries of Villein to measure.
+fn villeins(arguments: &Arguments) -> Result<Vec<Program>, String> {
     let mut programs = Vec::new();
     let built = if arguments.villein.is_empty() { Some(build()?) } else { None };
     for path in arguments.villein.iter().chain(&built) {
@@ -178,19 +189,25 @@ fn programs(arguments: &Arguments) -> Result<(Vec<Program>, bool), String> {
         let path = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;
         programs.push(Program { name, path });
     }
-    let folders = env::var_os("PATH").unwrap_or_default();
-    let serf = env::split_paths(&folders).map(|folder| folder.join("serf")).find(|path| path.is_file());
-    match serf {
-        _ if arguments.alone => Ok((programs, false)),
-        Some(path) => {
-            programs.push(Program { name: "serf".to_owned(), path });
-            Ok((programs, true))
-        }
-        None => {
-            eprintln!("`serf` (Debian package `serf`) is not installed: skipping the comparison");
-            Ok((programs, false))
-        }
+    Ok(programs)
+}
+
+/// The program with this name to compare with, unless it is unwanted or missing.
+fn reference(name: &str, arguments: &Arguments) -> Option<Program> {
+    if arguments.alone {
+        return None;
     }
+    let given =
+        arguments.consul.as_ref().filter(|_| name == "consul").and_then(|path| path.canonicalize().ok());
+    let folders = env::var_os("PATH").unwrap_or_default();
+    let path = given
+        .or_else(|| env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file()));
+    if path.is_none() {
+        eprintln!(
+            "`{name}` is not in $PATH: skipping the comparison. See \"Benchmarks\" in CONTRIBUTING.md."
+        );
+    }
+    Some(Program { name: name.to_owned(), path: path? })
 }
 
 /// Builds `villein` in release mode, and returns its path.

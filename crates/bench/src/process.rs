@@ -1,10 +1,11 @@
 //! Resources that running processes use, as the kernel counts them.
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
-use std::fs;
 use std::iter::Sum;
 use std::ops::{Add, Sub};
+use std::{fs, io};
 
 /// Usage of a process since its start, without its children.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,6 +79,12 @@ impl Memory {
             peak: field(&status, "VmHWM:") * 1024.0,
         })
     }
+}
+
+/// Lets this process, and those that it starts from now on, open as many files as the system allows.
+pub(crate) fn raise_file_limit() -> io::Result<()> {
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    Ok(setrlimit(Resource::RLIMIT_NOFILE, most, most)?)
 }
 
 /// All processes that a process has started, directly or not.

@@ -1,6 +1,7 @@
 //! Scenarios: one question in each file, which is put to every program in the same way.
 
 mod catalog;
+mod consul;
 mod convergence;
 mod detection;
 mod duties;
@@ -42,32 +43,40 @@ pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The question, in one line.
     pub(crate) about: &'static str,
+    /// Name of the binary that Villein is compared with.
+    pub(crate) reference: &'static str,
     /// Function that measures a program once. `Err` says why the measurement failed.
     pub(crate) run: fn(&Run<'_>, &mut Figures) -> Result<(), String>,
 }
 
 macro_rules! scenarios {
-    ($($name:ident, $about:literal;)*) => {
+    ($($reference:literal { $($name:ident, $about:literal;)* })*) => {
         /// All scenarios.
-        pub(crate) const ALL: &[Scenario] =
-            &[$(Scenario { name: stringify!($name), about: $about, run: $name::run }),*];
+        pub(crate) const ALL: &[Scenario] = &[$($(
+            Scenario { name: stringify!($name), about: $about, reference: $reference, run: $name::run },
+        )*)*];
     };
 }
 
 scenarios! {
-    convergence, "time for an event to reach every agent";
-    wire, "network traffic when idle, per event and per join";
-    query, "time until all query responses arrive, and until the query ends";
-    footprint, "memory, threads, wake-ups and CPU time of idle agents";
-    join, "time and cost of many agents joining one seed at once";
-    detection, "time to detect a killed, partitioned or frozen agent, and its recovery";
-    rpc, "RPC throughput and cost per request";
-    handlers, "handler throughput, and whether a slow handler blocks anything";
-    overload, "maximum event rate that reaches all agents, and behaviour above it";
-    growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
-    instances, "time for the change of an instance to reach every agent, compared with an event";
-    catalog, "memory of an agent that knows 100,000 instances";
-    voters, "cost of ten leases to a voter while all hosts wait for them";
-    duties, "failover time and mutual exclusion of duties while hosts fail";
-    loss, "false positives and missed events under packet loss";
+    "serf" {
+        convergence, "time for an event to reach every agent";
+        wire, "network traffic when idle, per event and per join";
+        query, "time until all query responses arrive, and until the query ends";
+        footprint, "memory, threads, wake-ups and CPU time of idle agents";
+        join, "time and cost of many agents joining one seed at once";
+        detection, "time to detect a killed, partitioned or frozen agent, and its recovery";
+        rpc, "RPC throughput and cost per request";
+        handlers, "handler throughput, and whether a slow handler blocks anything";
+        overload, "maximum event rate that reaches all agents, and behaviour above it";
+        growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
+        instances, "time for the change of an instance to reach every agent, compared with an event";
+        catalog, "memory of an agent that knows 100,000 instances";
+        voters, "cost of ten leases to a voter while all hosts wait for them";
+        duties, "failover time and mutual exclusion of duties while hosts fail";
+        loss, "false positives and missed events under packet loss";
+    }
+    "consul" {
+        consul, "latency, throughput and cost of the Consul API, compared with Consul";
+    }
 }
