@@ -1,9 +1,11 @@
 //! Bounds of the crate, each with the reason for its number. The agent logs a line when one is reached.
 
 mod consul;
+mod dns;
 mod instances;
 
 pub(crate) use self::consul::*;
+pub(crate) use self::dns::*;
 pub(crate) use self::instances::*;
 
 use villein_core::time::Duration;
@@ -326,8 +328,8 @@ pub(crate) const DNS_HELD: (usize, usize) = (1024, 512);
 /// Bytes of answers that are written to a resolver before it must have read them: the longest answer.
 pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 
-/// Records of one kind in an answer. They are those of the nearest members, and more than any client tries. With their
-/// addresses, as many services with names of ordinary length fit into the longest answer.
+/// Addresses or reverse names in an answer. They are those of the nearest members, and more than any client tries. SRV
+/// records are bounded only by the size of a message, because load balancers use all of them.
 pub const DNS_RECORDS: usize = 512;
 
 /// Shortest time between two rebuilds of the DNS index. Indexing thousands of members takes some milliseconds, and when a

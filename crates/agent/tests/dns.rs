@@ -5,10 +5,11 @@ mod lab;
 use lab::cluster::{Cluster, config_of};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::config::Config;
 use villein_agent::io::{ChildStatus, Conn, ConnEvent, Input, Printed, Service, Signal, Socket};
-use villein_agent::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_WINDOW_BYTES};
+use villein_agent::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_WINDOW_BYTES};
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -79,6 +80,47 @@ fn names_follow_the_members() {
     cluster.pass(SECOND * 2);
     assert_eq!(ask(&mut cluster, 0, "web.role"), found(&[1]));
     assert_eq!(ask(&mut cluster, 0, "beta"), (RCODE::NameError, Vec::new()));
+}
+
+#[test]
+fn equally_near_hosts_take_turns_however_rarely_a_client_asks() {
+    let mut cluster = three();
+    let (from, bytes) = (SocketAddr::from(([127, 0, 0, 1], 5353)), question("web.role.cluster.internal"));
+    let mut firsts = BTreeSet::new();
+    for _ in 0..20 {
+        // Each question finds a new index.
+        cluster.pass(DNS_INDEX_AGE);
+        cluster.give(0, Input::Datagram { socket: Socket::Dns, from, bytes: &bytes });
+        let answer = cluster.hosts[0].answers.pop().expect("each question is answered");
+        assert_eq!(read(&answer), found(&[1, 2, 3]));
+        firsts.insert(format!("{:?}", Packet::parse(&answer).expect("it can be read").answers[0].rdata));
+    }
+    assert_eq!(firsts.len(), 3, "{firsts:?}");
+}
+
+#[test]
+fn only_a_client_on_the_same_host_gets_a_large_datagram() {
+    // Each SRV record repeats the domain.
+    let domain = ["x".repeat(60), "y".repeat(60)].join(".");
+    let mut cluster = Cluster::new((1..=9).map(|number| {
+        let mut config =
+            Config { dns_domain: Some(domain.clone()), ..server(&format!("web{number}"), number) };
+        config.node.tags.insert("port".into(), "80".into());
+        config
+    }));
+    (1..9).for_each(|at| cluster.join(at, 0));
+    cluster.pass(SECOND * 5);
+    let mut bytes = question(&format!("web.role.{domain}"));
+    // The type SRV, and an OPT record that offers 4096 bytes.
+    bytes.splice(bytes.len() - 4.., *b"\0\x21\0\x01\0\0\x29\x10\0\0\0\0\0\0\0");
+    bytes[11] = 1;
+    for (from, is_local) in [("127.0.0.53:9", true), ("[::ffff:127.0.0.1]:9", true), ("10.0.0.7:9", false)] {
+        let from = from.parse().expect("it is an address");
+        cluster.give(0, Input::Datagram { socket: Socket::Dns, from, bytes: &bytes });
+        let answer = cluster.hosts[0].answers.pop().expect("each question is answered");
+        let records = Packet::parse(&answer).expect("it can be read").answers.len();
+        assert_eq!([records == 9, answer.len() > 1232], [is_local; 2], "{from}");
+    }
 }
 
 #[test]

@@ -40,12 +40,6 @@ impl Domain {
     pub(crate) fn labels(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().map(|label| &**label)
     }
-
-    /// The labels of a name that precede the domain; `None` if the name is not in the domain.
-    pub(crate) fn strip<'n, 'a>(&self, name: &'n [&'a [u8]]) -> Option<&'n [&'a [u8]]> {
-        let (before, end) = name.split_at(name.len().checked_sub(self.0.len())?);
-        end.iter().zip(&self.0).all(|(label, own)| label.eq_ignore_ascii_case(own)).then_some(before)
-    }
 }
 
 /// Shows the domain without a dot at its end.

@@ -1,12 +1,16 @@
 //! Programs find members by their names: `dig` asks an agent, and asks dnsmasq, which asks the agent.
 
-use crate::support::{Agent, Runtime, Spawned, available, exists, on_every_runtime, run, sorted, wait_until};
+use crate::support::{
+    Agent, Folder, Program, Runtime, Spawned, available, client, exists, on_every_runtime, run, sorted,
+    wait_until,
+};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 on_every_runtime! {
     members_have_names,
+    a_local_client_gets_the_size_that_it_offers,
 }
 
 /// An agent that answers DNS, once it has started.
@@ -63,6 +67,35 @@ fn members_have_names(runtime: Runtime) {
         drop(beta);
         finds(&resolver, &["web.role.cluster.internal"], &[&one]);
     }
+}
+
+fn a_local_client_gets_the_size_that_it_offers(runtime: Runtime) {
+    if !is_here("dig") {
+        return;
+    }
+    let ip = runtime.here("127.79.0.4");
+    let folder = Folder::new("consul-names");
+    fs::write(folder.path("dns.json"), r#"{"dns_domain": "consul"}"#).expect("the directory is writable");
+    let flags = [&*format!("-dns-addr={ip}:7353"), &format!("-config-dir={}", folder.root().display())];
+    let agent = Agent::on_loopback(runtime, &ip, "alpha", &flags);
+    let record = |port: &u16| format!("1 1 {port} alpha.consul.");
+    let ports: Vec<u16> = (8000..8050).collect();
+    for port in &ports {
+        let (id, tag) = (format!("-id=web{port}"), format!("-tag=half={}", port % 2));
+        let words = ["register", "-service=web", "-check=none", &id, &tag, &format!("-port={port}")];
+        assert_eq!(client(Program::Villein, &agent, &words).status, Some(0));
+    }
+    // `+ignore` keeps `dig` from asking again over TCP.
+    let ask = |name, size| dig(&ip, &["+notcp", "+ignore", size, name, "SRV"]);
+    let all: Vec<String> = ports.iter().map(record).collect();
+    let whole = || ask("_web._tcp.service.consul", "+bufsize=4096");
+    wait_until("one datagram has all instances", || whole() == all, || whole().join("\n"));
+    assert!((1..all.len()).contains(&ask("_web._tcp.service.consul", "+bufsize=1232").len()));
+    assert_eq!(
+        ask("0.web.service.dc1.consul", "+bufsize=4096"),
+        ports.iter().step_by(2).map(record).collect::<Vec<_>>()
+    );
+    assert_eq!(dig(&ip, &["alpha.node.consul"]), [&*ip]);
 }
 
 /// Starts dnsmasq with the example for operators, which asks the agent at `server`.

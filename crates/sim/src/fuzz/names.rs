@@ -10,7 +10,7 @@ use villein_agent::io::{Conn, ConnEvent, Input, Socket};
 use villein_core::config::Config as NodeConfig;
 use villein_core::time::Duration;
 
-/// Longest answer in a datagram.
+/// Longest answer in a datagram. A local client may get more, but one member does not have as many records.
 const DATAGRAM: usize = 1232;
 
 /// Seconds that pass before a piece arrives.
@@ -24,7 +24,9 @@ const ANSWER: &[u8] = b"\x12\x34\x84\0\0\x01\0\x01\0\0\0\0";
 /// still answered.
 pub fn names(bytes: &[u8]) {
     let node = twins::settings(1);
-    let node = NodeConfig { name: "a".into(), tags: [("role".into(), "web".into())].into(), ..node };
+    let tags = [("role", "web"), ("service", "web"), ("port", "80")]
+        .map(|(name, value)| (name.into(), value.into()));
+    let node = NodeConfig { name: "a".into(), tags: tags.into(), ..node };
     let config = Config { dns_domain: Some("cluster.internal".to_owned()), ..isolated::config(node) };
     let mut agent = IsolatedAgent::new(config);
     let (from, conn) = (twins::addr(9), Conn::Dns(1));

@@ -169,8 +169,10 @@ fn of_keys() -> Vec<Seed> {
 
 /// DNS questions as `dig` asks them, as a datagram and on a connection.
 fn of_questions() -> Vec<Seed> {
-    let names: [&[u8]; 4] = [
+    let names: [&[u8]; 6] = [
         b"\x01a\x07cluster\x08internal\0",
+        b"\x01a\x04node\x03dc1\x07cluster\x08internal\0",
+        b"\x04_web\x04_tcp\x07service\x07cluster\x08internal\0",
         b"\x03web\x04role\x07cluster\x08internal\0",
         b"\x07cluster\x08internal\0",
         b"\x011\x010\x010\x03127\x07in-addr\x04arpa\0",

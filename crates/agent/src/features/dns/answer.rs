@@ -1,13 +1,14 @@
 //! Answers a DNS query.
 //!
-//! Decides what each name in the domain means. One label is a member's name, and two are always a tag's value and name, so
-//! members and tags cannot collide. Members' addresses have reverse names. All other queries are refused, so that the
-//! resolver tries another server.
+//! Decides which records answer it, given what the index has for its name. Members' addresses have reverse names. All other
+//! queries outside the domain are refused, so that the resolver tries another server.
 //!
 //! Invariant: only an agent with a complete member list answers NXDOMAIN.
 
-use super::index::{Host, Index, SERVICE};
-use super::message::{Answer, IN, Name, Outcome, Question, Section, kind};
+use super::index::{Entry, Found, Host, Index};
+use super::message::{Answer, IN, Name, Outcome, Question, Section, Transport, kind};
+use super::name;
+use super::rotation::Turn;
 use crate::limits::DNS_RECORDS;
 use crate::model::domain::{Domain, is_label};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -16,20 +17,20 @@ use villein_core::member::Tags;
 /// Seconds for which resolvers may keep an answer. Members come and go, and the agent answers from memory.
 const TTL: u32 = 1;
 
-/// Longest answer over TCP, where its length has two bytes.
-const LONGEST: usize = u16::MAX as usize;
-
 /// Longest string in a text record.
 const STRING: usize = 255;
 
 /// Domains of the names of addresses.
-const IPV4: [&[u8]; 2] = [b"in-addr", b"arpa"];
-const IPV6: [&[u8]; 2] = [b"ip6", b"arpa"];
+const IPV4: &[u8] = b"\x07in-addr\x04arpa";
+const IPV6: &[u8] = b"\x03ip6\x04arpa";
 
 /// The domain as one agent answers for it.
 #[derive(Debug)]
 pub(super) struct Zone {
-    pub(super) domain: Domain,
+    /// The domain, as a [`name`].
+    domain: Vec<u8>,
+    /// The name that Consul's forms may have between theirs and the domain.
+    datacenter: Vec<u8>,
     /// Label of this agent's own name, which is the name of the server; `None` if it cannot be a label.
     own: Option<Box<[u8]>>,
 }
@@ -38,43 +39,51 @@ pub(super) struct Zone {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject<'a> {
     Domain,
-    Member(&'a [u8]),
-    Tag {
-        name: &'a [u8],
-        value: &'a [u8],
-    },
-    /// A name in the domain that nothing can have.
-    Nothing,
+    /// The part of a name in the domain that precedes it.
+    Below(&'a [u8]),
     Address(IpAddr),
     Foreign,
 }
 
 impl Zone {
-    pub(super) fn new(domain: Domain, own_name: &[u8]) -> Zone {
-        let label = own_name.split(|byte| *byte == b'.').next().filter(|label| is_label(label));
-        Zone { domain, own: label.map(Box::from) }
+    pub(super) fn new(domain: &Domain, datacenter: &str, own_name: &[u8]) -> Zone {
+        Zone {
+            domain: name::of(domain.labels()).expect("a domain is a name"),
+            // No name ends with a label that is empty.
+            datacenter: name::of([datacenter.as_bytes()]).unwrap_or_else(|| vec![0]),
+            own: name::dotted(own_name).next().filter(|label| is_label(label)).map(Box::from),
+        }
     }
 
-    /// Answers a question. `index` is `None` while this agent cannot know its members.
+    /// Writes the answer to a question into `bytes`, and returns whether all its records fit. `index` is `None` while this
+    /// agent cannot know its members.
     pub(super) fn answer(
         &self,
         question: &Question<'_>,
         index: Option<&Index>,
-        is_datagram: bool,
-    ) -> Vec<u8> {
-        let limit = if is_datagram { question.datagram() } else { LONGEST };
-        let mut answer = Answer::new(question, &self.domain, limit);
+        (transport, turn): (Transport, Turn),
+        bytes: &mut Vec<u8>,
+    ) -> bool {
+        let mut answer = Answer::new(question, &self.domain, question.limit(transport), bytes);
         let outcome = match question.fault {
             Some(fault) => fault,
-            None => self.fill(question, index, &mut answer),
+            None => self.fill(question, index, turn, &mut answer),
         };
+        let is_whole = !answer.is_cut;
         // Over TCP there is nothing better to ask for.
-        answer.is_cut &= is_datagram;
-        answer.finish(outcome)
+        answer.is_cut &= transport != Transport::Stream;
+        answer.finish(outcome);
+        is_whole
     }
 
-    fn fill(&self, question: &Question<'_>, index: Option<&Index>, answer: &mut Answer<'_>) -> Outcome {
-        let subject = self.subject(&question.labels);
+    fn fill(
+        &self,
+        question: &Question<'_>,
+        index: Option<&Index>,
+        turn: Turn,
+        answer: &mut Answer<'_>,
+    ) -> Outcome {
+        let subject = self.subject(question.name);
         let is_transfer = matches!(question.kind, kind::AXFR | kind::IXFR);
         if subject == Subject::Foreign || is_transfer || !matches!(question.class, IN | kind::ANY) {
             return Outcome::Refused;
@@ -86,23 +95,14 @@ impl Zone {
         }
         let Some(index) = index else { return Outcome::Unsure };
         let exists = match subject {
-            Subject::Tag { name, .. } if index.lacks_instances && name.eq_ignore_ascii_case(SERVICE) => {
-                return Outcome::Unsure;
-            }
-            Subject::Member(label) => {
-                let host = index.named(label);
-                if let Some(host) = host {
-                    add_hosts(question.kind, [host].into_iter(), answer);
-                    add_tags(question.kind, &host.tags, answer);
+            Subject::Below(name) => match self.find(name, index) {
+                Found::Entry(entry) => {
+                    add_entry(question.kind, entry, index, turn, answer);
+                    true
                 }
-                // Names below this one exist, so it exists too (RFC 8020).
-                host.is_some() || index.has_tag(label)
-            }
-            Subject::Tag { name, value } => {
-                let hosts = index.tagged(name, value);
-                add_hosts(question.kind, hosts.clone(), answer);
-                hosts.count() > 0
-            }
+                Found::Nothing => false,
+                Found::Unknown => return Outcome::Unsure,
+            },
             Subject::Address(ip) => {
                 let mut hosts = index.at(ip).peekable();
                 if hosts.peek().is_none() {
@@ -111,7 +111,7 @@ impl Zone {
                 add_names(question.kind, hosts, answer);
                 true
             }
-            Subject::Nothing | Subject::Domain | Subject::Foreign => false,
+            Subject::Domain | Subject::Foreign => false,
         };
         answer.is_authoritative = true;
         if answer.is_empty() && !answer.is_cut {
@@ -121,14 +121,20 @@ impl Zone {
         if exists { Outcome::Answered } else { Outcome::NoSuchName }
     }
 
-    fn subject<'a>(&self, labels: &[&'a [u8]]) -> Subject<'a> {
-        match self.domain.strip(labels) {
+    fn subject<'a>(&self, name: &'a [u8]) -> Subject<'a> {
+        match name::strip(name, &self.domain) {
             Some([]) => Subject::Domain,
-            Some([label]) => Subject::Member(label),
-            Some([value, name]) => Subject::Tag { name, value },
-            Some(_) => Subject::Nothing,
-            None => address(labels).map_or(Subject::Foreign, Subject::Address),
+            Some(below) => Subject::Below(below),
+            None => address(name).map_or(Subject::Foreign, Subject::Address),
         }
+    }
+
+    /// Looks up a name below the domain, whatever the case of its letters.
+    fn find<'a>(&self, name: &[u8], index: &'a Index) -> Found<'a> {
+        let lower = &mut [0; name::LONGEST][..name.len()];
+        lower.copy_from_slice(name);
+        lower.make_ascii_lowercase();
+        index.find(lower, &self.datacenter)
     }
 
     /// Answers a question about the domain itself.
@@ -139,8 +145,13 @@ impl Zone {
                 answer.record(Section::Answer, (Name::Asked, kind::NS, TTL), |answer| {
                     answer.name(self.server());
                 });
-                let own = self.own.as_deref().and_then(|own| index?.named(own));
-                own.map(|own| add_address(Section::Additional, self.server(), kind::ANY, own, answer));
+                if let (Some(index), Some(own)) = (index, self.own.as_deref().and_then(|own| name::of([own])))
+                    && let Found::Entry(entry) = self.find(&own, index)
+                {
+                    for host in addresses(kind::ANY, entry, index, Turn::default()) {
+                        add_address(Section::Additional, self.server(), host, answer);
+                    }
+                }
             }
             _ => self.add_soa(Section::Authority, Name::Domain, answer),
         }
@@ -163,76 +174,67 @@ impl Zone {
     }
 }
 
-/// Adds addresses and services of hosts, as far as they were asked for. The first ones are the nearest, so if not all
-/// of them fit, the best ones do.
-fn add_hosts<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host> + Clone, answer: &mut Answer<'_>) {
-    if asked != kind::SRV {
-        for host in once_each(hosts).filter(|host| is_asked(asked, host.ip)).take(DNS_RECORDS) {
-            if !add_address(Section::Answer, Name::Asked, asked, host, answer) {
-                answer.is_cut = true;
-                return;
-            }
-        }
-        return;
-    }
-    let services =
-        hosts.filter_map(|host| Some((host, host.label.as_deref()?, host.port?))).take(DNS_RECORDS);
-    for (_, label, port) in services.clone() {
-        let fits = answer.record(Section::Answer, (Name::Asked, kind::SRV, TTL), |answer| {
-            // Priority and weight. They are equal, so that clients share their work between all hosts.
-            answer.numbers([1, 1, port]);
-            answer.whole_name(Some(label));
-        });
-        if !fits {
-            answer.is_cut = true;
-            return;
-        }
-    }
-    let targets = once_each(services.map(|(host, ..)| host));
-    for (host, label) in targets.filter_map(|host| Some((host, host.label.as_deref()?))) {
-        // Resolvers ask for the addresses that are missing.
-        if !add_address(Section::Additional, Name::Below(label), kind::ANY, host, answer) {
-            return;
-        }
-    }
+/// Adds the records of a name that were asked for. The first ones are the nearest, so if not all of them fit, the best
+/// ones do.
+fn add_entry(asked: u16, entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) {
+    let fits = match asked {
+        kind::SRV => add_services(entry, index, turn, answer),
+        kind::TXT => add_tags(&entry.tags, answer),
+        _ => addresses(asked, entry, index, turn)
+            .take(DNS_RECORDS)
+            .all(|host| add_address(Section::Answer, Name::Asked, host, answer)),
+    };
+    answer.is_cut = !fits;
 }
 
-/// Skips the further instances at the address of a host.
-fn once_each<'a>(hosts: impl Iterator<Item = &'a Host>) -> impl Iterator<Item = &'a Host> {
-    let mut last = None;
-    hosts.filter(move |host| last.replace((host.ip, &host.label)) != Some((host.ip, &host.label)))
-}
-
-/// Whether a question for these records wants such an address. To a question for any records, an address is enough (RFC
+/// The hosts whose addresses a question for these records wants. To a question for any records, addresses are enough (RFC
 /// 8482).
-fn is_asked(asked: u16, ip: IpAddr) -> bool {
-    asked == kind::ANY || asked == if ip.is_ipv4() { kind::A } else { kind::AAAA }
+fn addresses<'a>(asked: u16, entry: &Entry, index: &'a Index, turn: Turn) -> impl Iterator<Item = &'a Host> {
+    [(kind::A, entry.v4), (kind::AAAA, entry.v6)]
+        .into_iter()
+        .filter(move |(kind, _)| asked == *kind || asked == kind::ANY)
+        .flat_map(move |(_, records)| index.hosts(records, turn))
 }
 
-/// Adds the address of a host, if it was asked for. Returns whether there was room.
-fn add_address(section: Section, owner: Name<'_>, asked: u16, host: &Host, answer: &mut Answer<'_>) -> bool {
-    !is_asked(asked, host.ip)
-        || match host.ip {
-            IpAddr::V4(ip) => {
-                answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets()))
-            }
-            IpAddr::V6(ip) => {
-                answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets()))
-            }
+/// Adds the SRV records of a name, and the addresses of their targets. Returns whether there was room for the former.
+fn add_services(entry: &Entry, index: &Index, turn: Turn, answer: &mut Answer<'_>) -> bool {
+    let fits = index.hosts(entry.services, turn).all(|host| {
+        answer.record(Section::Answer, (Name::Asked, kind::SRV, TTL), |answer| {
+            // Priority and weight. They are equal, so that clients share their work between all hosts.
+            answer.numbers([1, 1, host.port.expect("only hosts with a port have SRV records")]);
+            answer.whole_name(Some(&host.label));
+        })
+    });
+    for host in index.hosts(entry.targets, turn) {
+        // Resolvers ask for the addresses that are missing.
+        if !fits || !add_address(Section::Additional, Name::Below(&host.label), host, answer) {
+            break;
         }
+    }
+    fits
 }
 
-/// Adds the tags of a member, each as one string, if they were asked for. A tag that is too long for a string is left
-/// out.
-fn add_tags(asked: u16, tags: &Tags, answer: &mut Answer<'_>) {
-    let strings = tags.iter().map(|(name, value)| [name, &b"="[..], value].concat());
-    let mut strings = strings.filter(|string| string.len() <= STRING).peekable();
-    if asked == kind::TXT && strings.peek().is_some() {
-        let fits = answer.record(Section::Answer, (Name::Asked, kind::TXT, TTL), |answer| {
-            strings.for_each(|string| answer.text(&string));
-        });
-        answer.is_cut |= !fits;
+/// Adds the address of a host. Returns whether there was room.
+fn add_address(section: Section, owner: Name<'_>, host: &Host, answer: &mut Answer<'_>) -> bool {
+    match host.ip {
+        IpAddr::V4(ip) => answer.record(section, (owner, kind::A, TTL), |answer| answer.put(&ip.octets())),
+        IpAddr::V6(ip) => answer.record(section, (owner, kind::AAAA, TTL), |answer| answer.put(&ip.octets())),
     }
+}
+
+/// Adds the tags of a member, each as one string. A tag that is too long for a string is left out. Returns whether there
+/// was room.
+fn add_tags(tags: &Tags, answer: &mut Answer<'_>) -> bool {
+    let mut tags = tags.iter().filter(|(name, value)| name.len() + value.len() < STRING).peekable();
+    tags.peek().is_none()
+        || answer.record(Section::Answer, (Name::Asked, kind::TXT, TTL), |answer| {
+            for (name, value) in tags {
+                answer.put(&[(name.len() + 1 + value.len()) as u8]);
+                answer.put(name);
+                answer.put(b"=");
+                answer.put(value);
+            }
+        })
 }
 
 /// Adds the names of the members at an address.
@@ -240,9 +242,9 @@ fn add_names<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host>, answer: &mut
     if !matches!(asked, kind::PTR | kind::ANY) {
         return;
     }
-    for label in hosts.filter_map(|host| host.label.as_deref()).take(DNS_RECORDS) {
+    for host in hosts.take(DNS_RECORDS) {
         let owner = (Name::Asked, kind::PTR, TTL);
-        if !answer.record(Section::Answer, owner, |answer| answer.name(Name::Below(label))) {
+        if !answer.record(Section::Answer, owner, |answer| answer.name(Name::Below(&host.label))) {
             answer.is_cut = true;
             return;
         }
@@ -250,25 +252,27 @@ fn add_names<'a>(asked: u16, hosts: impl Iterator<Item = &'a Host>, answer: &mut
 }
 
 /// Address whose name this is: `1.0.0.10.in-addr.arpa`, or 32 digits below `ip6.arpa`.
-fn address(labels: &[&[u8]]) -> Option<IpAddr> {
-    let (digits, domain) = labels.split_last_chunk::<2>()?;
-    let is =
-        |other: [&[u8]; 2]| domain.iter().zip(other).all(|(label, other)| label.eq_ignore_ascii_case(other));
-    if is(IPV4) {
-        let digits: [&[u8]; 4] = digits.try_into().ok()?;
+fn address(name: &[u8]) -> Option<IpAddr> {
+    if let Some(digits) = name::strip(name, IPV4) {
         // Only the usual form of a number is the name of an address.
-        let byte = |text: &[u8]| {
-            let text = str::from_utf8(text).ok()?;
-            text.parse::<u8>().ok().filter(|byte| byte.to_string() == text)
+        let byte = |text: &[u8]| match text {
+            [b'0'] | [b'1'..=b'9', ..] => str::from_utf8(text).ok()?.parse::<u8>().ok(),
+            _ => None,
         };
-        let [d, c, b, a] = digits.map(byte);
+        let [d, c, b, a] = exactly(digits)?.map(byte);
         return Some(Ipv4Addr::new(a?, b?, c?, d?).into());
     }
-    let digits: [&[u8]; 32] = digits.try_into().ok().filter(|_| is(IPV6))?;
+    let digits: [&[u8]; 32] = exactly(name::strip(name, IPV6)?)?;
     let mut bits = 0;
     for digit in digits.iter().rev() {
         let [digit] = digit else { return None };
         bits = bits << 4 | u128::from(char::from(*digit).to_digit(16)?);
     }
     Some(IpAddr::from(Ipv6Addr::from_bits(bits)))
+}
+
+/// The labels of a name, if it has this many.
+fn exactly<const N: usize>(name: &[u8]) -> Option<[&[u8]; N]> {
+    let mut labels = name::labels(name);
+    (name::labels(name).count() == N).then(|| std::array::from_fn(|_| labels.next().unwrap_or_default()))
 }

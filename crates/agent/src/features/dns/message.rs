@@ -7,7 +7,9 @@
 //!
 //! Invariant: an answer is never longer than its limit.
 
-use crate::model::domain::{Domain, LABEL};
+use super::name;
+use crate::limits::DNS_LOCAL_DATAGRAM;
+use crate::model::domain::LABEL;
 
 /// Types of records and questions.
 pub(super) mod kind {
@@ -30,9 +32,6 @@ pub(super) const IN: u16 = 1;
 /// Length of a header.
 const HEADER: usize = 12;
 
-/// Longest name, with the lengths of its labels.
-const NAME: usize = 255;
-
 /// Flags of a header.
 const RESPONSE: u16 = 0x8000;
 const OPCODE: u16 = 0x7800;
@@ -47,11 +46,21 @@ const POINTER: u8 = 0xc0;
 /// Length of the OPT record of an answer: root name, type, size, flags, and no data.
 const OPT_LENGTH: usize = 11;
 
-/// Longest datagram that this agent sends and wants. Longer ones may be cut into fragments, which get lost.
+/// Longest datagram that this agent wants, and sends to other hosts. Longer ones may be cut into fragments, which get lost.
 pub(super) const DATAGRAM: u16 = 1232;
 
 /// Longest answer for a resolver that does not say what it takes.
 const PLAIN_DATAGRAM: u16 = 512;
+
+/// The way by which a question came, and its answer goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Transport {
+    /// UDP from another host.
+    Datagram,
+    /// UDP from this host. No fragment gets lost, and a forged sender cannot aim a large answer at another host.
+    LocalDatagram,
+    Stream,
+}
 
 /// Outcome of a question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +92,8 @@ pub(super) struct Question<'a> {
     flags: u16,
     /// The section of questions, as it was sent. It is empty if the question is at fault.
     section: &'a [u8],
-    pub(super) labels: Vec<&'a [u8]>,
+    /// The name that is asked for, as [`name`] describes it.
+    pub(super) name: &'a [u8],
     pub(super) kind: u16,
     pub(super) class: u16,
     edns: Option<Edns>,
@@ -123,12 +133,13 @@ impl<'a> Question<'a> {
         loop {
             match usize::from(reader.byte()?) {
                 0 => break,
-                length @ 1..=LABEL => self.labels.push(reader.take(length)?),
+                length @ 1..=LABEL => drop(reader.take(length)?),
                 // There is no earlier name that a pointer could mean.
                 _ => return None,
             }
         }
-        if body.len() - reader.0.len() > NAME {
+        self.name = &body[..body.len() - reader.0.len() - 1];
+        if self.name.len() > name::LONGEST {
             return None;
         }
         (self.kind, self.class) = (reader.number()?, reader.number()?);
@@ -149,10 +160,15 @@ impl<'a> Question<'a> {
         Some(())
     }
 
-    /// Longest answer in a datagram that the resolver takes.
-    pub(super) fn datagram(&self) -> usize {
-        let size = self.edns.map_or(PLAIN_DATAGRAM, |edns| edns.size.clamp(PLAIN_DATAGRAM, DATAGRAM));
-        usize::from(size)
+    /// Longest answer that the resolver takes.
+    pub(super) fn limit(&self, transport: Transport) -> usize {
+        let offered = self.edns.map_or(PLAIN_DATAGRAM, |edns| edns.size.max(PLAIN_DATAGRAM));
+        usize::from(match transport {
+            Transport::Datagram => offered.min(DATAGRAM),
+            Transport::LocalDatagram => offered.min(DNS_LOCAL_DATAGRAM),
+            // Its length has two bytes.
+            Transport::Stream => u16::MAX,
+        })
     }
 }
 
@@ -207,9 +223,9 @@ pub(super) enum Section {
 /// An answer that is being written.
 #[derive(Debug)]
 pub(super) struct Answer<'a> {
-    bytes: Vec<u8>,
+    bytes: &'a mut Vec<u8>,
     question: &'a Question<'a>,
-    domain: &'a Domain,
+    domain: &'a [u8],
     /// Place of the domain in the question, to which names can point.
     domain_at: Option<u16>,
     limit: usize,
@@ -221,15 +237,17 @@ pub(super) struct Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// Begins an answer of at most `limit` bytes.
-    pub(super) fn new(question: &'a Question<'a>, domain: &'a Domain, limit: usize) -> Answer<'a> {
-        let mut bytes = vec![0; HEADER];
+    /// Begins an answer of at most `limit` bytes, which replaces the contents of `bytes`.
+    pub(super) fn new(
+        question: &'a Question<'a>,
+        domain: &'a [u8],
+        limit: usize,
+        bytes: &'a mut Vec<u8>,
+    ) -> Answer<'a> {
+        bytes.clear();
+        bytes.resize(HEADER, 0);
         bytes.extend_from_slice(question.section);
-        let before = domain.strip(&question.labels);
-        let domain_at = before.map(|before| {
-            let length: usize = before.iter().map(|label| 1 + label.len()).sum();
-            (HEADER + length) as u16
-        });
+        let domain_at = name::strip(question.name, domain).map(|before| (HEADER + before.len()) as u16);
         let limit = limit - question.edns.map_or(0, |_| OPT_LENGTH);
         Answer {
             bytes,
@@ -310,15 +328,15 @@ impl<'a> Answer<'a> {
 
     /// Writes a name in full, as the target of a service must be (RFC 2782).
     pub(super) fn whole_name(&mut self, below: Option<&[u8]>) {
-        let domain = self.domain;
-        for label in below.into_iter().chain(domain.labels()) {
+        if let Some(label) = below {
             self.text(label);
         }
+        self.put(self.domain);
         self.bytes.push(0);
     }
 
-    /// Ends the answer and returns its bytes.
-    pub(super) fn finish(mut self, outcome: Outcome) -> Vec<u8> {
+    /// Ends the answer.
+    pub(super) fn finish(mut self, outcome: Outcome) {
         let code = outcome as u16;
         let Question { id, flags, section, edns, .. } = *self.question;
         let mut additional = self.counts[2];
@@ -342,6 +360,5 @@ impl<'a> Answer<'a> {
         {
             place.copy_from_slice(&number.to_be_bytes());
         }
-        self.bytes
     }
 }

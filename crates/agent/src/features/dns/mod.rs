@@ -1,8 +1,8 @@
 //! A DNS server for the member list (`dns_addr` in the configuration).
 //!
-//! This file holds the index of the members and the connections of resolvers. [`answer`] decides what a name means, and
-//! [`message`] encodes it. The index is rebuilt only when a question arrives and the members have changed, or the distances
-//! to them may have.
+//! This file holds the index of the members and the connections of resolvers. [`index`] decides what a name means,
+//! [`answer`] picks its records, [`rotation`] orders them, and [`message`] encodes them. The index is rebuilt only when a
+//! question arrives and the members have changed, or the distances to them may have.
 //!
 //! Invariant: while the member list is incomplete, no answer says that a member exists or does not exist.
 
@@ -10,12 +10,15 @@ mod answer;
 mod held;
 mod index;
 pub(crate) mod message;
+mod name;
+mod rotation;
 mod stream;
 
 use self::answer::Zone;
 use self::held::Held;
 use self::index::Index;
-use self::message::Question;
+use self::message::{Question, Transport};
+use self::rotation::Turns;
 use self::stream::Stream;
 use crate::config::Settings;
 use crate::cx::Cx;
@@ -23,7 +26,7 @@ use crate::io::{ConnEvent, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_INDEX_PAUSE};
 use crate::text::escape;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -37,6 +40,11 @@ pub(crate) struct Dns {
     made: Option<(u64, Instant)>,
     /// Whether the agent is about to restart. Its leave must not take the instances of this host out of the index.
     is_frozen: bool,
+    /// Address of this member when the index was made.
+    own_ip: Option<IpAddr>,
+    turns: Turns,
+    /// The last answer. Its memory serves the next one.
+    buffer: Vec<u8>,
     streams: BTreeMap<u64, Stream>,
     held: Held,
 }
@@ -78,12 +86,18 @@ pub(crate) struct Report {
 
 impl Dns {
     pub(crate) fn new(settings: &Settings, now: Instant) -> Dns {
-        let zone = settings.dns_zone.clone().map(|domain| Zone::new(domain, &settings.node.name));
+        let name = &settings.node.name;
         Dns {
-            zone,
+            zone: settings
+                .dns_zone
+                .as_ref()
+                .map(|domain| Zone::new(domain, &settings.consul_datacenter, name)),
             index: Index::default(),
             made: None,
             is_frozen: false,
+            own_ip: None,
+            turns: Turns::new(name),
+            buffer: Vec::new(),
             streams: BTreeMap::new(),
             held: Held::new(now),
         }
@@ -117,9 +131,12 @@ impl Dns {
         let index = is_complete.then_some(&self.index);
         let Some(zone) = &self.zone else { return };
         if let Some(question) = Question::read(bytes) {
-            let answer = zone.answer(&question, index, true);
-            if !self.held.holds(from, bytes, &answer, cx.clock.now) {
-                cx.out.send(Socket::Dns, from, &answer);
+            let ip = from.ip().to_canonical();
+            let is_local = ip.is_loopback() || Some(ip) == self.own_ip;
+            let transport = if is_local { Transport::LocalDatagram } else { Transport::Datagram };
+            zone.answer(&question, index, (transport, self.turns.draw()), &mut self.buffer);
+            if !self.held.holds(from, bytes, &self.buffer, cx.clock.now) {
+                cx.out.send(Socket::Dns, from, &self.buffer);
             }
         }
     }
@@ -161,10 +178,25 @@ impl Dns {
         self.refresh(cx);
         let index = is_complete.then_some(&self.index);
         let (Some(zone), Some(stream)) = (&self.zone, self.streams.get_mut(&conn)) else { return };
-        let answer =
-            |bytes: &[u8]| Question::read(bytes).map(|question| zone.answer(&question, index, false));
-        if !stream.serve(answer, cx.out) {
+        let mut too_large = None;
+        let answer = |bytes: &[u8], buffer: &mut Vec<u8>| {
+            let Some(question) = Question::read(bytes) else { return false };
+            if !zone.answer(&question, index, (Transport::Stream, self.turns.draw()), buffer) {
+                too_large = Some(name::labels(question.name).collect::<Vec<_>>().join(&b'.'));
+            }
+            true
+        };
+        if !stream.serve(answer, &mut self.buffer, cx.out) {
             self.close(conn, cx);
+        }
+        // Nothing in the answer tells the resolver.
+        if let Some(name) = too_large {
+            let text = format!(
+                "The DNS response for {} lacks instances, because a message holds only 64 KiB: \
+                 select fewer with a tag, or use the HTTP API",
+                escape::line(&name)
+            );
+            cx.log_sparingly("dns size", (Level::Warn, "agent.dns"), &text);
         }
     }
 
@@ -224,8 +256,9 @@ impl Dns {
     fn rebuild(&mut self, cx: &Cx<'_>) {
         // The old index goes first, because it may be large.
         self.index = Index::default();
-        self.index = Index::of(cx.node, cx.lists);
-        (self.index.lacks_instances, self.made) = (!cx.knows_instances, Some((cx.changes(), cx.clock.now)));
+        self.index = Index::of(cx.node, cx.lists, cx.knows_instances);
+        self.own_ip = Some(cx.node.local_member().addr.ip().to_canonical());
+        self.made = Some((cx.changes(), cx.clock.now));
     }
 }
 

@@ -45,11 +45,12 @@ impl Stream {
         }
     }
 
-    /// Answers all questions that have arrived, until the resolver has to read. `answer` returns `None` for what is no
-    /// question. Returns whether the connection is still needed.
+    /// Answers all questions that have arrived, until the resolver has to read. `answer` writes into `buffer`, and returns
+    /// whether it got a question. Returns whether the connection is still needed.
     pub(super) fn serve(
         &mut self,
-        mut answer: impl FnMut(&[u8]) -> Option<Vec<u8>>,
+        mut answer: impl FnMut(&[u8], &mut Vec<u8>) -> bool,
+        buffer: &mut Vec<u8>,
         out: &mut Outbox,
     ) -> bool {
         let mut rest = &self.input[..];
@@ -57,10 +58,12 @@ impl Stream {
             && let Some((question, after)) = first(rest)
         {
             rest = after;
-            let Some(answer) = answer(question) else { return false };
-            out.write(self.conn, &(answer.len() as u16).to_be_bytes());
-            out.write(self.conn, &answer);
-            self.unsent += 2 + answer.len();
+            if !answer(question, buffer) {
+                return false;
+            }
+            out.write(self.conn, &(buffer.len() as u16).to_be_bytes());
+            out.write(self.conn, buffer);
+            self.unsent += 2 + buffer.len();
             if self.unsent > DNS_WINDOW_BYTES {
                 self.waits = true;
                 out.on(self.conn, ConnOp::Pause);

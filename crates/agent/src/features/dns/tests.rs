@@ -3,7 +3,8 @@
 use super::answer::Zone;
 use super::index::Index;
 use super::index::tests::{index, member};
-use super::message::{DATAGRAM, Question, kind};
+use super::message::{DATAGRAM, Question, Transport, kind};
+use super::rotation::Turn;
 use crate::model::domain::Domain;
 use proptest::prelude::*;
 use simple_dns::rdata::RData;
@@ -12,7 +13,7 @@ use std::net::IpAddr;
 use villein_core::member::{Member, WireAddr};
 
 fn zone() -> Zone {
-    Zone::new(Domain::parse("cluster.internal").expect("it is one"), b"db1.example")
+    Zone::new(&Domain::parse("cluster.internal").expect("it is one"), "dc1", b"db1.example")
 }
 
 /// Two web servers, a database whose name has dots, and a drained host.
@@ -44,7 +45,14 @@ fn asked(name: &str, kind: u16, edns: Option<u16>) -> Vec<u8> {
 }
 
 fn answer_to(message: &[u8], index: Option<&Index>) -> Vec<u8> {
-    zone().answer(&Question::read(message).expect("it is a question"), index, true)
+    answer_by(Transport::Datagram, message, index).0
+}
+
+/// The answer, and whether all its records fit.
+fn answer_by(transport: Transport, message: &[u8], index: Option<&Index>) -> (Vec<u8>, bool) {
+    let (question, mut bytes) = (Question::read(message).expect("it is a question"), b"stale".to_vec());
+    let is_whole = zone().answer(&question, index, (transport, Turn::default()), &mut bytes);
+    (bytes, is_whole)
 }
 
 fn shown(record: &ResourceRecord<'_>) -> String {
@@ -99,6 +107,13 @@ fn names_have_their_meaning() {
         ),
         ("web3.cluster.internal", kind::A, "NoError: web3.cluster.internal A 10.0.0.3 |  | "),
         ("web9.cluster.internal", kind::A, &unknown),
+        ("Web1.NODE.cluster.internal", kind::A, "NoError: Web1.NODE.cluster.internal A 10.0.0.1 |  | "),
+        (
+            "web2.node.cluster.internal",
+            kind::TXT,
+            "NoError: web2.node.cluster.internal TXT port=8080 role=web |  | ",
+        ),
+        ("example.node.cluster.internal", kind::A, &empty),
         // Nobody has this name, but there are names below it.
         ("role.cluster.internal", kind::A, &empty),
         (
@@ -163,13 +178,17 @@ fn who_does_not_know_says_so() {
     }
 }
 
-#[test]
-fn an_answer_that_does_not_fit_is_cut_and_has_the_nearest() {
-    let members = (0..600_u16).map(|number| {
+/// This many members with `role=web` and a port.
+fn servers(count: u16) -> Index {
+    index((0..count).map(|number| {
         let addr = WireAddr::from_ip(IpAddr::from([10, 1, (number >> 8) as u8, number as u8]));
         Member { addr, ..member(format!("n{number}").as_bytes(), 0, &[("role", "web"), ("port", "80")]) }
-    });
-    let index = index(members);
+    }))
+}
+
+#[test]
+fn an_answer_that_does_not_fit_is_cut_and_has_the_nearest() {
+    let index = servers(600);
     for (edns, most) in [(None, 512), (Some(100), 512), (Some(900), 900), (Some(4096), usize::from(DATAGRAM))]
     {
         for kind in [kind::A, kind::SRV] {
@@ -185,19 +204,37 @@ fn an_answer_that_does_not_fit_is_cut_and_has_the_nearest() {
             );
         }
     }
-    let question = asked("web.role.cluster.internal", kind::SRV, None);
-    let bytes = zone().answer(&Question::read(&question).expect("it is one"), Some(&index), false);
-    let packet = Packet::parse(&bytes).expect("an answer can be read");
-    assert_eq!([packet.answers.len(), packet.additional_records.len()], [512, 512]);
-    assert!(!packet.has_flags(PacketFlag::TRUNCATION));
+}
+
+#[test]
+fn srv_has_every_host_that_the_transport_has_room_for() {
+    for (count, transport, edns, most, fits) in [
+        (600, Transport::Stream, None, 65_535, true),
+        (2000, Transport::Stream, None, 65_535, false),
+        (100, Transport::LocalDatagram, Some(8192), 8192, true),
+        (100, Transport::LocalDatagram, None, 512, false),
+        (600, Transport::LocalDatagram, Some(8192), 8192, false),
+        (2000, Transport::LocalDatagram, Some(u16::MAX), 65_507, false),
+    ] {
+        let question = asked("web.role.cluster.internal", kind::SRV, edns);
+        let (bytes, is_whole) = answer_by(transport, &question, Some(&servers(count)));
+        let packet = Packet::parse(&bytes).expect("an answer can be read");
+        assert!(is_whole == fits && bytes.len() <= most, "{count} {transport:?}");
+        assert_eq!(packet.has_flags(PacketFlag::TRUNCATION), !fits && transport != Transport::Stream);
+        if fits {
+            assert_eq!([packet.answers.len(), packet.additional_records.len()], [usize::from(count); 2]);
+        } else {
+            assert!(bytes.len() + 64 > most, "{} of {most}", bytes.len());
+        }
+    }
 }
 
 #[test]
 fn what_is_no_question_is_told_so() {
     let index = cluster();
     let outcome = |message: &[u8]| {
-        let question = Question::read(message)?;
-        let bytes = zone().answer(&question, Some(&index), true);
+        Question::read(message)?;
+        let bytes = answer_to(message, Some(&index));
         Some(u16::from_be_bytes([bytes[2], bytes[3]]) & 0xf)
     };
     let good = asked("web1.cluster.internal", kind::A, Some(1232));
@@ -254,7 +291,7 @@ proptest! {
     #[test]
     fn every_answer_can_be_read(
         members in proptest::collection::vec(any_member(), 0..12),
-        name in "([a-c]|role|port|[ -~]{1,9})(\\.(role|port|[a-c]))?",
+        name in "([a-c]|role|port|[ -~]{1,9})(\\.(role|port|node|service|dc1|[a-c])){0,3}",
         edns in proptest::option::of(any::<u16>()),
     ) {
         let index = index(members);
@@ -278,13 +315,13 @@ proptest! {
     fn any_bytes_are_borne(
         start in 0..48_usize,
         bytes in proptest::collection::vec(any::<u8>(), 0..64),
-        is_datagram: bool,
+        transport in prop_oneof![Just(Transport::Datagram), Just(Transport::LocalDatagram), Just(Transport::Stream)],
     ) {
         let good = asked("web.role.cluster.internal", kind::SRV, Some(1232));
         let message = [&good[..start.min(good.len())], &bytes].concat();
         if let Some(question) = Question::read(&message) {
-            let answer = zone().answer(&question, Some(&cluster()), is_datagram);
-            prop_assert!(answer.len() <= question.datagram() && answer[..2] == message[..2]);
+            let answer = answer_by(transport, &message, Some(&cluster())).0;
+            prop_assert!(answer.len() <= question.limit(transport) && answer[..2] == message[..2]);
             prop_assert!(Question::read(&answer).is_none(), "nobody answers an answer");
         }
     }

@@ -1,0 +1,228 @@
+//! Which hosts a name has.
+
+use super::*;
+use crate::model::service::SERVICES;
+use crate::model::service::endpoint::tests::endpoint;
+use crate::model::tags::UNAVAILABLE_TAG;
+use villein_core::internal::catalog::List;
+use villein_core::member::{Member, Status, Versions, WireAddr};
+
+/// A live member with this name, last part of its address, and tags.
+pub(in crate::features::dns) fn member(name: &[u8], last: u8, tags: &[(&str, &str)]) -> Member {
+    Member {
+        name: name.into(),
+        addr: WireAddr::from_ip(IpAddr::from([10, 0, 0, last])),
+        port: 7946,
+        tags: tags.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
+        status: Status::Alive,
+        versions: Versions::native(5),
+    }
+}
+
+/// Index of members, each one farther away than the one before.
+pub(in crate::features::dns) fn index(members: impl IntoIterator<Item = Member>) -> Index {
+    with_lists(members, &Lists::default(), true)
+}
+
+fn with_lists(members: impl IntoIterator<Item = Member>, lists: &Lists, knows_instances: bool) -> Index {
+    let at = |(place, member)| (Duration::from_millis(place as u64), member);
+    let members = members.into_iter().enumerate().map(at).collect();
+    Builder::new(lists, knows_instances).build(members, |name| name.starts_with(b"away"))
+}
+
+/// The list of one host: instances as `endpoint` reads them, each with its tags.
+fn list(host: &str, instances: &[(&str, &[(&str, &str)])]) -> Lists {
+    let listed = instances.iter().map(|(text, tags)| {
+        let mut one = endpoint(text);
+        one.service.tags = member(b"", 0, tags).tags;
+        one.listed()
+    });
+    [(host.into(), List::new(listed.collect()).expect("the IDs differ"))].into_iter().collect()
+}
+
+/// Describes the hosts of one kind of records of a name, or says why there are none.
+fn lookup(index: &Index, name: &str, kind: fn(&Entry) -> Records, show: fn(&Host) -> String) -> String {
+    let name = name::of(name::dotted(name.as_bytes())).expect("it is a name");
+    match index.find(&name, b"\x03dc1") {
+        Found::Entry(entry) => {
+            index.hosts(kind(entry), Turn::default()).map(show).collect::<Vec<_>>().join(" ")
+        }
+        Found::Nothing => "NXDOMAIN".to_owned(),
+        Found::Unknown => "SERVFAIL".to_owned(),
+    }
+}
+
+/// The last part of each address of a name.
+fn addresses(index: &Index, name: &str) -> String {
+    lookup(index, name, |entry| entry.v4, |host| host.ip.to_string().replace("10.0.0.", ""))
+}
+
+fn services(index: &Index, name: &str) -> String {
+    let show = |host: &Host| format!("{}:{}", host.label.escape_ascii(), host.port.expect("it has a port"));
+    lookup(index, name, |entry| entry.services, show)
+}
+
+#[track_caller]
+fn check(index: &Index, ask: fn(&Index, &str) -> String, cases: &[(&str, &str)]) {
+    for (name, wanted) in cases {
+        assert_eq!(ask(index, name), *wanted, "{name}");
+    }
+}
+
+#[test]
+fn a_name_has_one_owner() {
+    let cases: [(&[&str], &str); 8] = [
+        (&["WEB1"], "1"),
+        (&["web1.example", "web2"], "1"),
+        (&["web1.example", "web1"], "2"),
+        (&["web1", "web1.example", "web1.other"], "1"),
+        (&["web1.example", "web1.other"], "NXDOMAIN"),
+        (&["Web1", "web1"], "2"),
+        (&["WEB1", "Web1", "web1.example"], "NXDOMAIN"),
+        (&[".web1", "", &"x".repeat(64)], "NXDOMAIN"),
+    ];
+    for (names, wanted) in cases {
+        let index = index(names.iter().zip(1..).map(|(name, last)| member(name.as_bytes(), last, &[])));
+        check(&index, addresses, &[("web1", wanted), ("web1.node", wanted)]);
+    }
+}
+
+#[test]
+fn a_host_that_is_away_keeps_what_no_live_one_has_taken() {
+    let away = |name: &[u8], last| Member { status: Status::Left, ..member(name, last, &[("role", "web")]) };
+    let index = index([
+        away(b"away1", 1),
+        away(b"away2", 2),
+        away(b"away3", 3),
+        member(b"new", 2, &[]),
+        member(b"away3.b", 4, &[]),
+    ]);
+    check(
+        &index,
+        addresses,
+        &[("away1", "1"), ("away2", "NXDOMAIN"), ("away3", "4"), ("web.role", "NXDOMAIN")],
+    );
+    assert_eq!(index.at([10, 0, 0, 1].into()).count(), 1);
+}
+
+#[test]
+fn a_service_counts_instead_of_the_tag_of_its_name() {
+    let index = index([
+        member(b"a", 1, &[("service", "web"), ("port", "1")]),
+        member(b"b", 2, &[("service", "web"), (SERVICES, "!web:2;+db:5")]),
+        member(b"c", 3, &[("service", "web"), ("port", "1"), (SERVICES, "+Web:3")]),
+        member(b"d", 4, &[(UNAVAILABLE_TAG, "drained"), (SERVICES, "+web:4")]),
+    ]);
+    check(&index, services, &[("web.service", "a:1 c:3"), ("db.service", "b:5"), (SERVICES, "NXDOMAIN")]);
+}
+
+#[test]
+fn only_who_lives_and_can_be_reached_counts() {
+    let dead = Member { status: Status::Failed, ..member(b"a", 1, &[("role", "web")]) };
+    let nowhere =
+        Member { addr: WireAddr::from_ip(IpAddr::from([0; 4])), ..member(b"b", 2, &[("role", "web")]) };
+    let drained = member(b"c", 3, &[("role", "web"), (UNAVAILABLE_TAG, "drained")]);
+    let index = index([dead, nowhere, drained, member(b"d", 4, &[("Role", "Web"), ("role", "web")])]);
+    check(
+        &index,
+        addresses,
+        &[("web.role", "4"), ("a", "NXDOMAIN"), ("b", "NXDOMAIN"), ("c", "3"), ("d", "4")],
+    );
+}
+
+#[test]
+fn consuls_names_select_instances_by_their_own_tags() {
+    let hidden = [("meta.a", "x"), ("consul.id", "x"), ("traefik.enable", "x"), ("traefik.y", "")];
+    let lists = list(
+        "a",
+        &[
+            ("+web:blue:81", &[("Primary", ""), ("role", "primary"), ("version", "1.4")]),
+            ("+web:green:82", &hidden),
+            ("+web:pink:83", &[("tcp", "")]),
+            ("!web:red:84", &[("primary", ""), ("ill", "")]),
+        ],
+    );
+    let members =
+        [member(b"a", 1, &[("site", "east")]), member(b"b", 2, &[(SERVICES, "+web:80:role:PRIMARY")])];
+    let (all, primary, none) = ("a:81 a:82 a:83 b:80", "a:81 b:80", "NXDOMAIN");
+    let index = with_lists(members.clone(), &lists, true);
+    let cases = [
+        ("web.service _web._tcp.service _web._tcp web.service.dc1 _web._tcp.service.dc1 _web._tcp.dc1", all),
+        ("primary.web.service _web._primary.service _web._primary primary.web.service.dc1", primary),
+        ("1.4.web.service", "a:81"),
+        ("tcp.web.service", "a:83"),
+        ("role.web.service east.web.service x.web.service traefik.y.web.service ill.web.service", none),
+        ("_web._udp.service _db._tcp.service web._tcp.service web.service.dc2 a.dc1 east.site.dc1", none),
+        // These have names below them.
+        (
+            "service _tcp.service _tcp _primary.service _primary 4.web.service dc1 service.dc1 _tcp.service.dc1",
+            "",
+        ),
+    ];
+    let loading = with_lists(members, &lists, false);
+    for (names, wanted) in cases {
+        for name in names.split(' ') {
+            assert_eq!(services(&index, name), wanted, "{name}");
+            assert!(wanted == none || wanted.is_empty() || services(&loading, name) == "SERVFAIL", "{name}");
+            assert!(wanted == none || services(&loading, name) != none, "{name}");
+        }
+    }
+    check(&index, addresses, &[("_web._tcp.service", "1 2")]);
+    check(&loading, addresses, &[("a.node", "1"), ("east.site", "1"), ("addr-0a000009", "SERVFAIL")]);
+}
+
+#[test]
+fn tags_and_members_keep_their_names_beside_consuls() {
+    let index = index([
+        member(b"node", 1, &[(SERVICES, "+web:80"), ("node", "db")]),
+        member(b"service", 2, &[("_tcp", "_web")]),
+        member(b"db", 3, &[("node", "cache"), (UNAVAILABLE_TAG, "drained")]),
+        member(b"cache", 4, &[("dc1", "node")]),
+        member(b"web1.east.example", 5, &[]),
+        member(b"web1.West.example", 6, &[]),
+    ]);
+    let cases = [
+        ("node", "1"),
+        ("service", "2"),
+        ("node.node", "1"),
+        ("service.node", "2"),
+        ("service.node.dc1", "2"),
+        ("service.dc1", ""),
+        ("node.dc1", "4"),
+        ("db.node", "1"),
+        ("cache.node", "NXDOMAIN"),
+        ("_web._tcp", "2"),
+        ("_web._tcp.service", "1"),
+        ("web1.east.example.node", "5"),
+        ("web1.west.example.node", "6"),
+        ("east.example.node", ""),
+        ("example.node", ""),
+        ("web1.node", "NXDOMAIN"),
+        ("web1.east.example", "NXDOMAIN"),
+    ];
+    check(&index, addresses, &cases);
+}
+
+#[test]
+fn a_host_without_a_name_of_its_own_is_in_srv_by_its_address() {
+    let tags = [(SERVICES, "+web:80"), ("role", "web"), ("port", "81")];
+    let members = [
+        member(b"web1.east", 1, &tags),
+        member(b"web1.west", 2, &tags),
+        member(b"web2.east", 3, &tags),
+        member(b"addr-0a000002", 4, &[]),
+    ];
+    let index = with_lists(members, &list("web2.east", &[("+web:a:82:10.0.0.1", &[])]), true);
+    let cases = [
+        ("web.service", "addr-0a000001:80 addr-0a000002-1:80 web2:80 addr-0a000001:82"),
+        ("web.role", "addr-0a000001:81 addr-0a000002-1:81 web2:81"),
+    ];
+    check(&index, services, &cases);
+    let cases =
+        [("addr-0a000001", "1"), ("addr-0a000002-1", "2"), ("addr-0a000002", "4"), ("web.service", "1 2 3")];
+    check(&index, addresses, &cases);
+    assert_eq!(
+        lookup(&index, "web.service", |entry| entry.targets, |host| host.ip.to_string()),
+        "10.0.0.1 10.0.0.2 10.0.0.3"
+    );
+}
