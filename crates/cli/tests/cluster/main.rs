@@ -45,6 +45,7 @@ mod serfclient;
 mod service;
 mod services;
 mod snapshots;
+mod srv;
 #[path = "../support/mod.rs"]
 mod support;
 mod systems;
