@@ -7,7 +7,7 @@ use crate::client::{Client, RpcError};
 use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
 use crate::request::{Heed, RequestHeader, StatusOf};
-use crate::response::{Finding, FromReply, Member, Reply, Status};
+use crate::response::{Finding, FromReply, Member, Reply, Stats, Status};
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
@@ -142,6 +142,18 @@ pub fn next_request(decoder: &mut Decoder) -> Result<Option<(RequestHeader, AnyR
 /// request refuses it and closes the connection.
 pub fn call<T: FromReply>(client: &mut Client, request: &AnyRequest) -> Result<T, RpcError> {
     client.call_with_timeout(request)
+}
+
+/// Whether the agent with these statistics knows the requests that were added in release 0.4. An older one, or one of Serf,
+/// closes the connection at any of them.
+pub fn has_extensions(stats: &Stats) -> bool {
+    let version =
+        stats.get(&b"runtime"[..]).and_then(|runtime| runtime.get(&b"version"[..])).map(Text::to_string);
+    let numbers = version
+        .iter()
+        .filter_map(|version| version.strip_prefix("villein "))
+        .flat_map(|rest| rest.split('.'));
+    numbers.map_while(|number| number.parse::<u32>().ok()).ge([0, 4])
 }
 
 /// Does what [`Client::heed`] does, with an agent of release 0.4 or later. Findings with the weight `note` name readers that

@@ -112,6 +112,7 @@ impl Agent {
             self.catalog_watch.flush(cx);
             self.history_file.flush(&self.history, &self.journal, cx);
             self.http.close_all(cx);
+            self.discovery.sweep(cx);
             self.consul.close_all(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);

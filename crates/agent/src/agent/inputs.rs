@@ -87,6 +87,7 @@ impl Agent {
         with_cx!(self, out, |cx| self.catalog_watch.start(cx));
         self.send(instances::Input::ProcessStarted, out);
         with_cx!(self, out, |cx| self.history_file.start(cx));
+        with_cx!(self, out, |cx| self.discovery.start(cx));
         with_cx!(self, out, |cx| self.local.check_writable(cx));
         self.send(cluster::Input::NodeStarted, out);
     }

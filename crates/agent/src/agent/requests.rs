@@ -60,7 +60,10 @@ impl Agent {
             }),
             Body::Why(body) => with_cx!(self, out, |cx| self.why.begin(id, &body.node, view!(self), cx)),
             Body::Stats => {
-                let stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
+                let mut stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
+                if self.settings.answers_consul {
+                    stats.insert("consul".into(), self.consul.stats(&self.discovery, self.clock.now));
+                }
                 self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
             }
             // The protocols forward whatever they do not answer themselves.

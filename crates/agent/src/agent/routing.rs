@@ -56,6 +56,7 @@ impl Agent {
                     self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
                 }
             }
+            FileOwner::Readers => self.discovery.on_file(id, &result, self.clock.now),
             FileOwner::CatchUp => self.catch_up.on_file(id, &result),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.history_file.on_file(id, &result, &mut self.history, &mut self.journal, cx);

@@ -51,6 +51,7 @@ pub(crate) struct Settings {
     pub(crate) http_read_token: Secret,
     pub(crate) http_register_token: Secret,
     pub(crate) http_hosts: Vec<String>,
+    pub(crate) answers_consul: bool,
     pub(crate) consul_datacenter: String,
     /// Domain that this agent serves; `None` if it does not answer DNS.
     pub(crate) dns_zone: Option<Domain>,
@@ -148,11 +149,8 @@ impl Settings {
             http_read_token: config.http_read_token,
             http_register_token: extension.keys.http_register_token.clone().unwrap_or_default(),
             http_hosts: config.http_hosts,
-            consul_datacenter: extension
-                .keys
-                .consul_datacenter
-                .as_ref()
-                .map_or_else(|| "dc1".to_owned(), Text::to_string),
+            answers_consul: !extension.keys.consul_addr.is_empty(),
+            consul_datacenter: super::entry::consul::datacenter(&extension.keys).unwrap_or_default(),
             dns_zone: config.dns_domain.and_then(|domain| Domain::parse(&domain).ok()),
             dns_domain: merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), Text::to_string),
             start_join: config.start_join,

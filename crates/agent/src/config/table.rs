@@ -439,7 +439,7 @@ pub(super) mod added {
             /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
             consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
             /// Name of the datacenter in Consul's catalog API
-            consul_datacenter: Text { default: "dc1" },
+            consul_datacenter: Text { default: "dc1" } checked by crate::config::entry::consul::datacenter,
         }
         "Service discovery": {
             /// Announce labelled containers: true, or the path of Docker's socket

@@ -29,6 +29,7 @@ pub(crate) enum FileOwner {
     History,
     Instances,
     Catalog,
+    Readers,
 }
 
 /// Part that talks in calls.
@@ -101,6 +102,7 @@ impl FileOwner {
             FileOwner::History,
             FileOwner::Instances,
             FileOwner::Catalog,
+            FileOwner::Readers,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -30,6 +30,9 @@ pub(crate) const READERS: usize = 1 << 14;
 /// Time after its last request for which a client that keeps its connection counts as a reader.
 pub(crate) const READER_RECENT: Duration = Duration::from_mins(2);
 
+/// Time after a start in which the readers of the previous agent are expected back.
+pub(crate) const READER_RETURN: Duration = Duration::from_secs(30);
+
 /// Time in which a client that has closed its connection may come back late.
 pub(crate) const READER_SLACK: Duration = Duration::from_secs(2);
 

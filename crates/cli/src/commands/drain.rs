@@ -93,7 +93,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
             ));
         }
         warn_of_unaware(&catalog, host, targets);
-        let has_notes = catalog.stats.contains_key(&b"catalog"[..]);
+        let has_notes = villein_rpc::internal::has_extensions(&catalog.stats);
         return Ok(Some(Agent { host: escape::line(host).into_owned(), has_notes }));
     }
 }
@@ -160,19 +160,22 @@ fn drain_one(
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     match perform(client, order, *has_notes, context)? {
         drain::Outcome::Confirmed { passed_over, late } => {
-            if !late.is_empty() {
-                let late: String = late.into_iter().map(line).collect();
-                warn(&format!(
-                    "Warning: stopped waiting for clients of the Consul API, which may still use the old state:{late}"
-                ));
-            }
             if !passed_over.is_empty() && !is_off {
                 warn(&format!(
                     "Warning: not confirmed by failed members: {}. A load balancer there may still send traffic.",
                     listed(&passed_over)
                 ));
             }
-            writeln!(out, "{done}. It is {state} on all live members.")?;
+            if late.is_empty() {
+                writeln!(out, "{done}. It is {state} on all live members.")?;
+            } else {
+                let late: String = late.into_iter().map(line).collect();
+                warn(&format!(
+                    "Warning: stopped waiting for clients of the Consul API, which may still use the old state:{late}\n\
+                     If they are running, shorten their refresh interval. Prometheus waits 30 s by default."
+                ));
+                writeln!(out, "{done}.")?;
+            }
         }
         drain::Outcome::Unasked => {
             thread::sleep(UNASKED);

@@ -20,12 +20,14 @@ use crate::cx::Cx;
 use crate::cx::request::{RegisterError, RequestId, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp};
 use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
+use crate::model::problem::listed;
 use crate::ops::View;
 use crate::ops::discovery::Discovery;
 use crate::ops::discovery::index::Topic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::note::Level;
+use villein_core::text::Text;
 use villein_core::time::Instant;
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`. The released type has no variant for it.
@@ -111,7 +113,7 @@ impl Consul {
 
     /// Answers a query, unless its client has the present state and wants to wait for the next one.
     fn read(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
-        let Discovery { index, readers } = &mut *from.discovery;
+        let Discovery { index, readers, .. } = &mut *from.discovery;
         let is_known = cx.stale_services().is_none();
         if is_known {
             index.refresh(cx);
@@ -130,8 +132,11 @@ impl Consul {
     }
 
     fn finish(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
-        let Discovery { index, readers } = &mut *from.discovery;
+        let Discovery { index, readers, .. } = &mut *from.discovery;
         let response = if let Some(reason) = cx.stale_services() {
+            if let Some(subscription) = query.subscription {
+                readers.on_refused(subscription, conn, cx.clock.now);
+            }
             // After an error, clients keep their lists. After an empty list, they drop everything.
             refuse(503, reason.text())
         } else {
@@ -181,7 +186,7 @@ impl Consul {
         {
             return;
         }
-        let Discovery { index, readers } = &mut *from.discovery;
+        let index = &mut from.discovery.index;
         index.refresh(cx);
         let changed = index.take_changed();
         let mut due: Vec<u64> = self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn).collect();
@@ -196,8 +201,9 @@ impl Consul {
             woken.into_iter().filter(|(topic, conn)| self.blocked[conn].0.index != Some(index.of(topic)));
         due.extend(woken.map(|(_, conn)| *conn));
         if self.sweep.take_if(|at| *at <= now).is_some() {
-            readers.sweep(index, now);
-            self.sweep = (!self.sessions.is_empty() || !readers.is_empty()).then_some(now + HTTP_SWEEP);
+            from.discovery.sweep(cx);
+            self.sweep =
+                (!self.sessions.is_empty() || !from.discovery.readers.is_empty()).then_some(now + HTTP_SWEEP);
             self.cache.sweep();
             let idle = self.sessions.values().filter(|session| session.is_idle(now));
             for conn in idle.map(|session| session.conn).collect::<Vec<_>>() {
@@ -218,6 +224,19 @@ impl Consul {
             .first()
             .map(|(until, _)| discovery.index.deadline(counters).map_or(*until, |due| due.min(*until)));
         watched.into_iter().chain(self.sweep).min()
+    }
+
+    /// The section of `villein info`.
+    pub(crate) fn stats(&self, discovery: &Discovery, now: Instant) -> BTreeMap<Text, Text> {
+        let clients: BTreeSet<String> =
+            discovery.readers.expected(now).map(|one| one.client.to_string()).collect();
+        let values = [
+            ("connections", self.sessions.len().to_string()),
+            ("blocking_queries", self.blocked.len().to_string()),
+            ("readers", listed(&clients.into_iter().map(Text::from).collect::<Vec<_>>())),
+            ("untracked_requests", discovery.readers.untracked.to_string()),
+        ];
+        values.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
     }
 
     /// Closes all connections, before the process ends.

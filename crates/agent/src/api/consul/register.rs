@@ -6,6 +6,8 @@ use super::json::Status;
 use super::tags;
 use crate::config::Settings;
 use crate::config::entry::check::Method;
+use crate::config::entry::registration;
+use crate::config::entry::service::Source;
 use crate::cx::request::InstanceChange;
 use crate::limits::{CONSUL_REMOVE_AFTER, HEARTBEAT_OUTPUT, INSTANCE_PAUSE};
 use crate::model::service::terms::{Heartbeat, Terms, TtlCheck};
@@ -18,6 +20,9 @@ use villein_core::gotext::{self, parse_duration};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::internal::Register;
+
+/// Keys of a check that make no difference here.
+const HARMLESS: [&str; 5] = ["name", "notes", "tlsskipverify", "outputmaxsize", "disableredirects"];
 
 /// The keys of a JSON object that have not been read. As in Consul, case and underscores do not matter, and a zero value is
 /// the same as none.
@@ -58,7 +63,7 @@ impl Keys {
         };
         let remedy = match known.as_str() {
             "args" | "script" | "scriptargs" | "shell" | "dockercontainerid" => {
-                "script checks are refused: use HTTP, TCP or TTL, or put the service in a configuration file"
+                "script checks are refused; use HTTP, TCP or TTL, or put the service in a configuration file"
             }
             "grpc" | "grpcusetls" | "h2ping" | "udp" | "aliasnode" | "aliasservice" | "tcpusetls" => {
                 "use an HTTP, TCP or TTL check"
@@ -77,9 +82,12 @@ fn is_zero(value: &Value) -> bool {
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(all) => all.is_empty(),
-        Value::Object(all) => {
-            all.values().all(|value| value.is_object() && is_zero(value) || value.is_null())
-        }
+        // An empty object is how a sidecar is asked for.
+        Value::Object(all) => all.iter().all(|(key, value)| {
+            value.is_null()
+                || *value == false
+                || value.is_object() && is_zero(value) && !key.to_ascii_lowercase().starts_with("sidecar")
+        }),
     }
 }
 
@@ -124,12 +132,36 @@ pub(super) fn parse(body: &[u8], settings: &Settings) -> Result<InstanceChange, 
         Some(only) => check(Keys::new(only)?, &id, &mut request, settings)?,
         None => Terms::default(),
     };
+    registration::parse(&request, Source::Registration, settings.node.addr.ip())
+        .map_err(|error| format!("'{}' {}", consul_key(&error.key), error.reason))?;
     Ok(InstanceChange::Register(Box::new(request), terms))
+}
+
+/// What the client has called a key of `villein register`.
+fn consul_key(key: &str) -> &str {
+    match key {
+        "name" => "Name",
+        "id" => "ID",
+        "port" => "Port",
+        "address" => "Address",
+        "tags" => "Tags",
+        "check" => "HTTP",
+        "every" => "Interval",
+        "timeout" => "Timeout",
+        "headers" => "Header",
+        other => other,
+    }
 }
 
 /// Adds a check to a registration.
 fn check(mut keys: Keys, id: &str, request: &mut Register, settings: &Settings) -> Result<Terms, String> {
     let check_id = keys.take::<Option<String>>("CheckID")?.or(keys.take("ID")?);
+    if check_id
+        .as_ref()
+        .is_some_and(|id| id == "serfHealth" || id.starts_with("_node_") || id.starts_with("_service_"))
+    {
+        return Err("'CheckID' is that of a built-in check: choose another one".to_owned());
+    }
     request.tags.extend(check_id.as_deref().map(|id| (tags::CHECK_ID.into(), id.into())));
     let remove_after =
         keys.duration("DeregisterCriticalServiceAfter")?.map(|time| time.max(CONSUL_REMOVE_AFTER));
@@ -166,11 +198,14 @@ fn check(mut keys: Keys, id: &str, request: &mut Register, settings: &Settings) 
             own_path("TCP", &format!("tcp://{address}"), request, settings)?;
             request.check = "tcp".into();
         }
-        // Its kind is one of the keys that are refused below, or it has none.
-        (None, None, None) => {}
+        (None, None, None) => {
+            return keys
+                .finish(&HARMLESS)
+                .and(Err("the check needs one of 'HTTP', 'TCP' and 'TTL'".to_owned()));
+        }
         _ => return Err("a check has only one of 'HTTP', 'TCP' and 'TTL'".to_owned()),
     }
-    keys.finish(&["name", "notes", "tlsskipverify", "outputmaxsize", "disableredirects"])?;
+    keys.finish(&HARMLESS)?;
     Ok(Terms { ttl_check, remove_after })
 }
 
@@ -225,8 +260,7 @@ fn with_output(status: Status, output: &str) -> Heartbeat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::entry::registration::{self, to_json};
-    use crate::config::entry::service::Source;
+    use crate::config::entry::registration::to_json;
     use crate::cx::testing::config;
     use proptest::prelude::*;
 
@@ -274,6 +308,9 @@ mod tests {
             (r#", "Check": {"TTL": "9s"}, "Checks": [{"TTL": "9s"}]"#, "an instance has one check"),
             (r#", "Weights": {"Passing": 5}"#, "'Weights' is not supported"),
             (r#", "Connect": {"Native": true}"#, "no service mesh"),
+            (r#", "Connect": {"SidecarService": {}}"#, "no service mesh"),
+            (r#", "Check": {"HTTP": "", "Interval": "1s"}"#, "the check needs one of"),
+            (r#", "Check": {"TCP": ":80", "Interval": "1ms"}"#, "'Interval' must be at least 1s"),
             (r#", "Tags": "a""#, "'Tags': invalid type"),
             (r#", "Adress": "x""#, "'Adress' is not supported"),
         ] {

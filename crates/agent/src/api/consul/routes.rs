@@ -166,6 +166,9 @@ pub(super) fn next(
     let path = parts.strip_prefix(&["v1"]).unwrap_or_default();
     let (route, parameters) = route(path).ok_or_else(|| match unsupported(path) {
         Some(why) => refuse(501, why),
+        None if path.starts_with(&["health", "state"]) => {
+            refuse(400, "the state must be any, passing, warning or critical")
+        }
         None => refuse(404, "no such endpoint in Villein's Consul API"),
     })?;
     let settings = cx.settings;

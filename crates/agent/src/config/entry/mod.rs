@@ -1,6 +1,7 @@
 //! Parsers for structured configuration entries, one file for each kind.
 
 pub(crate) mod check;
+pub(crate) mod consul;
 pub(crate) mod docker;
 pub(crate) mod duty;
 pub(crate) mod exec;

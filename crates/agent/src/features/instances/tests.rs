@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::config::decode::decode;
+use crate::config::entry::service::ServiceRule;
 use crate::config::extension::of_file;
 use crate::config::{Config, Settings};
 use crate::cx::testing::{CLIENT, TestCx, config};

@@ -7,6 +7,7 @@ use crate::cx::Cx;
 use crate::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
 use crate::model::service::endpoint::{self, Endpoint};
 use crate::model::service::{SERVICES, State};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::internal::catalog::List;
@@ -15,7 +16,7 @@ use villein_core::time::Instant;
 use villein_rpc::response::Member;
 
 /// A resource with an index of its own.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Topic {
     /// The instances of a service, and their hosts. Its name is in lower case.
     Service(String),
@@ -120,11 +121,12 @@ impl Index {
             if before[0] == now[0] { self.members.clone() } else { cx.member_cache.records(cx.node) };
         let old_members = std::mem::replace(&mut self.members, members);
         let mut names = differing(&old_members, &self.members);
-        let is_new = |(name, list): &(&Text, &Arc<List>)| {
-            self.lists.get(*name).is_none_or(|old| !Arc::ptr_eq(old, list))
-        };
-        names.extend(cx.lists.iter().filter(is_new).map(|(name, _)| name.clone()));
-        names.extend(self.lists.keys().filter(|name| cx.lists.get(name).is_none()).cloned());
+        names.extend(
+            cx.lists.iter().map(|(name, _)| name).filter(|name| !self.lists.contains_key(*name)).cloned(),
+        );
+        let is_replaced =
+            |(name, old): &(&Text, &Arc<List>)| cx.lists.get(name).is_none_or(|new| !Arc::ptr_eq(old, new));
+        names.extend(self.lists.iter().filter(is_replaced).map(|(name, _)| name.clone()));
 
         let mut topics = BTreeSet::new();
         for name in names {

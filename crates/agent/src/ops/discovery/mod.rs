@@ -2,20 +2,45 @@
 //!
 //! The Consul API serves from it, and the drain barrier waits for its readers. It does nothing until the first request.
 
+mod file;
 pub(crate) mod index;
 pub(crate) mod readers;
 
+use self::file::ReadersFile;
 use self::index::Index;
 use self::readers::Readers;
+use crate::cx::Cx;
+use crate::io::{FileContents, FileId};
+use villein_core::time::Instant;
 
 #[derive(Debug)]
 pub(crate) struct Discovery {
     pub(crate) index: Index,
     pub(crate) readers: Readers,
+    file: ReadersFile,
 }
 
 impl Discovery {
     pub(crate) fn new(seed: [u8; 32]) -> Discovery {
-        Discovery { index: Index::new(seed), readers: Readers::default() }
+        Discovery { index: Index::new(seed), readers: Readers::default(), file: ReadersFile::default() }
+    }
+
+    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
+        self.file.start(cx);
+    }
+
+    pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, now: Instant) {
+        self.file.on_file(id, result, &mut self.readers, now);
+    }
+
+    /// Whether the readers of the previous agent are known.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.file.reading.is_none()
+    }
+
+    /// Forgets the readers that have gone, and stores the others for the next agent.
+    pub(crate) fn sweep(&mut self, cx: &mut Cx<'_>) {
+        self.readers.sweep(&self.index, cx.clock.now);
+        self.file.flush(&self.readers, cx);
     }
 }

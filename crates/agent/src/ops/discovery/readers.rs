@@ -4,7 +4,8 @@
 //! for as long as it is likely to ask again. Invariant: a client that has gone is forgotten within [`READER_RECENT`].
 
 use super::index::{Index, Topic};
-use crate::limits::{DRAIN_READERS, READER_RECENT, READER_SLACK, READERS};
+use crate::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -13,14 +14,16 @@ use villein_core::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
     all: BTreeMap<Subscription, Reader>,
-    /// The open connections over which a reader has asked.
-    open: BTreeSet<u64>,
+    /// The open connections over which a reader has asked, and whether a query is blocked on each.
+    open: BTreeMap<u64, bool>,
     /// The clients that wait for any change, by their connections. After one, Traefik reads its services again.
     followers: BTreeMap<u64, Client>,
+    /// Requests that were not tracked because there were too many readers.
+    pub(crate) untracked: u64,
 }
 
 /// A program, as far as its requests tell.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Client {
     /// Unspecified on a Unix socket.
     pub(crate) address: IpAddr,
@@ -28,7 +31,7 @@ pub(crate) struct Client {
 }
 
 /// One kind of request that a client repeats.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Subscription {
     pub(crate) topic: Topic,
     pub(crate) client: Client,
@@ -40,7 +43,8 @@ pub(crate) struct Subscription {
 
 #[derive(Debug)]
 struct Reader {
-    conn: u64,
+    /// `None` if only the previous agent has seen it.
+    conn: Option<u64>,
     /// The highest index of the agent at its last request, and the time of that.
     fetched: u64,
     at: Instant,
@@ -63,6 +67,23 @@ pub(crate) struct Progress<'a> {
 impl Readers {
     /// Takes note that a client has the present state of its topic.
     pub(crate) fn on_read(&mut self, subscription: Subscription, conn: u64, index: &Index, now: Instant) {
+        let current = index.of(&subscription.topic);
+        if let Some(reader) = self.on_request(subscription, conn, now) {
+            if reader.fetched < current {
+                reader.news_at = now;
+            }
+            (reader.fetched, reader.behind_since) = (index.last(), None);
+        }
+    }
+
+    /// Takes note of a request that has failed. Its client keeps what it had.
+    pub(crate) fn on_refused(&mut self, subscription: Subscription, conn: u64, now: Instant) {
+        if let Some(reader) = self.on_request(subscription, conn, now) {
+            reader.behind_since = None;
+        }
+    }
+
+    fn on_request(&mut self, subscription: Subscription, conn: u64, now: Instant) -> Option<&mut Reader> {
         self.followers.remove(&conn);
         if subscription.is_watch {
             // The first request of a watcher has no index yet, and looks like that of a poller.
@@ -71,23 +92,43 @@ impl Readers {
                 self.all.remove(&first);
             }
         }
-        let before = self.all.get(&subscription);
-        if before.is_none() && self.all.len() >= READERS {
-            return;
+        let is_known = self.all.contains_key(&subscription);
+        if !is_known && self.all.len() >= READERS {
+            self.untracked += 1;
+            return None;
         }
-        let news_at =
-            before.filter(|old| old.fetched >= index.of(&subscription.topic)).map_or(now, |old| old.news_at);
-        let interval = before.map(|old| now.since(old.at));
-        self.all.insert(
-            subscription,
-            Reader { conn, fetched: index.last(), at: now, interval, news_at, behind_since: None },
-        );
-        self.open.insert(conn);
+        let is_watch = subscription.is_watch;
+        let reader = self.all.entry(subscription).or_insert(Reader::new(now));
+        reader.interval = is_known.then(|| now.since(reader.at));
+        reader.at = now;
+        // A command that looks like a poller must not take it along when it exits.
+        if is_watch || reader.conn.is_none_or(|old| !self.open.contains_key(&old)) {
+            reader.conn = Some(conn);
+        }
+        self.open.insert(conn, false);
+        Some(reader)
+    }
+
+    /// Expects the readers of the previous agent back.
+    pub(super) fn restore(&mut self, subscriptions: Vec<Subscription>, now: Instant) {
+        for subscription in subscriptions.into_iter().take(READERS) {
+            self.all.entry(subscription).or_insert(Reader::new(now));
+        }
+    }
+
+    /// The readers that are expected back.
+    pub(crate) fn expected(&self, now: Instant) -> impl Iterator<Item = &Subscription> {
+        let followers = self.followers(now);
+        let all = self.all.iter().filter(move |(subscription, reader)| {
+            reader.is_expected(subscription, &self.open, &followers, now)
+        });
+        all.map(|(subscription, _)| subscription)
     }
 
     /// Takes note that a client has the present state, and waits for the next one.
     pub(crate) fn on_blocked(&mut self, subscription: &Subscription, conn: u64, index: &Index, now: Instant) {
         self.on_read(subscription.clone(), conn, index, now);
+        self.open.entry(conn).and_modify(|is_blocked| *is_blocked = true);
         if subscription.topic == Topic::All {
             self.followers.insert(conn, subscription.client.clone());
         }
@@ -98,7 +139,7 @@ impl Readers {
         self.open.remove(&conn);
         self.followers.remove(&conn);
         if let Some(subscription) =
-            blocked.filter(|key| self.all.get(key).is_some_and(|reader| reader.conn == conn))
+            blocked.filter(|key| self.all.get(key).is_some_and(|reader| reader.conn == Some(conn)))
         {
             self.all.remove(subscription);
         }
@@ -121,18 +162,19 @@ impl Readers {
         });
     }
 
-    /// Who reads any of these topics, and has not fetched them since the agent had the index `target`.
+    /// Who reads this service, or any if there is none, and has not fetched it since the agent had the index `target`.
     pub(crate) fn progress(
         &self,
-        topics: &BTreeSet<Topic>,
+        service: Option<&Topic>,
         target: u64,
         index: &Index,
         now: Instant,
     ) -> Progress<'_> {
+        let is_meant = |topic: &Topic| *topic == Topic::All || service.is_none_or(|service| service == topic);
         let (followers, mut progress) =
             (self.followers(now), Progress { behind: BTreeSet::new(), polled_at: None });
         for (subscription, reader) in
-            self.all.iter().filter(|(subscription, _)| topics.contains(&subscription.topic))
+            self.all.iter().filter(|(subscription, _)| is_meant(&subscription.topic))
         {
             if !reader.is_expected(subscription, &self.open, &followers, now) {
                 continue;
@@ -150,22 +192,34 @@ impl Readers {
     fn followers(&self, now: Instant) -> BTreeSet<Client> {
         let of_all = self.all.iter().rev().take_while(|(subscription, _)| subscription.topic == Topic::All);
         let recent = of_all.filter(|(subscription, reader)| {
-            subscription.is_watch && self.open.contains(&reader.conn) && now.since(reader.at) < READER_RECENT
+            subscription.is_watch && reader.is_open(&self.open) && now.since(reader.at) < READER_RECENT
         });
         recent.map(|(subscription, _)| &subscription.client).chain(self.followers.values()).cloned().collect()
     }
 }
 
 impl Reader {
+    fn new(now: Instant) -> Reader {
+        Reader { conn: None, fetched: 0, at: now, interval: None, news_at: now, behind_since: None }
+    }
+
+    fn is_open(&self, open: &BTreeMap<u64, bool>) -> bool {
+        self.conn.is_some_and(|conn| open.contains_key(&conn))
+    }
+
     fn is_expected(
         &self,
         subscription: &Subscription,
-        open: &BTreeSet<u64>,
+        open: &BTreeMap<u64, bool>,
         followers: &BTreeSet<Client>,
         now: Instant,
     ) -> bool {
         let patience = match self.interval {
-            _ if open.contains(&self.conn) => READER_RECENT,
+            _ if subscription.is_watch && self.conn.is_some_and(|conn| open.get(&conn) == Some(&true)) => {
+                Duration::MAX
+            }
+            _ if self.conn.is_none() => READER_RETURN,
+            _ if self.is_open(open) => READER_RECENT,
             _ if subscription.is_watch => READER_SLACK,
             Some(interval) if interval <= DRAIN_READERS => interval * 2 + READER_SLACK,
             // A single request of a command such as `curl`, or a poller that no drain would outlast.

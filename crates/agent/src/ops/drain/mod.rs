@@ -146,7 +146,7 @@ impl Announcement {
             self.readers = ReaderWait::default();
             return of_agent.map(Blocker::Agent);
         }
-        let of_readers = self.readers.blocker((&self.node, &self.service), parts.discovery, cx);
+        let of_readers = self.readers.blocker(&self.service, parts.discovery, cx);
         of_agent.map(Blocker::Agent).or(of_readers.map(Blocker::Readers))
     }
 

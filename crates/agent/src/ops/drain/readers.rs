@@ -5,7 +5,7 @@ use crate::limits::{READER_LAG, READER_POLL};
 use crate::model::problem::listed;
 use crate::ops::discovery::Discovery;
 use crate::ops::discovery::index::Topic;
-use std::collections::BTreeSet;
+
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
@@ -20,38 +20,35 @@ pub(super) struct ReaderWait {
 enum Stage {
     #[default]
     New,
-    /// Clients must read these topics at this index or later.
-    Fetching(BTreeSet<Topic>, u64),
+    /// Clients must read at this index or later.
+    Fetching(u64),
     /// They have, and get until this time to apply it.
     Applying(Instant),
 }
 
 impl ReaderWait {
-    /// Which clients have not fetched the change of a host's service, or of all its services if that is empty. The text is empty
-    /// while they apply it.
+    /// Which clients have not fetched the change of a service. If that is empty, all count, because the host may have had others
+    /// a moment ago. The text is empty while they apply it.
     pub(super) fn blocker(
         &mut self,
-        (host, service): (&Text, &Text),
+        service: &Text,
         discovery: &mut Discovery,
         cx: &mut Cx<'_>,
     ) -> Option<String> {
-        let (Discovery { index, readers }, now) = (discovery, cx.clock.now);
+        if !discovery.is_restored() {
+            return Some(String::new());
+        }
+        let (Discovery { index, readers, .. }, now) = (discovery, cx.clock.now);
         if matches!(self.stage, Stage::New) && readers.is_empty() {
             self.stage = Stage::Applying(now);
         } else if matches!(self.stage, Stage::New) {
             index.refresh(cx);
-            let all = index
-                .node(host)
-                .into_iter()
-                .flat_map(|member| index.endpoints(member, None))
-                .map(|one| one.service.name);
-            let names: Vec<String> =
-                if service.is_empty() { all.collect() } else { vec![service.to_string()] };
-            let topics = names.into_iter().map(|name| Topic::Service(name.to_ascii_lowercase()));
-            self.stage = Stage::Fetching(topics.chain([Topic::All]).collect(), index.last());
+            self.stage = Stage::Fetching(index.last());
         }
-        if let Stage::Fetching(topics, target) = &self.stage {
-            let progress = readers.progress(topics, *target, index, now);
+        if let Stage::Fetching(target) = self.stage {
+            let topic =
+                (!service.is_empty()).then(|| Topic::Service(service.to_string().to_ascii_lowercase()));
+            let progress = readers.progress(topic.as_ref(), target, index, now);
             if !progress.behind.is_empty() {
                 self.next = Some(self.next.filter(|next| *next > now).unwrap_or(now + READER_POLL));
                 let clients: Vec<Text> =
