@@ -1,12 +1,16 @@
-//! Who may do what over RPC: each kind of client with each kind of request.
+//! Who may do what over RPC and the Consul API: each kind of client with each kind of request.
 
 mod lab;
 
+use lab::cluster::Cluster;
+use lab::consul::Client;
 use lab::{Lab, config};
+use serde_json::{Value, json};
 use villein_agent::config::{Changes, Config, File, settings};
 use villein_agent::io::{Caller, Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
+use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{self, Request};
 use villein_rpc::response::{FromReply, Stats};
 use villein_rpc::{Objects, ResponseHeader};
@@ -54,6 +58,7 @@ fn requests() -> [Vec<Request>; 3] {
             Request::Tags(request::TagChange::default()),
             Request::Drain(request::Drain::default()),
             Request::DrainService(request::DrainService::default()),
+            Request::Heed(request::Heed::default()),
             Request::Join(request::Join::default()),
             Request::ForceLeave(gone),
             Request::Lock(request::Lock::default()),
@@ -92,6 +97,10 @@ fn with(changes: Changes, token: &str) -> Config {
 /// Whether the client gets another answer than that it may not do this.
 fn may(lab: &mut Lab, request: &Request) -> bool {
     lab.request(1, 7, request);
+    is_allowed(lab)
+}
+
+fn is_allowed(lab: &mut Lab) -> bool {
     let mut objects = Objects::new(Limits::RESPONSE);
     objects.push(&lab.take(1));
     // Some requests are answered later.
@@ -137,6 +146,132 @@ fn each_client_may_do_what_the_table_says() {
         lab.request(1, 1, &Request::Auth(request::Auth { auth_key: "sekret".into() }));
         lab.take(1);
         assert!(may(&mut lab, request), "{request:?}");
+    }
+}
+
+#[test]
+fn awaiting_a_drain_is_for_those_who_may_change_something() {
+    let mut request = Vec::new();
+    AnyRequest::AwaitDrain(request::Heed::default()).encode(7, &mut request);
+    for (changes, token, client, expected) in [
+        (Changes::Anybody, "", (HOST, Caller::User(ALICE)), true),
+        (Changes::Group, "", (HOST, Caller::User(RUNNER)), true),
+        (Changes::Group, "", (HOST, Caller::User(ALICE)), false),
+        (Changes::Group, "", (OTHER_HOST, Caller::Unknown), false),
+        (Changes::Anybody, "sekret", (HOST, Caller::Owner), false),
+        (Changes::Anybody, "sekret", (SOCKET, Caller::Owner), true),
+    ] {
+        let mut lab = lab(with(changes, token), client);
+        lab.client_sends(1, &request);
+        assert_eq!(is_allowed(&mut lab), expected, "{changes:?} {token} {client:?}");
+    }
+}
+
+const REGISTRATION: &str = r#"{"Name": "app", "Port": 90, "Check": {"TTL": "1h"}}"#;
+
+/// Each route of the Consul API with its body: those that read, those about registrations, and those that change the host.
+const CONSUL_ROUTES: [&[(&str, &str)]; 3] = [
+    &[
+        ("GET /v1/catalog/services", ""),
+        ("GET /v1/catalog/service/web", ""),
+        ("GET /v1/catalog/nodes", ""),
+        ("GET /v1/catalog/node/alpha", ""),
+        ("GET /v1/catalog/datacenters", ""),
+        ("GET /v1/health/service/web", ""),
+        ("GET /v1/health/checks/web", ""),
+        ("GET /v1/health/node/alpha", ""),
+        ("GET /v1/health/state/any", ""),
+        ("GET /v1/agent/self", ""),
+        ("GET /v1/agent/members", ""),
+        ("GET /v1/agent/services", ""),
+        ("GET /v1/agent/service/web", ""),
+        ("GET /v1/agent/checks", ""),
+        ("GET /v1/status/leader", ""),
+        ("GET /v1/status/peers", ""),
+    ],
+    &[
+        ("PUT /v1/agent/service/register", r#"{"Name": "other", "Port": 91}"#),
+        ("PUT /v1/agent/check/pass/service:app", ""),
+        ("PUT /v1/agent/check/warn/service:app", ""),
+        ("PUT /v1/agent/check/fail/service:app", ""),
+        ("PUT /v1/agent/check/update/service:app", r#"{"Status": "passing"}"#),
+        ("PUT /v1/agent/service/maintenance/app?enable=true", ""),
+        ("PUT /v1/agent/service/deregister/app", ""),
+    ],
+    &[
+        ("PUT /v1/agent/service/maintenance/web?enable=true", ""),
+        ("PUT /v1/agent/maintenance?enable=true", ""),
+    ],
+];
+
+/// An agent with these tokens, the configured service `web`, and the registration `app`.
+fn with_consul(mut config: Value) -> Cluster {
+    (config["node_name"], config["consul_addr"]) = ("alpha".into(), json!(["0.0.0.0:8500"]));
+    config["services"] = json!([{"name": "web", "port": 80}]);
+    let mut cluster = Cluster::default();
+    let at = cluster.add_configured(1, &config, None);
+    cluster.begin(at);
+    cluster.pass(Duration::from_secs(5));
+    let reply =
+        Client::local(&mut cluster, at).ask(&mut cluster, "PUT /v1/agent/service/register", REGISTRATION);
+    assert_eq!(reply.status, 200, "{reply:?}");
+    cluster
+}
+
+fn all_tokens() -> Value {
+    json!({"rpc_auth": "admin", "http_read_token": "reader", "http_register_token": "registrar"})
+}
+
+#[test]
+fn each_client_of_the_consul_api_may_do_what_the_table_says() {
+    let only_registrar = || json!({"http_register_token": "registrar"});
+    for (tokens, from, token, expected) in [
+        (json!({}), SOCKET, "", [true, true, true]),
+        (json!({}), HOST, "", [true, false, false]),
+        (json!({}), HOST, "left-over", [true, false, false]),
+        (json!({}), OTHER_HOST, "", [false, false, false]),
+        (only_registrar(), HOST, "", [true, false, false]),
+        (only_registrar(), OTHER_HOST, "", [false, false, false]),
+        (only_registrar(), OTHER_HOST, "registrar", [true, true, false]),
+        (all_tokens(), SOCKET, "", [true, true, true]),
+        (all_tokens(), HOST, "", [false, false, false]),
+        (all_tokens(), HOST, "wrong", [false, false, false]),
+        (all_tokens(), OTHER_HOST, "reader", [true, false, false]),
+        (all_tokens(), OTHER_HOST, "registrar", [true, true, false]),
+        (all_tokens(), OTHER_HOST, "admin", [true, true, true]),
+    ] {
+        let cluster = &mut with_consul(tokens.clone());
+        let headers = format!("Host: localhost\r\nX-Consul-Token: {token}");
+        let checks = |cluster: &mut Cluster| Client::local(cluster, 0).get(cluster, "/v1/agent/checks").body;
+        for (routes, is_allowed) in CONSUL_ROUTES.into_iter().zip(expected) {
+            for (line, body) in routes {
+                let before = checks(cluster);
+                let reply = Client::connect(cluster, 0, from, &headers).ask(cluster, line, body);
+                let case = format!("{tokens} {from} {token} {line}: {reply:?}");
+                assert_eq!(reply.status, if is_allowed { 200 } else { 403 }, "{case}");
+                assert_eq!(checks(cluster) != before, is_allowed && line.starts_with("PUT"), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_consul_token_may_be_in_three_places_and_allows_any_host_name() {
+    let (open, closed) = (&mut with_consul(json!({})), &mut with_consul(all_tokens()));
+    for (has_tokens, query, headers, status) in [
+        (true, "?token=reader", "Host: localhost", 200),
+        (true, "", "Host: localhost\r\nAuthorization: Bearer reader", 200),
+        (true, "", "Host: host.docker.internal\r\nX-Consul-Token: reader", 200),
+        (true, "", "Host: host.docker.internal\r\nX-Consul-Token: wrong", 403),
+        (false, "", "Host: localhost", 200),
+        (false, "", "Host: shop.example", 403),
+        (false, "?token=any", "Host: shop.example", 403),
+        (false, "", "Host: localhost\r\nOrigin: http://shop.example", 403),
+    ] {
+        let cluster = if has_tokens { &mut *closed } else { &mut *open };
+        let reply =
+            Client::connect(cluster, 0, HOST, headers).get(cluster, &format!("/v1/catalog/nodes{query}"));
+        assert_eq!(reply.status, status, "{has_tokens} {query} {headers}: {reply:?}");
     }
 }
 

@@ -2,15 +2,16 @@
 
 use super::script::{Machine as Scripted, Script};
 use super::{owner, without_time};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::config::{Config, Machine, RecordedConfig};
+use villein_agent::config::{Config, File, HostFacts, Machine, RecordedConfig, Sources, settings};
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::extension::SourcesExtension;
-use villein_agent::internal::io::AnyInput;
-use villein_agent::io::{Caller, Clock, Conn, ConnEvent, Input};
+use villein_agent::internal::config::extension::{NewKeys, SourcesExtension, merge};
+use villein_agent::internal::io::{AnyInput, ExtInput};
+use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, Input, ProcessEnv};
 use villein_agent::recording::{Build, End, Event, Header, Scribe};
 use villein_core::config::Config as NodeConfig;
 use villein_core::internal::Snapshot;
@@ -33,7 +34,11 @@ pub(crate) fn config_of(name: &str, number: u8) -> Config {
     let mut node = NodeConfig::new(name.into(), WireAddr::from_ip(ip), 7946);
     // Tests compare with answers of Serf, which does not speak the native dialect.
     node.native = false;
-    Config::new(node, Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 })
+    Config::new(node, machine())
+}
+
+fn machine() -> Machine {
+    Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 }
 }
 
 fn seed_of(place: usize) -> [u8; 32] {
@@ -112,6 +117,28 @@ impl Cluster {
         let agent =
             new_extended(config, SourcesExtension::default(), seed, Snapshot::parse(b"", true), self.now);
         self.world.add(agent, addr, Scripted::answering()).index()
+    }
+
+    /// Makes one more agent as the binary does, from this configuration file. It has the disk of its `predecessor`.
+    pub(crate) fn add_configured(&mut self, number: u8, json: &Value, predecessor: Option<usize>) -> usize {
+        let file = ConfigFile { path: "c.json".to_owned(), bytes: json.to_string().into() };
+        let (released, merged) = merge(&[file], &File::default(), &NewKeys::default()).expect("it is valid");
+        let addr = SocketAddr::from(([127, 0, 0, number], 7946));
+        let mut facts = HostFacts::new(addr, machine());
+        facts.tags = settings::tags(&released.file).expect("they are valid");
+        let sources = Sources { paths: Vec::new(), flags: File::default(), merged: released.file };
+        let config = merged.config(sources, facts).expect("it is valid");
+        let (disk, files) = predecessor
+            .map(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()))
+            .unwrap_or_default();
+        let (extension, at) = (SourcesExtension { merged, ..SourcesExtension::default() }, self.hosts.len());
+        let agent =
+            new_extended(config, extension, seed_of(at), Snapshot::parse(disk.bytes(), true), self.now);
+        self.world.add(agent, addr, Scripted::answering());
+        (self.hosts[at].snapshot, self.hosts[at].files) = (disk, files);
+        self.give(at, ExtInput::Enable);
+        self.give(at, Input::Surroundings(ProcessEnv { boot: "first".to_owned(), ..ProcessEnv::default() }));
+        at
     }
 
     pub(super) fn add_seeded(&mut self, config: Config, restored: Restored, seed: [u8; 32]) -> usize {

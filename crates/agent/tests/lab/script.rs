@@ -56,6 +56,8 @@ pub(crate) struct Machine {
     /// Whether they read them at once.
     pub(crate) drains: bool,
     pub(crate) closed: Vec<u64>,
+    /// Number of connections to its Consul API so far.
+    pub(super) consul_conns: u64,
     /// RPC clients from which the agent does not want to read now.
     pub(crate) paused: BTreeSet<u64>,
     /// Users by their numbers, with their names and whether they are in the group. Where the test answers, a look-up of
