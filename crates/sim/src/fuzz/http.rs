@@ -1,35 +1,117 @@
-//! Requests of any program that reaches the HTTP port.
+//! Requests of any program that reaches the HTTP port, or that of the Consul API.
 //!
-//! The input consists of pieces for one connection. The byte before each says how much time passes before.
+//! The input consists of pieces. The byte before each says how much time passes before, and on which connection it arrives.
 
 use super::isolated::{self, IsolatedAgent};
-use super::{pieces, twins};
+use super::{SEPARATOR, pieces, twins};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 
 /// Seconds that pass before a piece arrives.
 const PAUSES: [u64; 4] = [0, 0, 5, 70];
 
+/// The Consul API has two, so that a change on one can wake a query on the other.
+const CONNECTIONS: [u64; 4] = [1, 1, CONSUL_CONN | 1, CONSUL_CONN | 2];
+
+/// Stands for the index in the last response, which a fuzzer would not guess.
+const LAST_INDEX: &[u8] = b"$INDEX";
+
 /// Checks that whatever a client sends, each answer begins as one of HTTP does, and that honest clients are still
 /// answered. The client is on a Unix socket, and may do everything.
 pub fn http(bytes: &[u8]) {
+    let mut agent = run(bytes);
+    assert!(agent.page.is_empty() || agent.page.starts_with(b"HTTP/1.1 "), "{}", agent.page.escape_ascii());
+    for (conn, path) in [(2, "/livez"), (CONSUL_CONN | 3, "/v1/health/state/any")] {
+        agent.page.clear();
+        accept(&mut agent, conn);
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        agent.give(Input::Conn { conn: Conn::Http(conn), event: ConnEvent::Data(request.as_bytes()) });
+        assert!(agent.page.starts_with(b"HTTP/1.1 200 OK\r\n"), "{}", agent.page.escape_ascii());
+    }
+    assert!(last_index(&agent.page).parse::<u64>().is_ok_and(|index| index > 0));
+}
+
+fn run(bytes: &[u8]) -> IsolatedAgent {
     let mut agent = IsolatedAgent::extended(isolated::config(twins::settings(1)), "{}", BTreeMap::new());
-    let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let conn = Conn::Http(1);
-    agent.give(Input::Conn { conn, event: ConnEvent::Accepted { from } });
+    for conn in &CONNECTIONS[1..] {
+        accept(&mut agent, *conn);
+    }
     for (how, piece) in pieces(bytes) {
         agent.pass(Duration::from_secs(PAUSES[usize::from(how >> 6)]));
-        agent.give(Input::Conn { conn, event: ConnEvent::Data(piece) });
+        let mut piece = piece.to_vec();
+        if let Some(at) = piece.windows(LAST_INDEX.len()).position(|window| window == LAST_INDEX) {
+            piece.splice(at..at + LAST_INDEX.len(), last_index(&agent.page).into_bytes());
+        }
+        let conn = Conn::Http(CONNECTIONS[usize::from(how & 3)]);
+        agent.give(Input::Conn { conn, event: ConnEvent::Data(&piece) });
     }
-    assert!(agent.page.is_empty() || agent.page.starts_with(b"HTTP/1.1 "), "{}", agent.page.escape_ascii());
-    agent.page.clear();
-    let honest = Conn::Http(2);
-    agent.give(Input::Conn { conn: honest, event: ConnEvent::Accepted { from } });
-    agent.give(Input::Conn {
-        conn: honest,
-        event: ConnEvent::Data(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"),
-    });
-    assert!(agent.page.starts_with(b"HTTP/1.1 200 OK\r\n"), "{}", agent.page.escape_ascii());
+    agent.pass(Duration::from_millis(10));
+    agent
+}
+
+fn accept(agent: &mut IsolatedAgent, conn: u64) {
+    let from = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    agent.give(Input::Conn { conn: Conn::Http(conn), event: ConnEvent::Accepted { from } });
+}
+
+fn last_index(page: &[u8]) -> String {
+    let page = String::from_utf8_lossy(page);
+    page.lines().rev().find_map(|line| line.strip_prefix("X-Consul-Index: ")).unwrap_or_default().to_owned()
+}
+
+/// For each kind of check, a watcher of the Consul API and the life of a registration. Every request succeeds.
+pub(super) fn seeds() -> Vec<Vec<u8>> {
+    let request = |how: u8, line: &str, body: &str| {
+        let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
+        [&[how], head.as_bytes(), body.as_bytes()].concat()
+    };
+    let of_check = |(check, line, body): (&str, &str, &str)| {
+        let registration = format!(
+            r#"{{"ID": "a/1", "Name": "web", "Port": 80, "Tags": ["v=1", "x"], "Meta": {{"k": "v"}}, "Check": {check}}}"#
+        );
+        let requests = [
+            request(0x82, "GET /v1/health/service/web", ""),
+            request(2, "GET /v1/health/service/web?index=$INDEX&wait=30s&tag=x&near=_agent", ""),
+            request(3, "PUT /v1/agent/service/register", &registration),
+            request(3, line, body),
+            request(0x82, "GET /v1/catalog/service/web?dc=dc1&stale&pretty", ""),
+            request(3, "PUT /v1/agent/service/maintenance/a/1?enable=true&reason=x", ""),
+            request(2, "GET /v1/health/state/critical?node-meta=a:b", ""),
+            request(2, "GET /v1/agent/checks", ""),
+            request(3, "PUT /v1/agent/service/deregister/a/1", ""),
+        ];
+        requests.join(SEPARATOR)
+    };
+    let checks = [
+        (
+            r#"{"TTL": "3s", "CheckID": "c", "DeregisterCriticalServiceAfter": "1m"}"#,
+            "PUT /v1/agent/check/update/c",
+            r#"{"Status": "warning", "Output": "slow"}"#,
+        ),
+        (r#"{"TTL": "9s", "Status": "passing"}"#, "PUT /v1/agent/check/fail/service:a/1?note=x", ""),
+        (
+            r#"{"HTTP": "http://localhost:80/up", "Interval": "2s", "Header": {"Host": ["shop"]}}"#,
+            "PUT /v1/agent/maintenance?enable=true",
+            "",
+        ),
+        (r#"{"TCP": "127.0.0.1:80", "Interval": "5s", "Timeout": "1s"}"#, "GET /v1/catalog/services", ""),
+    ];
+    checks.map(of_check).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seeds_register_an_instance_and_wake_a_watcher() {
+        for seed in seeds() {
+            let page = String::from_utf8(run(&seed).page).expect("it is text");
+            assert_eq!(page.matches("HTTP/1.1 200 OK").count(), pieces(&seed).count(), "{page}");
+            assert!(page.contains(r#""Service":{"ID":"a/1""#), "{page}");
+        }
+    }
 }

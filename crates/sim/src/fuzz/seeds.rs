@@ -1,7 +1,7 @@
 //! First inputs for the fuzzer: the golden bytes of real agents, every key of the configuration, and some random bytes,
 //! in the format that each target expects.
 
-use super::{SEPARATOR, catalog, docker, leases};
+use super::{SEPARATOR, catalog, docker, http, leases};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -60,6 +60,7 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.push(of_leases());
     seeds.extend(catalog::seeds().into_iter().map(|bytes| ("catalog", bytes)));
     seeds.extend(docker::seeds().into_iter().map(|bytes| ("docker", bytes)));
+    seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));
     seeds.extend(of_registrations());
     for entry in fs::read_dir(crates.join("cli/tests/inputs"))? {
         let path = entry?.path();
