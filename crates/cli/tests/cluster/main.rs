@@ -7,6 +7,7 @@ mod bad_input;
 #[path = "../booted/mod.rs"]
 mod booted;
 mod commands;
+mod consul;
 mod containers;
 mod docker;
 mod doctor;
