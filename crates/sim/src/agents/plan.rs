@@ -48,6 +48,16 @@ pub(super) struct Role {
     pub(super) has_listeners: bool,
     /// Such a host is only a member: it is never drained.
     pub(super) speaks_serf: bool,
+    pub(super) readers: Vec<ReaderRole>,
+}
+
+/// A client of the Consul API on a balancer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReaderRole {
+    /// `web` or [`APP`].
+    pub(super) service: &'static str,
+    /// Time between the requests of a poller; `None` for a watcher.
+    pub(super) interval: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -262,7 +272,23 @@ impl Plan {
             planted: None,
         };
         plan.draw_instances(balancers);
+        plan.draw_readers(balancers);
         plan
+    }
+
+    /// Gives the balancers of a third of the worlds a watcher and a poller. They have their own randomness.
+    fn draw_readers(&mut self, balancers: usize) {
+        let rng = &mut self.seed.rng("readers");
+        if rng.below(3) > 0 {
+            return;
+        }
+        for role in &mut self.roles[..balancers] {
+            // A drain gives up on the slowest poller at times.
+            for interval in [None, Some(Duration::from_secs([2, 5, 15, 25][rng.below(4)]))] {
+                let service = if self.has_instances && rng.below(2) == 0 { APP } else { Service::Web.name() };
+                role.readers.push(ReaderRole { service, interval });
+            }
+        }
     }
 
     /// Adds containers and registrations to half of the worlds. They have their own randomness, and the higher numbers.
@@ -304,6 +330,7 @@ impl Role {
             has_tags_file: rng.below(3) == 0,
             has_listeners: rng.below(2) == 0,
             speaks_serf: false,
+            readers: Vec::new(),
         }
     }
 }

@@ -37,11 +37,15 @@ pub(super) enum Fault {
     ForgottenContainers,
     /// An agent only lists containers, and ignores Docker's events.
     LostDockerEvents,
+    /// An agent takes each request of the Consul API for that of a new client.
+    UnseenReaders,
+    /// An agent that has restarted gives its first list the index that a watcher has, so the watcher does not get it.
+    ReusedIndex,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 13] = [
+    pub(super) const ALL: [(Fault, Rule); 15] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -55,6 +59,8 @@ impl Fault {
         (Fault::StraySignal, Rule::KeepsRunning),
         (Fault::ForgottenContainers, Rule::InstancesStay),
         (Fault::LostDockerEvents, Rule::StoppedIsOut),
+        (Fault::UnseenReaders, Rule::DrainsReachReaders),
+        (Fault::ReusedIndex, Rule::ReadersConverge),
     ];
 
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
@@ -62,6 +68,7 @@ impl Fault {
         match self {
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
             Fault::ForgottenContainers => &[Kind::Kill],
+            Fault::ReusedIndex => &[Kind::Kill, Kind::ToggleService],
             _ => &[],
         }
     }

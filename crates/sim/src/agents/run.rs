@@ -1,7 +1,7 @@
 //! The life of one world: its operations, the recovery from them, and a last drain that must succeed.
 
 use super::plan::{FIRST_STEP, Plan, Scope};
-use super::rules::{Judge, Rule, Violation, rest};
+use super::rules::{Judge, Rule, Violation, readers, rest};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::truth::State;
@@ -61,6 +61,9 @@ impl Run<'_> {
         self.world.interrupt_deployment();
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;
+        if self.world.hosts.iter().any(|host| !host.readers.is_empty()) {
+            self.require(Rule::ReadersConverge, DELIVERY, readers::disagreement)?;
+        }
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;

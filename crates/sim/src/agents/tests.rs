@@ -1,7 +1,7 @@
 //! Handwritten plans: one that breaks each rule, and the overlaps that once broke one.
 
 use super::plan::Operation::{self, *};
-use super::plan::{FIRST_STEP, Kind, Plan, Role, Scope, Service, Step};
+use super::plan::{FIRST_STEP, Kind, Plan, ReaderRole, Role, Scope, Service, Step};
 use super::planted::Fault;
 use super::rules::{Rule, rest};
 use super::run::run;
@@ -127,6 +127,39 @@ fn each_rule_about_instances_can_be_broken() {
     breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[(0, CHECKED, DrainInstance(0, true))]);
 }
 
+/// The same plan with a client of the Consul API on the balancer.
+fn with_reader(interval: Option<Duration>, steps: &[(u64, u32, Operation)]) -> Plan {
+    let mut plan = plan(steps);
+    plan.roles[BALANCER as usize].readers.push(ReaderRole { service: "web", interval });
+    plan
+}
+
+#[test]
+fn each_rule_about_readers_can_be_broken() {
+    let drained = with_reader(Some(secs(15)), &[(10_000, CHECKED, Drain(WEB, 0))]);
+    let removed =
+        with_reader(None, &[(0, BALANCER, Kill(secs(5))), (100, CHECKED, ToggleService(Service::Web))]);
+    for (rule, fault, plan) in [
+        (Rule::DrainsReachReaders, Fault::UnseenReaders, drained),
+        (Rule::ReadersConverge, Fault::ReusedIndex, removed),
+    ] {
+        let [with, without] =
+            [Some(fault), None].map(|planted| run(&Plan { planted, ..plan.clone() }, false).violation);
+        assert_eq!(
+            (with.as_ref().map(|broken| broken.rule), without.is_none()),
+            (Some(rule), true),
+            "{with:?} {without:?}"
+        );
+    }
+}
+
+#[test]
+fn a_drain_names_a_poller_that_is_too_slow() {
+    let outcome = run(&with_reader(Some(secs(40)), &[(35_000, CHECKED, Drain(WEB, 0))]), false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert!(outcome.coverage.contains_key("drain confirmed with a note"), "{:?}", outcome.coverage);
+}
+
 #[test]
 fn dns_and_status_are_compared_with_the_truth() {
     let plan = plan(&[(0, CHECKED, Isolate(secs(60))), (100, CHECKED, Drain(WEB, 0))]);
@@ -203,7 +236,10 @@ fn the_drain_of_a_service_does_not_wait_for_the_file_of_another() {
 #[test]
 fn worlds_that_once_broke_a_rule_hold() {
     for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388"] {
-        if let Some(violation) = run(&Plan::draw(Seed::new(seed)), false).violation {
+        let mut plan = Plan::draw(Seed::new(seed));
+        // These faults depend on the timing of drains, which readers change.
+        plan.roles.iter_mut().for_each(|role| role.readers.clear());
+        if let Some(violation) = run(&plan, false).violation {
             panic!("{seed}: {violation}");
         }
     }

@@ -45,15 +45,7 @@ impl Judge {
     }
 
     fn drained_instances(&mut self, world: &SiteWorld<'_>, host: &SiteHost) -> Verdict {
-        let truth = &world.env.truth;
-        let of_host =
-            truth.bound_balancers((host.id, Scope::Host), world.now).map(|balancer| (None, *balancer));
-        // The drain of an instance ends with it. It may come back if its agent has missed the signal.
-        let is_running =
-            |port| host.docker.containers.values().any(|one| one.port == port && one.state == Run::Running);
-        let single =
-            truth.instances.drained().filter(|(owner, port, _)| *owner == host.id && is_running(*port));
-        for (port, balancer) in of_host.chain(single.map(|(_, port, balancer)| (Some(port), balancer))) {
+        for (port, balancer) in drains(world, host) {
             let loaded = &world.hosts[balancer.index()].loaded_instances;
             let has_it =
                 loaded.iter().any(|one| one.0 == name(host.id) && port.is_none_or(|port| port == one.1));
@@ -101,6 +93,18 @@ impl Judge {
         }
         Ok(())
     }
+}
+
+/// The confirmed drains of a host and of its containers, each with a balancer that it binds. Only a container has a port.
+pub(super) fn drains(world: &SiteWorld<'_>, host: &SiteHost) -> impl Iterator<Item = (Option<u16>, HostId)> {
+    let truth = &world.env.truth;
+    let of_host = truth.bound_balancers((host.id, Scope::Host), world.now).map(|balancer| (None, *balancer));
+    // The drain of an instance ends with it. It may come back if its agent has missed the signal.
+    let is_running =
+        |port| host.docker.containers.values().any(|one| one.port == port && one.state == Run::Running);
+    let single =
+        truth.instances.drained().filter(move |(owner, port, _)| *owner == host.id && is_running(*port));
+    of_host.chain(single.map(|(_, port, balancer)| (Some(port), balancer)))
 }
 
 pub(super) fn has_drain(host: &SiteHost) -> bool {

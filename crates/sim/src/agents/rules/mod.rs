@@ -2,6 +2,7 @@
 //! that hold when all faults are over. Each has a test that breaks it.
 
 pub(super) mod instances;
+pub(super) mod readers;
 pub(super) mod rest;
 
 use super::plan::{Scope, Service, name, time};
@@ -28,6 +29,8 @@ const FOLLOW: Duration = Duration::from_secs(16);
 pub(super) enum Rule {
     /// After a successful drain, no live balancer has the host.
     DrainedGetsNoTraffic,
+    /// Nor has a client of the Consul API there, unless the drain has named it.
+    DrainsReachReaders,
     /// A host is drained if and only if the outcomes of its commands say so, also after a restart.
     OutcomeIsTrue,
     /// What is down is announced within the time of its checks, and is not put back in service.
@@ -52,6 +55,8 @@ pub(super) enum Rule {
     Converges,
     /// At rest, so do the lists that handlers and clients of `/v1/events` have kept.
     StreamsAddUp,
+    /// At rest, so do the lists of clients that watch or poll the Consul API.
+    ReadersConverge,
     /// At rest, each event has run on each host.
     NoEventLost,
     /// At rest, DNS names the healthy instances.
@@ -68,7 +73,9 @@ pub(super) enum Rule {
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 18] = [
+    pub(super) const COUNTED: [Rule; 20] = [
+        Rule::DrainsReachReaders,
+        Rule::ReadersConverge,
         Rule::InstancesStay,
         Rule::StoppedIsOut,
         Rule::DrainedGetsNoTraffic,
@@ -151,6 +158,7 @@ impl Judge {
             self.timeouts(host, world.now)?;
         }
         self.instances(world)?;
+        self.readers(world)?;
         self.singletons(world)
     }
 

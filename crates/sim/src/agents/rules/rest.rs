@@ -21,7 +21,7 @@ fn tags_of(host: &SiteHost) -> Tags {
     host.agent.node().local_member().tags
 }
 
-fn serving<'w>(world: &'w SiteWorld<'_>, service: Service) -> impl Iterator<Item = &'w SiteHost> {
+pub(super) fn serving<'w>(world: &'w SiteWorld<'_>, service: Service) -> impl Iterator<Item = &'w SiteHost> {
     present(world).filter(move |host| serves(&tags_of(host), service))
 }
 

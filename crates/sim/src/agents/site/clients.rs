@@ -249,7 +249,14 @@ impl SiteWorld<'_> {
         if let Command::Drain(drain) = &mut client.command {
             drain.decode = answer;
         }
-        self.send_request(client.host, conn, &mut client.session, &request);
+        let mut bytes = Vec::new();
+        let seq = client.session.ask(&request, &mut bytes);
+        // The session knows only the released requests, and the successor has the same kind of reply.
+        if let Request::Heed(barrier) = request {
+            bytes.clear();
+            AnyRequest::AwaitDrain(barrier).encode(seq, &mut bytes);
+        }
+        self.post(client.host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
         self.env.clients.insert(conn, client);
     }
 
@@ -260,6 +267,10 @@ impl SiteWorld<'_> {
         let Command::Drain(Drain { script, is_of_instance, .. }) = command else { return };
         self.trace(host, format_args!("RESULT of a drain: {outcome:?}"));
         let name = match outcome {
+            Some(Outcome::Confirmed { late, .. }) if !late.is_empty() => {
+                self.excuse_readers(late);
+                "confirmed with a note"
+            }
             Some(Outcome::Confirmed { .. }) => "confirmed",
             Some(Outcome::Unconfirmed(_) | Outcome::Unasked) => "in force, but not confirmed",
             Some(Outcome::Refused(_)) => "refused",

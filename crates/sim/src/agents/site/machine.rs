@@ -6,6 +6,7 @@ use super::docker::Docker;
 use super::guards::Guard;
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
+use super::readers::Reader;
 use crate::agents::plan::{APP, Plan, Role, Scope, Service, VOTERS, name};
 use crate::disk::Disk;
 use crate::host::addr;
@@ -73,6 +74,8 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
     /// The same for the instances of [`APP`]: host and port.
     pub(in crate::agents) loaded_instances: BTreeSet<(String, u16)>,
+    /// One for each of the readers in its role.
+    pub(in crate::agents) readers: Vec<Reader>,
     pub(in crate::agents) docker: Docker,
     /// What its handlers have been told.
     pub(in crate::agents) handled: Folded,
@@ -98,7 +101,8 @@ impl Image {
 
 impl Machine {
     pub(super) fn new(id: HostId, role: Role) -> Machine {
-        Machine { index: id.0, role, ..Machine::default() }
+        let readers = role.readers.iter().map(|_| Reader::default()).collect();
+        Machine { index: id.0, role, readers, ..Machine::default() }
     }
 
     /// The configuration file, with the settings of the package.
@@ -144,6 +148,7 @@ impl Machine {
         set(role.has_check, "checks", json!([check]));
         set(role.has_tags_file, "tags_file", TAGS_FILE.into());
         set(role.has_listeners, "http_addr", json!(["127.0.0.1:7380"]));
+        set(!role.readers.is_empty(), "consul_addr", json!(["127.0.0.1:8500"]));
         set(role.has_listeners, "dns_addr", "127.0.0.1:7353".into());
         let handlers = json!([
             format!("member-join,member-update,member-leave,member-failed,member-reap={ON_MEMBERS}"),

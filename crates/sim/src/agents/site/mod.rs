@@ -11,6 +11,7 @@ mod guards;
 pub(super) mod listeners;
 pub(super) mod machine;
 mod operations;
+mod readers;
 
 use self::children::ChildKey;
 use self::clients::Client;
@@ -28,6 +29,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
+use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
 use villein_agent::internal::io::{ExtAction, ExtInput};
 use villein_agent::io::{self, Action, Conn, Input, KeepOp, ProcessEnv, Socket};
@@ -56,6 +58,8 @@ pub(super) enum Event {
     ChildEnds(HostId, ChildKey),
     /// The watcher of `/v1/events` connects to the run with this number.
     Watch(HostId, u64),
+    /// The client of the Consul API with this index sends a request to that run.
+    Read(HostId, u64, usize),
     /// Something for the guard with this number.
     Guard(HostId, u64, guard::Input),
     /// That guard looks for an agent.
@@ -76,6 +80,7 @@ impl Environment for Site<'_> {
             Event::Start(host) => world.start(host),
             Event::ChildEnds(host, child) => world.finish_child(host, child),
             Event::Watch(host, run) => world.watch(host, run),
+            Event::Read(host, run, at) => world.read(host, run, at),
             Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
@@ -96,6 +101,9 @@ impl Environment for Site<'_> {
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
         match action {
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
+            Action::Conn { conn: Conn::Http(conn), op } if conn & CONSUL_CONN != 0 => {
+                world.on_reader(host, conn, op);
+            }
             Action::Conn { conn: Conn::Http(conn), op } => world.on_watcher(host, conn, op),
             Action::Send { socket: Socket::Dns, bytes, .. } => {
                 world.hosts[host.index()].dns_answer = bytes.to_vec();
@@ -225,6 +233,7 @@ impl<'a> SiteWorld<'a> {
         if self.has(Fault::SnapshotOverridesCluster) && self.now > FIRST_STEP {
             self.hosts[id.index()].run.disk_idle = self.now + Duration::from_secs(30);
         }
+        self.start_readers(id);
         let host = &self.hosts[id.index()];
         self.env.truth.on_started(id, host.agent.node());
 

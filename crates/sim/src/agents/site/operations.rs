@@ -2,6 +2,7 @@
 
 use super::listeners::{Folded, Watcher};
 use super::machine::Image;
+use super::readers::Reader;
 use super::{Event, SiteWorld};
 use crate::agents::plan::{Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
@@ -188,6 +189,7 @@ impl SiteWorld<'_> {
         host.children.clear();
         host.loaded.clear();
         host.loaded_instances.clear();
+        host.readers.fill_with(Reader::default);
         host.docker.containers.clear();
         self.plan(pause, Event::Start(id));
     }
