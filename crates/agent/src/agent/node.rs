@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::slice;
 use villein_core::internal::{has_unmerged_events, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
-use villein_core::member::Event;
+use villein_core::member::{Event, Status};
 use villein_core::note::Level;
 
 impl Agent {
@@ -140,7 +140,11 @@ impl Agent {
             .map(|(kind, member)| (member.name.clone(), (kind, member)))
             .collect();
         let mut changes = Vec::new();
-        for (kind, member) in last.into_values() {
+        for (kind, mut member) in last.into_values() {
+            // An old intent can make a member join as leaving, and no event says that it has been refuted.
+            if member.status == Status::Leaving {
+                member.status = Status::Alive;
+            }
             let found = self.service_changes.on_members(kind, slice::from_ref(&member));
             self.catch_up.on_changed(kind, member, !found.is_empty());
             changes.extend(found);

@@ -232,10 +232,11 @@ fn the_drain_of_a_service_does_not_wait_for_the_file_of_another() {
 }
 
 /// Random worlds that have shown a fault: a stream that began between two changes of a member, a service that was removed just
-/// before its host failed, an agent that never saw the last instance of a service, and a snapshot that a power failure set back.
+/// before its host failed, an agent that never saw the last instance of a service, a snapshot that a power failure set back,
+/// and a member that joined as leaving.
 #[test]
 fn worlds_that_once_broke_a_rule_hold() {
-    for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388"] {
+    for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388", "1/73"] {
         let mut plan = Plan::draw(Seed::new(seed));
         // These faults depend on the timing of drains, which readers change.
         plan.roles.iter_mut().for_each(|role| role.readers.clear());
