@@ -131,7 +131,7 @@ impl Agent {
 
     /// Reports the services in the tags of members that have changed, without waiting for Serf's coalescing.
     pub(super) fn report_members(&mut self, out: &mut Outbox) {
-        if !has_unmerged_events(&self.node) {
+        if self.catch_up.defers_reports() || !has_unmerged_events(&self.node) {
             return;
         }
         // Listeners need only the last state of each member.

@@ -28,6 +28,8 @@ pub(crate) struct CatchUp {
     /// The operation on the file that is under way.
     busy: Option<FileId>,
     is_reading: bool,
+    /// Whether the present input is the start of the agent.
+    is_starting: bool,
     /// Whether handlers know of a change that the file lacks.
     is_outdated: bool,
     /// Members as listeners knew them before the start, until they are compared.
@@ -75,6 +77,7 @@ struct Stored {
 impl CatchUp {
     /// Begins to read the file. The node has restored the members of its snapshot.
     pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
+        self.is_starting = true;
         let Some(path) = cx.settings.state_file("members") else { return };
         if cx.settings.answers_http {
             let restored = cx
@@ -91,6 +94,12 @@ impl CatchUp {
             cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
             (self.busy, self.is_reading) = (Some(id), true);
         }
+    }
+
+    /// Whether reports must wait for the next input. That brings the events that the previous agent has left queued, which
+    /// handlers must get first.
+    pub(crate) fn defers_reports(&mut self) -> bool {
+        std::mem::take(&mut self.is_starting)
     }
 
     /// A file that cannot be read counts as empty. A failed write is not repeated before the next change.
