@@ -197,12 +197,8 @@ impl Agent {
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed, catalog_seed, index_seed] =
             std::array::from_fn(|_| rng.seed());
-        let features = Features::new(
-            &mut settings,
-            &snapshot.restored,
-            &Seeds { discovery, healing, events, leases },
-            now,
-        );
+        let seeds = Seeds { discovery, healing, events, leases };
+        let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
         let new_node = if has_catalog { new_node_with_catalog } else { new_node };
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);

@@ -44,6 +44,3 @@ pub(crate) const READER_POLL: Duration = Duration::from_millis(500);
 
 /// Longest wait of a drain for readers. Traefik polls every 15 s by default.
 pub(crate) const DRAIN_READERS: Duration = Duration::from_secs(20);
-
-/// Characters of a `User-Agent` that tell clients apart, and name them.
-pub(crate) const HTTP_USER_AGENT: usize = 48;

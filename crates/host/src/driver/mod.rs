@@ -7,15 +7,17 @@
 //! Invariant: [`turn`](Driver::turn) never blocks.
 
 pub(crate) mod console;
+mod machine;
 pub(crate) mod signals;
 mod users;
 pub(crate) mod writers;
 
 use self::console::Console;
+use self::machine::{Answers, Machine, Reading};
 use self::users::Users;
 use self::writers::Writers;
 use crate::children::Children;
-use crate::inbox::{AnyArrival, Arrival, ConnArrival, Credit, Inbox, Sender};
+use crate::inbox::{AnyArrival, Arrival, ConnArrival, Inbox, Sender};
 use crate::limits;
 use crate::net::listener::Listener;
 use crate::net::resolve::Resolver;
@@ -24,7 +26,7 @@ use crate::net::unix_requests::UnixRequests;
 use crate::os::clock::Clock;
 use crate::port::Port;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
@@ -37,10 +39,8 @@ use std::sync::{
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::internal::agent;
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
-use villein_agent::io::{
-    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Outbox, Printed, ProcessEnv, Socket,
-};
+use villein_agent::internal::io::{AnyAction, AnyInput, ExtInput, all_actions};
+use villein_agent::io::{Action, Conn, ConnEvent, Input, Outbox, Printed, ProcessEnv, Socket};
 use villein_core::time::Instant as Virtual;
 use villein_rpc::system::os_words;
 
@@ -103,45 +103,6 @@ pub struct Driver {
     trim: Option<Virtual>,
     #[cfg(any(test, feature = "conformance"))]
     turns: Arc<AtomicU64>,
-}
-
-/// Everything that actions work on, except the network.
-#[derive(Debug)]
-struct Machine {
-    /// Answers that were known at once. They are handled before the arrivals in the inbox.
-    answers: Answers,
-    /// Connections that the agent may hear of and write to.
-    conns: BTreeMap<Conn, Reading>,
-    children: Children,
-    resolver: Resolver,
-    users: Users,
-    unix: UnixRequests,
-    console: Console,
-    writers: Writers,
-}
-
-/// Queue of arrivals that the driver itself produces.
-#[derive(Debug, Default)]
-struct Answers(VecDeque<AnyArrival>);
-
-impl Answers {
-    fn push(&mut self, arrival: impl Into<AnyArrival>) {
-        self.0.push_back(arrival.into());
-    }
-
-    fn extend(&mut self, arrivals: impl IntoIterator<Item = Arrival>) {
-        self.0.extend(arrivals.into_iter().map(AnyArrival::from));
-    }
-}
-
-/// Whether the agent accepts more bytes from a connection.
-#[derive(Debug)]
-enum Reading {
-    /// The agent accepts more.
-    Active,
-    /// The agent accepts no more for now. The credit holds up the reader; it is `None` until the reader has put bytes
-    /// into the inbox.
-    Paused(Option<Credit>),
 }
 
 impl Driver {
@@ -485,128 +446,8 @@ impl Driver {
     }
 }
 
-/// End of a child that was never started, or not waited for.
-fn without_output(id: ChildId, status: ChildStatus) -> Arrival {
-    Arrival::ChildExited { id, status, output: Vec::new(), output_total: 0 }
-}
-
 fn is_for_client(action: &AnyAction<'_>) -> bool {
     matches!(action, AnyAction::Released(Action::Conn { conn: Conn::Rpc(_), .. }))
-}
-
-impl Machine {
-    fn perform(&mut self, action: &AnyAction<'_>, net: &mut impl Net) -> Option<u8> {
-        match *action {
-            AnyAction::Released(ref action) => self.perform_released(action, net),
-            AnyAction::Extension(action) => {
-                self.perform_extension(action);
-                None
-            }
-        }
-    }
-
-    fn perform_extension(&mut self, action: &ExtAction) {
-        let (id, started) = match action {
-            ExtAction::ListListeners { id, ports } => (id, self.children.list_listeners(*id, ports.clone())),
-            ExtAction::ProbeAccepts { id, addr, longest } => {
-                (id, self.children.probe_accepts(*id, *addr, *longest))
-            }
-            ExtAction::CheckWritable(paths) => return self.writers.check_writable(paths.clone()),
-            ExtAction::UnixRequest { id, socket, request } => {
-                return self.answers.0.extend(self.unix.start(*id, socket, request).map(AnyArrival::from));
-            }
-            ExtAction::UnixClose(id) => return self.unix.close(*id),
-        };
-        if let Err(why) = started {
-            self.answers.push(without_output(*id, ChildStatus::NotStarted(why)));
-        }
-    }
-
-    fn perform_released(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
-        match *action {
-            Action::Send { socket, to, bytes } => {
-                if let Err(error) = net.send(socket, to, bytes) {
-                    self.answers.push(Arrival::SendFailed { socket, to, why: os_words(&error) });
-                }
-            }
-            Action::Conn { conn, op } => self.perform_on(conn, op, net),
-            Action::Resolve { id, host, port, lookup } => {
-                if let Some(result) = self.resolver.resolve(id, host, port, lookup) {
-                    self.answers.push(Arrival::Resolved { id, result });
-                }
-            }
-            Action::Spawn { id, spawn } => {
-                let entry = self.writers.take_entry(id);
-                if let Err(why) = self.children.spawn_with(id, spawn, entry) {
-                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
-                }
-            }
-            Action::Run { id, program } => {
-                if let Err(why) = self.children.run(id, program) {
-                    let status = ChildStatus::NotStarted(why);
-                    let nothing = (Vec::new(), Vec::new(), 0);
-                    let (output, errors) = (nothing.clone(), nothing);
-                    self.answers.push(Arrival::ProgramEnded { id, status, output, errors });
-                }
-            }
-            Action::Adopt { id, process } => {
-                if self.children.adopt(id, process).is_err() {
-                    self.answers.push(without_output(id, ChildStatus::Gone));
-                }
-            }
-            Action::Probe { id, probe } => {
-                if let Err(why) = self.children.probe(id, probe) {
-                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
-                }
-            }
-            Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
-            Action::Kill { id, how } => self.children.kill(id, how),
-            Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),
-            Action::File { id, path, op } => self.answers.extend(self.writers.work_on(id, path, op)),
-            Action::Store(op) => self.answers.extend(self.writers.store(op)),
-            Action::ReadConfig(paths) => self.answers.extend(self.writers.read_config(paths)),
-            Action::Report { sink, bytes } => self.answers.extend(self.writers.report(sink, bytes)),
-            Action::Notify(states) => self.answers.extend(self.writers.notify(states)),
-            Action::Print(bytes) => self.console.print(bytes),
-            Action::PrintError(bytes) => self.writers.print_error(bytes),
-            Action::Exit(status) => return Some(status),
-        }
-        None
-    }
-
-    fn perform_on(&mut self, conn: Conn, op: ConnOp<'_>, net: &mut impl Net) {
-        match op {
-            ConnOp::Connect { to } => {
-                self.conns.insert(conn, Reading::Active);
-                net.connect(conn, to);
-            }
-            ConnOp::Write(bytes) => net.write(conn, bytes),
-            ConnOp::Drain => {
-                if net.drain(conn) {
-                    self.answers.push(Arrival::Conn { conn, event: ConnArrival::Drained });
-                }
-            }
-            ConnOp::Pause => {
-                if let Some(reading @ Reading::Active) = self.conns.get_mut(&conn) {
-                    *reading = Reading::Paused(None);
-                }
-            }
-            ConnOp::Resume => {
-                if let Some(reading) = self.conns.get_mut(&conn) {
-                    *reading = Reading::Active;
-                }
-            }
-            ConnOp::Close => {
-                self.conns.remove(&conn);
-                net.close(conn);
-            }
-            ConnOp::Identify { user } => self.answers.extend(self.users.look_up(conn, user)),
-            ConnOp::Abort => {
-                self.conns.remove(&conn);
-                net.abort(conn);
-            }
-        }
-    }
 }
 
 #[cfg(test)]

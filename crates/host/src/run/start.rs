@@ -9,16 +9,11 @@ use crate::children::events_file::Known;
 use crate::fs::files::{self, ConfigRead};
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
-use crate::net::bind::{self, Clients, Listeners};
 use crate::net::bind_plan::{BindPlan, is_without_members};
 use crate::net::fd_store::{self, Inherited};
-use crate::net::listener::{Listener, UNIX};
-use crate::net::multicast;
 use crate::net::sinks::Sinks;
-use crate::net::sockets::Sockets;
 use crate::os::machine;
 use crate::os::notify::{self, ServiceManager};
-
 pub use crate::preflight::lints::command_flaw;
 use crate::preflight::plan::{
     FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot, events_file, prepare,
@@ -28,15 +23,14 @@ pub use crate::preflight::warnings::exposed;
 use crate::preflight::{lints, warnings};
 use crate::run::address_watch::Announced;
 use crate::run::boot::{self, Boot};
+use crate::run::listen::open;
 use crate::run::process_env;
-use crate::run::rebind::{Optional, Taken};
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
 use villein_agent::config::decode::decode;
 use villein_agent::config::settings::{self as check, Merged};
-use villein_agent::config::{Family, File, HostFacts, LogFormat, RPC_ADDR, Runtime, Sources};
+use villein_agent::config::{File, HostFacts, LogFormat, Runtime, Sources};
 use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::config::extension::{self, NewKeys, SourcesExtension};
 use villein_agent::internal::text::escape;
@@ -79,48 +73,6 @@ impl Console {
             LogFormat::Text => writeln!(io::stdout(), "==> {line}"),
             LogFormat::Json => writeln!(io::stderr(), "==> {line}"),
         };
-    }
-}
-
-/// Every socket of the agent.
-struct Opened {
-    rpc: Clients,
-    rpc_socket: Option<Listener>,
-    http: Vec<Clients>,
-    consul: Vec<Clients>,
-    /// Sockets for resolvers, and their address as it is shown.
-    dns: Option<(Listeners, String)>,
-    gossip: Listeners,
-    multicast: multicast::Opened,
-    taken: Vec<Taken>,
-}
-
-impl Opened {
-    fn sockets(self) -> Sockets {
-        let mut sockets = Sockets::new(self.gossip, self.rpc.listener, self.multicast.pairs);
-        if let Some(listener) = self.rpc_socket {
-            sockets.answer_rpc(listener);
-        }
-        sockets.answer_http(self.http.into_iter().map(|clients| clients.listener).collect());
-        if let Some((listeners, _)) = self.dns {
-            sockets.answer_dns(listeners);
-        }
-        sockets
-    }
-
-    /// Lines for the log that say where the agent answers others than its own commands.
-    fn answers(&self, dns_domain: Option<&str>) -> Vec<(Level, String)> {
-        let http = self.http.iter().map(|Clients { shown, .. }| {
-            let host = if shown.starts_with(':') { "127.0.0.1" } else { "" };
-            let page = format!("HTTP API and web UI listening on http://{host}{shown}/");
-            shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP API listening on the socket {path}"))
-        });
-        let dns = self.dns.as_ref().zip(dns_domain);
-        let dns =
-            dns.map(|((_, shown), domain)| format!("DNS for {domain} listening on {shown} (UDP and TCP)"));
-        let consul =
-            self.consul.iter().map(|Clients { shown, .. }| format!("Consul API listening on {shown}"));
-        http.chain(consul).chain(dns).map(|line| (Level::Info, line)).collect()
     }
 }
 
@@ -238,18 +190,13 @@ fn start_with<L>(
     let recording = recording.map(|(file, _)| (file, extension.record(&sources, found.clone())));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
     let config = extension.merged.config(sources, found).map_err(creating)?;
-    let (port, taken) = (opened.gossip.port, std::mem::take(&mut opened.taken));
-    let consul = std::mem::take(&mut opened.consul);
-    let sockets = opened.sockets();
+    let (port, (sockets, extra)) = (opened.gossip.port, opened.sockets());
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
     let mut boot =
         Boot::restored(config, extension, sockets, (kept, restored), io::stdout()).map_err(failed)?;
     boot.driver.settle_in(surroundings);
-    for clients in consul {
-        boot.late().add_consul(clients.listener);
-    }
     boot.watch_signals().map_err(failed)?;
-    taken.into_iter().try_for_each(|taken| boot.late().wait_for(taken)).map_err(failed)?;
+    extra.hand_over(&boot.late()).map_err(failed)?;
     follow_address(&boot, &place, (told.addr.ip(), port));
     Ok((event_loop, boot))
 }
@@ -342,61 +289,4 @@ fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
     let path = path.display();
     let line = format!("recording to {path}, up to {limit} MiB; the file contains keys, tokens and payloads");
     Ok(Some((recording, line)))
-}
-
-/// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
-/// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
-fn open(
-    file: &File,
-    new_keys: &NewKeys,
-    place: &BindPlan,
-    families: Option<&[Family]>,
-    inherited: Inherited,
-) -> Result<Opened, String> {
-    let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
-    let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
-    let rpc_socket = file.rpc_socket.as_ref().map(|path| {
-        Listener::unix(path).map_err(|why| format!("Error starting RPC listener: {why} (see rpc_socket)"))
-    });
-    let rpc_socket = rpc_socket.transpose()?;
-    let (mut dns, mut taken) = (None, Vec::new());
-    let http = open_all(&file.http_addr, (Optional::Http, "HTTP", "http_addr"), &mut taken)?;
-    let consul =
-        open_all(&new_keys.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
-    if !new_keys.consul_addr.is_empty() {
-        machine::allow_more_open_files(crate::limits::CONSUL_CONNECTIONS);
-    }
-    if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
-        match inherited.listen(&text) {
-            Ok(opened) => dns = Some(opened),
-            Err(why) => taken.push(Taken::of(Optional::Dns, &text, why)?),
-        }
-    }
-    let gossip = place.listen().map_err(|why| format!("{FAILED}: {why}"))?;
-    let multicast = match families {
-        Some(families) => multicast::open(place.discovery().as_ref(), families)?,
-        None => multicast::Opened::default(),
-    };
-    Ok(Opened { rpc, rpc_socket, http, consul, dns, gossip, multicast, taken })
-}
-
-/// Listens on the addresses of a setting, or adds them to those that are `taken`.
-fn open_all(
-    addrs: &[Text],
-    (port, name, key): (Optional, &str, &str),
-    taken: &mut Vec<Taken>,
-) -> Result<Vec<Clients>, String> {
-    let mut opened = Vec::new();
-    // Several files may name the same address.
-    for text in addrs.iter().collect::<BTreeSet<_>>().into_iter().map(Text::to_string) {
-        let failed = |bind::BindError { message, kind }| bind::BindError {
-            message: format!("Cannot serve {name} on '{text}': {message} (see {key})"),
-            kind,
-        };
-        match bind::try_clients(&text).map_err(failed) {
-            Ok(clients) => opened.push(clients),
-            Err(why) => taken.push(Taken::of(port, &text, why)?),
-        }
-    }
-    Ok(opened)
 }

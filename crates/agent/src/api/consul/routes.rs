@@ -178,21 +178,7 @@ pub(super) fn next(
     };
     let is_read = matches!(route, Route::Cluster(_) | Route::Local(_));
     permit(if is_read { Need::Read } else { Need::Register })?;
-    match (is_read, request.method) {
-        (true, Method::Get | Method::Head) | (false, Method::Put) => {}
-        (true, _) => {
-            return Err(Response {
-                headers: "Allow: GET, HEAD\r\n".into(),
-                ..refuse(405, "this endpoint requires GET")
-            });
-        }
-        (false, _) => {
-            return Err(Response {
-                headers: "Allow: PUT\r\n".into(),
-                ..refuse(405, "this endpoint requires PUT")
-            });
-        }
-    }
+    check_method(is_read, request.method)?;
     params::check(request, parameters, cx)?;
     let change = |change| Next::Change(Effect::ChangeInstance(client, change));
     let invalid = |why: String| refuse(400, &why);
@@ -227,6 +213,15 @@ pub(super) fn next(
             Next::Change(Effect::Request(Box::new(request::Request { id: client, may_change: false, body })))
         }
     })
+}
+
+fn check_method(is_read: bool, method: Method) -> Result<(), Response> {
+    let (allowed, why) = match (is_read, method) {
+        (true, Method::Get | Method::Head) | (false, Method::Put) => return Ok(()),
+        (true, _) => ("Allow: GET, HEAD\r\n", "this endpoint requires GET"),
+        (false, _) => ("Allow: PUT\r\n", "this endpoint requires PUT"),
+    };
+    Err(Response { headers: allowed.into(), ..refuse(405, why) })
 }
 
 /// Where the instance with this ID comes from, if this host has it.

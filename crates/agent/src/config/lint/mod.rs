@@ -224,7 +224,7 @@ fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
     })
 }
 
-fn lint_value(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
+fn lint_value(Value { key, kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
     let unfilled = |remedy: &str| {
         has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not expanded"), remedy))
     };
@@ -233,6 +233,10 @@ fn lint_value(Value { kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
         Kind::Words => command::without_shell(text),
         Kind::OwnName => unfilled("omit node_name to use the host name, or write the literal name"),
         Kind::Member => unfilled("write the literal name").or_else(|| name::of_voter(text, file)),
+        // The released `Purpose` has no variant with this port.
+        Kind::Address(_) if key.starts_with("consul_addr") && text.parse::<std::net::Ipv4Addr>().is_ok() => {
+            Some(Flaw::new(format!("'{text}' has no port"), format!("write {text}:8500")))
+        }
         Kind::Address(purpose) => {
             unfilled("write the literal address").or_else(|| address::flaw(text, *purpose))
         }

@@ -15,6 +15,7 @@ const OTHER_WORDS: &[(&str, &str, &[&str], &str)] = &[
     ("", "bind", &["bind_addr"], "Consul"),
     ("", "advertise", &["advertise_addr"], "Consul"),
     ("", "tags", &["node_meta"], "Consul"),
+    ("", "consul_datacenter", &["datacenter"], "Consul"),
     ("", "tags", &["labels"], ""),
     ("", "files", &["template"], "consul-template"),
     ("", "files", &["templates"], ""),

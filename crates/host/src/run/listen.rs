@@ -1,0 +1,132 @@
+//! Opens all sockets of an agent that starts.
+
+use crate::limits;
+use crate::net::bind::{self, Clients, Listeners};
+use crate::net::bind_plan::BindPlan;
+use crate::net::fd_store::Inherited;
+use crate::net::listener::{Listener, UNIX};
+use crate::net::multicast;
+use crate::net::sockets::Sockets;
+use crate::os::machine;
+use crate::preflight::plan::FAILED;
+use crate::run::rebind::{Optional, Rebinder, Taken};
+use std::collections::BTreeSet;
+use std::io;
+use villein_agent::config::{Family, File, RPC_ADDR};
+use villein_agent::internal::config::extension::NewKeys;
+use villein_core::note::Level;
+use villein_core::text::Text;
+
+/// Every socket of the agent.
+pub(super) struct Opened {
+    pub(super) rpc: Clients,
+    rpc_socket: Option<Listener>,
+    http: Vec<Clients>,
+    consul: Vec<Clients>,
+    /// Sockets for resolvers, and their address as it is shown.
+    dns: Option<(Listeners, String)>,
+    pub(super) gossip: Listeners,
+    pub(super) multicast: multicast::Opened,
+    taken: Vec<Taken>,
+}
+
+impl Opened {
+    pub(super) fn sockets(self) -> (Sockets, Extra) {
+        let mut sockets = Sockets::new(self.gossip, self.rpc.listener, self.multicast.pairs);
+        if let Some(listener) = self.rpc_socket {
+            sockets.answer_rpc(listener);
+        }
+        sockets.answer_http(self.http.into_iter().map(|clients| clients.listener).collect());
+        if let Some((listeners, _)) = self.dns {
+            sockets.answer_dns(listeners);
+        }
+        (sockets, Extra { consul: self.consul, taken: self.taken })
+    }
+
+    /// Lines for the log that say where the agent answers others than its own commands.
+    pub(super) fn answers(&self, dns_domain: Option<&str>) -> Vec<(Level, String)> {
+        let http = self.http.iter().map(|Clients { shown, .. }| {
+            let host = if shown.starts_with(':') { "127.0.0.1" } else { "" };
+            let page = format!("HTTP API and web UI listening on http://{host}{shown}/");
+            shown.strip_prefix(UNIX).map_or(page, |path| format!("HTTP API listening on the socket {path}"))
+        });
+        let dns = self.dns.as_ref().zip(dns_domain);
+        let dns =
+            dns.map(|((_, shown), domain)| format!("DNS for {domain} listening on {shown} (UDP and TCP)"));
+        let consul =
+            self.consul.iter().map(|Clients { shown, .. }| format!("Consul API listening on {shown}"));
+        http.chain(consul).chain(dns).map(|line| (Level::Info, line)).collect()
+    }
+}
+
+/// Sockets that [`Sockets`] has no place for, and addresses that were in use.
+pub(super) struct Extra {
+    consul: Vec<Clients>,
+    taken: Vec<Taken>,
+}
+
+impl Extra {
+    pub(super) fn hand_over(self, late: &Rebinder) -> io::Result<()> {
+        for clients in self.consul {
+            late.add_consul(clients.listener);
+        }
+        self.taken.into_iter().try_for_each(|taken| late.clone().wait_for(taken))
+    }
+}
+
+/// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
+/// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
+pub(super) fn open(
+    file: &File,
+    new_keys: &NewKeys,
+    place: &BindPlan,
+    families: Option<&[Family]>,
+    inherited: Inherited,
+) -> Result<Opened, String> {
+    let rpc = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
+    let rpc = bind::clients(&rpc).map_err(|why| format!("Error starting RPC listener: {why}"))?;
+    let rpc_socket = file.rpc_socket.as_ref().map(|path| {
+        Listener::unix(path).map_err(|why| format!("Error starting RPC listener: {why} (see rpc_socket)"))
+    });
+    let rpc_socket = rpc_socket.transpose()?;
+    let (mut dns, mut taken) = (None, Vec::new());
+    let http = open_all(&file.http_addr, (Optional::Http, "HTTP", "http_addr"), &mut taken)?;
+    let consul =
+        open_all(&new_keys.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
+    if !new_keys.consul_addr.is_empty() {
+        machine::allow_more_open_files(limits::CONSUL_CONNECTIONS);
+    }
+    if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {
+        match inherited.listen(&text) {
+            Ok(opened) => dns = Some(opened),
+            Err(why) => taken.push(Taken::of(Optional::Dns, &text, why)?),
+        }
+    }
+    let gossip = place.listen().map_err(|why| format!("{FAILED}: {why}"))?;
+    let multicast = match families {
+        Some(families) => multicast::open(place.discovery().as_ref(), families)?,
+        None => multicast::Opened::default(),
+    };
+    Ok(Opened { rpc, rpc_socket, http, consul, dns, gossip, multicast, taken })
+}
+
+/// Listens on the addresses of a setting, or adds them to those that are `taken`.
+fn open_all(
+    addrs: &[Text],
+    (port, name, key): (Optional, &str, &str),
+    taken: &mut Vec<Taken>,
+) -> Result<Vec<Clients>, String> {
+    let mut opened = Vec::new();
+    // Several files may name the same address.
+    for text in addrs.iter().collect::<BTreeSet<_>>().into_iter().map(Text::to_string) {
+        let failed = |bind::BindError { message, kind }| bind::BindError {
+            message: format!("Cannot serve {name} on '{text}': {message} (see {key})"),
+            kind,
+        };
+        match bind::try_clients(&text).map_err(failed) {
+            Ok(clients) => opened.push(clients),
+            Err(why) => taken.push(Taken::of(port, &text, why)?),
+        }
+    }
+    Ok(opened)
+}
