@@ -37,7 +37,7 @@ pub(crate) const READER_RETURN: Duration = Duration::from_secs(30);
 pub(crate) const READER_SLACK: Duration = Duration::from_secs(2);
 
 /// Time that a poller gets to apply a change, beside [`DRAIN_LAG`](super::DRAIN_LAG). Traefik applies at most one in 2 s.
-pub(crate) const READER_LAG: Duration = Duration::from_millis(1500);
+pub(crate) const READER_LAG: Duration = Duration::from_millis(2500);
 
 /// Time between two looks at the readers that a drain waits for, some of which may have gone.
 pub(crate) const READER_POLL: Duration = Duration::from_millis(500);

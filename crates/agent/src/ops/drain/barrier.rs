@@ -38,8 +38,8 @@ pub(crate) struct Barrier {
 #[derive(Debug)]
 struct Client {
     until: Instant,
-    /// When readers stop counting: early enough for the drain to succeed in time.
-    patience: Instant,
+    /// Since when this host itself is as the client wants it.
+    ready_at: Option<Instant>,
     /// Whether it tells notes from blockers.
     wants_notes: bool,
     /// The service that it means; empty for the host.
@@ -101,7 +101,7 @@ impl Barrier {
         let timeout = Duration::from_nanos(wanted.timeout);
         let client_of = Client {
             until: now + timeout,
-            patience: now + timeout.saturating_sub(DRAIN_RETRY).min(DRAIN_READERS).saturating_sub(DRAIN_LAG),
+            ready_at: None,
             wants_notes,
             service: wanted.service.clone(),
             wants_in_service: wanted.work,
@@ -246,6 +246,21 @@ impl Client {
             self.version = Some(cx.lists.version(own));
         }
         self.version.unwrap_or_else(|| cx.lists.version(own))
+    }
+
+    /// When readers stop counting: early enough to succeed in time. `None` while this host has nothing new for them.
+    fn patience(&mut self, features: &Features, now: Instant) -> Option<Instant> {
+        self.ready_at = self.local_blockers(features).is_empty().then(|| self.ready_at.unwrap_or(now));
+        let ready_at = self.ready_at?;
+        Some(
+            ready_at
+                + self
+                    .until
+                    .since(ready_at)
+                    .saturating_sub(DRAIN_RETRY)
+                    .min(DRAIN_READERS)
+                    .saturating_sub(DRAIN_LAG),
+        )
     }
 
     /// Whether the drain that it waits for has expired, or was ended by another command.
