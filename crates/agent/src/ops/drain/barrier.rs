@@ -199,13 +199,9 @@ impl Barrier {
             )
         };
         let (inquiry, now) = (self.inquiries.entry(service.clone()).or_insert_with(new), cx.clock.now);
-        let patience = self
-            .clients
-            .values()
-            .filter(|client| client.service == *service)
-            .map(|client| client.patience)
-            .min();
-        let blockers = inquiry.blockers(patience.is_some_and(|until| now < until), parts, cx);
+        let clients = self.clients.values_mut().filter(|client| client.service == *service);
+        let patience = clients.filter_map(|client| client.patience(parts.features, now)).min();
+        let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), parts, cx);
         inquiry.next = inquiry.next_poll(patience, now);
         let features = &*parts.features;
         let own = |client: &Client| client.local_blockers(features);
