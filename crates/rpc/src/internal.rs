@@ -8,10 +8,29 @@ use crate::framing::{Decoder, FrameError};
 pub use crate::request::any::AnyRequest;
 use crate::request::{Heed, RequestHeader, StatusOf};
 use crate::response::{Finding, FromReply, Member, Reply, Stats, Status};
+use crate::session::Session;
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// Refusal of an agent that can ask nobody for a lease.
+pub const NO_VOTERS: &str =
+    "no voters are configured: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
+
+/// Beginning of the refusal for a client that may not make a request.
+pub const PERMISSION_DENIED: &str = "permission denied: ";
+
+/// `Event` of the record of `watch` that has all members.
+pub const MEMBER_LIST: &str = "member-list";
+
+/// `Event` of the record of `watch` whose members only have names: those of the services that have changed.
+pub const SERVICE_CHANGED: &str = "service-change";
+
+/// Does what [`Session::ask`] does, for any request.
+pub fn ask(session: &mut Session, request: &AnyRequest, out: &mut Vec<u8>) -> u64 {
+    session.send(request, out)
+}
 
 /// Sends a request whose reply has no body, and waits for as long as that takes.
 pub fn perform(client: &mut Client, request: &crate::Request) -> Result<(), RpcError> {
@@ -81,7 +100,8 @@ records! {
         pub port: u16 = "Port",
         /// Its own tags.
         pub tags: BTreeMap<Text, Text> = "Tags",
-        /// `healthy`, `unhealthy`, `drained` or `starting`, whatever the state of its host is.
+        /// `healthy`, `unhealthy`, `drained` or `starting`, whatever the state of its host is. In the reply to `resolve`, it is
+        /// the state that the HTTP API shows, and the address and the tags include the host's.
         pub state: Text = "State",
     }
 

@@ -145,6 +145,7 @@ impl Agent {
             if member.status == Status::Leaving {
                 member.status = Status::Alive;
             }
+            with_cx!(self, out, |cx| self.rpc.watch_member(kind, &member, cx));
             let found = self.service_changes.on_members(kind, slice::from_ref(&member));
             self.catch_up.on_changed(kind, member, !found.is_empty());
             changes.extend(found);
@@ -163,6 +164,7 @@ impl Agent {
             return;
         }
         self.departures.on_changes(changes, self.clock.now);
+        with_cx!(self, out, |cx| self.rpc.watch_services(changes, cx));
         if is_for_handlers {
             self.send(handlers::Input::Services(changes), out);
         }

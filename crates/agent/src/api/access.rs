@@ -40,6 +40,8 @@ impl Need {
             | Request::Doctor(_)
             | Request::Duties
             | Request::Instances(_)
+            | Request::Resolve(_)
+            | Request::Watch
             | Request::Status(_)
             | Request::Why(_) => Need::Read,
             // This is how `reachability` finds out whom the agent can reach. It starts no handler.

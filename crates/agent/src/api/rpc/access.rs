@@ -14,16 +14,15 @@ use crate::io::conn::is_on_socket;
 use crate::io::{Caller, Conn, ConnOp};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request, PERMISSION_DENIED};
 use villein_rpc::response::Joined;
 use villein_rpc::{Reply, ResponseHeader};
 
 /// Refusal for a user of this host.
-const USER: &str = "permission denied: run the command with sudo, or join the group villein";
+const USER: &str = "run the command with sudo, or join the group villein";
 
 /// Refusal for a client whose user the kernel does not know.
-const STRANGER: &str =
-    "permission denied: you are not a local user of the agent's host, so its token (rpc_auth) is required";
+const STRANGER: &str = "you are not a local user of the agent's host, so its token (rpc_auth) is required";
 
 /// What the databases of this host say about a user. The default is that of a user whom they do not know.
 #[derive(Debug, Default)]
@@ -127,7 +126,11 @@ impl Session {
             }
             _ => None,
         };
-        self.respond(&ResponseHeader::error(seq, why), body.map(AnyReply::from).as_ref(), cx);
+        self.respond(
+            &ResponseHeader::error(seq, format!("{PERMISSION_DENIED}{why}")),
+            body.map(AnyReply::from).as_ref(),
+            cx,
+        );
         Outcome::Answered
     }
 }

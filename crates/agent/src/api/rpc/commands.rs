@@ -17,6 +17,7 @@ use crate::io::Conn;
 use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::model::filter::Filter;
 use crate::model::records;
+use crate::model::service::instance::{self, Instance};
 use crate::model::service::{self, SERVICES};
 use crate::model::tags::UNAVAILABLE_TAG;
 use crate::ops::status::instances::unaware;
@@ -26,14 +27,10 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances};
+use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Listed, NO_VOTERS};
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{Listing, incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
-
-/// Refusal of an agent that can ask nobody for a lease.
-const NO_VOTERS: &str =
-    "no voters are configured: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
 
 impl Session {
     /// Handles one request.
@@ -60,6 +57,13 @@ impl Session {
             Request::Members => self.members(seq, cx),
             Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
             Request::Instances(body) => self.instances(seq, &body.services, cx),
+            Request::Resolve(body) => self.resolve(seq, &body.services, cx),
+            Request::Watch if self.watch.is_some() => self.refuse(seq, refusal::STREAM_EXISTS, cx),
+            Request::Watch => {
+                let outcome = self.accept(seq, None, cx);
+                self.begin_watch(seq, cx);
+                outcome
+            }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
             Request::Lock(_) | Request::Duties if cx.settings.lease_voters.is_empty() => {
@@ -202,6 +206,28 @@ impl Session {
         self.accept(seq, Some(&AnyReply::Instances(body)), cx)
     }
 
+    fn resolve(&mut self, seq: u64, services: &[Text], cx: &mut Cx<'_>) -> Outcome {
+        let is_wanted = |name: &[u8]| {
+            services.is_empty() || services.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+        };
+        let listed = |one: Instance| Listed {
+            id: instance::id(&one).into(),
+            node: one.host,
+            service: one.service.into(),
+            address: one.addr.ip().to_string().into(),
+            port: one.addr.port(),
+            tags: one.tags,
+            state: one.state.into(),
+        };
+        let body = if let Some(reason) = cx.stale_services() {
+            Instances { incomplete: reason.text().into(), ..Instances::default() }
+        } else {
+            let all = instance::among(cx.member_cache.records(cx.node).iter(), cx.lists, is_wanted);
+            Instances { instances: all.into_iter().map(listed).collect(), ..Instances::default() }
+        };
+        self.accept(seq, Some(&AnyReply::Instances(body)), cx)
+    }
+
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
         let prune = if body.prune { " (prune)" } else { "" };
         cx.log(Level::Info, "agent", &format!("Force leaving node{prune}: {}", escape::line(&body.node)));
@@ -275,6 +301,7 @@ impl Session {
             self.forward(seq, Request::Stop(request::Stop { stop: stopped }), cx);
         }
         self.monitor.take_if(|monitor| monitor.seq == stopped);
+        self.watch.take_if(|watch| watch.seq == stopped);
         self.accept(seq, None, cx)
     }
 

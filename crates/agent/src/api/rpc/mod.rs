@@ -12,6 +12,7 @@ mod keys;
 mod session;
 pub(crate) mod stats;
 mod streams;
+mod watch;
 
 use self::access::Account;
 pub(crate) use self::commands::equal_in_constant_time;
@@ -48,6 +49,8 @@ pub(crate) struct Rpc {
     queries: BTreeMap<QueryKey, Ticket>,
     /// Number of the log line up to which all monitors are up to date.
     lines_seen: u64,
+    /// Whether the node has been waiting for members of its snapshot.
+    has_awaited: bool,
 }
 
 /// A request on one of the connections.
@@ -304,6 +307,7 @@ impl Rpc {
             }
             Event::QueryDone { key } => (key, QueryRecord::Done),
             event => {
+                self.watch_event(event, cx);
                 let mut room = self.room();
                 for session in self.sessions.values_mut() {
                     session.on_event(event, &mut room, cx);
@@ -349,6 +353,7 @@ impl Rpc {
     /// Closes connections whose handshake or authentication has not come in time. Users who are not found in time count as
     /// strangers.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        self.confirm_lists(cx);
         while let Some(&(until, conn)) = self.greeting.front()
             && until <= cx.clock.now
         {

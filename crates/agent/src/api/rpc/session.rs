@@ -9,6 +9,7 @@
 
 use super::access::User;
 use super::streams::{Backlog, Monitor, Room, Stream};
+use super::watch::Watch;
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -60,11 +61,12 @@ pub(super) struct Session {
     /// Time at which the client last sent something, or got an answer that it waited for.
     pub(super) active_at: Instant,
     /// Bytes written since the driver last reported that everything was sent.
-    in_flight: usize,
+    pub(super) in_flight: usize,
     /// Whether the driver was told to stop reading.
     paused: bool,
     pub(super) streams: BTreeMap<u64, Stream>,
     pub(super) monitor: Option<Monitor>,
+    pub(super) watch: Option<Watch>,
     /// Whether the client has asked for commands on other hosts, or for leases.
     pub(super) has_commands: bool,
     /// Calls in which more output of a command follows when the client has read what it has.
@@ -93,6 +95,7 @@ impl Session {
             paused: false,
             streams: BTreeMap::new(),
             monitor: None,
+            watch: None,
             has_commands: false,
             held_calls: Vec::new(),
             answers: Backlog::default(),
@@ -108,7 +111,11 @@ impl Session {
 
     /// Whether the client has no subscription, command or lease, and does not wait for an answer.
     pub(super) fn is_idle(&self) -> bool {
-        self.streams.is_empty() && self.monitor.is_none() && !self.waiting && !self.has_commands
+        self.streams.is_empty()
+            && self.monitor.is_none()
+            && self.watch.is_none()
+            && !self.waiting
+            && !self.has_commands
     }
 
     /// Bytes of records that wait for the client to read.
@@ -135,6 +142,7 @@ impl Session {
         self.ended = true;
         self.streams.clear();
         self.monitor = None;
+        self.watch = None;
         self.answers = Backlog::default();
     }
 
@@ -340,7 +348,7 @@ impl Session {
     }
 
     /// Gives a query an `ID` for this client (rpc.md 5.5).
-    fn remember_query(&mut self, key: QueryKey, deadline: Instant, now: Instant) -> u64 {
+    pub(super) fn remember_query(&mut self, key: QueryKey, deadline: Instant, now: Instant) -> u64 {
         self.last_query_id += 1;
         if self.open_queries.len() >= RPC_OPEN_QUERIES {
             self.open_queries.retain(|_, (_, deadline)| *deadline > now);
@@ -363,7 +371,7 @@ impl Session {
     }
 }
 
-fn encoded(seq: u64, record: &Record) -> Vec<u8> {
+pub(super) fn encoded(seq: u64, record: &Record) -> Vec<u8> {
     let mut bytes = Vec::new();
     ResponseHeader::ok(seq).encode(&mut bytes);
     record.encode(&mut bytes);

@@ -1,0 +1,95 @@
+//! The request `watch`: one subscription to the members, to changes of services, and to events and queries.
+//!
+//! It is for programs that keep a copy of the state. Changes of members are not coalesced. Invariant: no record is dropped. A
+//! client that falls too far behind loses its connection instead, so it knows that it has to begin anew.
+
+use super::Rpc;
+use super::session::{Session, encoded};
+use crate::cx::Cx;
+use crate::limits::RPC_BACKLOG_BYTES;
+use crate::model::records;
+use crate::model::service::instance::Instance;
+use std::collections::BTreeSet;
+use villein_core::member::{Event, Member, MemberEventKind};
+use villein_rpc::Record;
+use villein_rpc::internal::{MEMBER_LIST, SERVICE_CHANGED};
+use villein_rpc::response::{self, MemberEvent};
+
+#[derive(Debug)]
+pub(super) struct Watch {
+    pub(super) seq: u64,
+    /// Whether its list has members from the snapshot. Those that are never found cause no event.
+    is_provisional: bool,
+}
+
+impl Session {
+    /// Sends all members.
+    pub(super) fn begin_watch(&mut self, seq: u64, cx: &mut Cx<'_>) {
+        self.watch = Some(Watch { seq, is_provisional: cx.node.awaited() > 0 });
+        let members = cx.member_cache.records(cx.node).to_vec();
+        self.write(&encoded(seq, &Record::Members(MemberEvent { event: MEMBER_LIST.into(), members })), cx);
+    }
+}
+
+impl Rpc {
+    pub(crate) fn watch_member(&mut self, kind: MemberEventKind, member: &Member, cx: &mut Cx<'_>) {
+        self.send_to_watchers(
+            |_, _| records::of_event(&Event::Members { kind, members: vec![member.clone()] }, 0),
+            cx,
+        );
+    }
+
+    pub(crate) fn watch_services(&mut self, changes: &[Instance], cx: &mut Cx<'_>) {
+        let record = |_: &mut Session, _: &Cx<'_>| {
+            let names: BTreeSet<&str> = changes.iter().map(|change| &*change.service).collect();
+            let members = names
+                .into_iter()
+                .map(|name| response::Member { name: name.into(), ..response::Member::default() });
+            Some(Record::Members(MemberEvent { event: SERVICE_CHANGED.into(), members: members.collect() }))
+        };
+        self.send_to_watchers(record, cx);
+    }
+
+    pub(super) fn watch_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
+        let record = |session: &mut Session, cx: &Cx<'_>| match event {
+            Event::User { .. } => records::of_event(event, 0),
+            Event::Query { key, deadline, .. } => {
+                records::of_event(event, session.remember_query(*key, *deadline, cx.clock.now))
+            }
+            _ => None,
+        };
+        self.send_to_watchers(record, cx);
+    }
+
+    /// Repeats the list to those who have got it before the agent knew who is still there.
+    pub(super) fn confirm_lists(&mut self, cx: &mut Cx<'_>) {
+        if cx.node.awaited() > 0 || !std::mem::take(&mut self.has_awaited) {
+            self.has_awaited |= cx.node.awaited() > 0;
+            return;
+        }
+        for session in self.sessions.values_mut() {
+            if let Some(Watch { seq, is_provisional: true }) = session.watch {
+                session.begin_watch(seq, cx);
+            }
+        }
+    }
+
+    fn send_to_watchers(
+        &mut self,
+        record: impl Fn(&mut Session, &Cx<'_>) -> Option<Record>,
+        cx: &mut Cx<'_>,
+    ) {
+        let mut overrun = Vec::new();
+        for session in self.sessions.values_mut() {
+            let Some(Watch { seq, .. }) = session.watch else { continue };
+            if session.in_flight > RPC_BACKLOG_BYTES {
+                overrun.push(session.conn);
+            } else if let Some(record) = record(session, cx) {
+                session.write(&encoded(seq, &record), cx);
+            }
+        }
+        for conn in overrun {
+            self.close_with_reason(conn, "Closed a connection: the client is not reading its watch", cx);
+        }
+    }
+}
