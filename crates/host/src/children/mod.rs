@@ -64,7 +64,16 @@ struct Shared {
 impl Children {
     /// Makes an empty set of children. Their ends are put into `inbox`.
     pub fn new(inbox: Sender) -> Children {
-        let (groups, waited) = (Groups::default(), Waited::new());
+        Children::with(inbox, Waited::new())
+    }
+
+    /// The same for an agent inside another program, whose children it must not reap.
+    pub(crate) fn without_reaping(inbox: Sender) -> Children {
+        Children::with(inbox, Waited::default())
+    }
+
+    fn with(inbox: Sender, waited: Waited) -> Children {
+        let groups = Groups::default();
         let shared = Shared { inbox, groups, waited, private: Arc::default() };
         Children { places: Arc::new(()), shared, next: NextChild::default() }
     }

@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
+use std::os::unix::net::UnixStream;
 use std::sync::mpsc;
 #[cfg(any(test, feature = "conformance"))]
 use std::sync::{
@@ -68,6 +69,10 @@ pub trait Net {
     }
     /// Accepts clients of the Consul API on this socket too. Returns the descriptors of all sockets.
     fn listen_for_consul(&mut self, _: Listener) -> io::Result<Vec<RawFd>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Serves this connection as that of an RPC client with all permissions. Returns the descriptors of all sockets.
+    fn adopt_client(&mut self, _: UnixStream) -> io::Result<Vec<RawFd>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -114,10 +119,26 @@ impl Driver {
         console: Console,
         writers: Writers,
     ) -> Driver {
+        Driver::with_children(
+            agent,
+            clock,
+            (sender.clone(), inbox),
+            (console, writers),
+            Children::new(sender),
+        )
+    }
+
+    pub(crate) fn with_children(
+        agent: Agent,
+        clock: Clock,
+        (sender, inbox): (Sender, Inbox),
+        (console, writers): (Console, Writers),
+        children: Children,
+    ) -> Driver {
         let machine = Machine {
             answers: Answers::default(),
             conns: BTreeMap::new(),
-            children: Children::new(sender.clone()),
+            children,
             resolver: Resolver::new(sender.clone()),
             unix: UnixRequests::new(sender.clone()),
             users: Users::new(sender),
@@ -159,6 +180,7 @@ impl Driver {
                 Late::Sockets(sockets) => {
                     (sockets.tcp.first().map_or(Port::Gossip, |(port, _)| *port), net.listen(sockets))
                 }
+                Late::Client(stream) => (Port::Rpc, net.adopt_client(stream)),
                 Late::Consul(listener) => (Port::Http, net.listen_for_consul(listener)),
             };
             match result {

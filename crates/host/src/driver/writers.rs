@@ -54,7 +54,7 @@ pub struct Writers {
     tests: Option<Worker<Vec<Vec<u8>>>>,
     sinks: Sinks,
     feeds: BTreeMap<Sink, Feed>,
-    errors: Option<Console>,
+    pub(crate) errors: Option<Console>,
     recorder: Option<Recorder>,
     /// Ends of closed workers that still write to the disk.
     closed: Vec<Ending>,

@@ -6,6 +6,7 @@ use crate::net::multicast::{Membership, Pair};
 use crate::port::Port;
 use std::net::UdpSocket;
 use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::net::UnixStream;
 use villein_agent::io::Socket;
 
 /// Bound, non-blocking sockets.
@@ -26,6 +27,8 @@ pub(crate) enum Late {
     Sockets(Sockets),
     /// [`Port`] has no variant for the Consul API.
     Consul(Listener),
+    /// The connection to the program that embeds the agent.
+    Client(UnixStream),
 }
 
 impl Sockets {

@@ -148,7 +148,7 @@ impl Boot {
 }
 
 /// Reads a random seed from the system. If the source is missing, as in an empty `chroot`, the error names it.
-fn seed() -> io::Result<[u8; 32]> {
+pub(super) fn seed() -> io::Result<[u8; 32]> {
     const SOURCE: &str = "/dev/urandom";
     let mut seed = [0; 32];
     File::open(SOURCE)

@@ -3,6 +3,7 @@
 pub(crate) mod address_watch;
 pub mod boot;
 pub(crate) mod connections;
+pub(crate) mod embed;
 mod listen;
 mod process_env;
 mod rebind;

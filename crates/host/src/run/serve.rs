@@ -25,13 +25,14 @@ use futures_lite::future;
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
-use std::net::{SocketAddr, TcpStream};
-use std::os::fd::{AsRawFd, RawFd};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::unix::net::UnixStream;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::time::Instant;
 use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::io::{Conn, Socket};
+use villein_agent::io::{Caller, Conn, Socket};
 use villein_core::mdns::Via;
 use villein_rpc::system::os_words;
 
@@ -317,6 +318,19 @@ impl<L: EventLoop> Net for Network<L> {
             };
             self.accept((port, most), listener, 0)?;
         }
+        Ok(self.descriptors())
+    }
+
+    fn adopt_client(&mut self, stream: UnixStream) -> io::Result<Vec<RawFd>> {
+        let (conn, inbox) = (Conn::Rpc(self.accepted.replace(self.accepted.get() + 1)), self.inbox.clone());
+        let stream = L::stream(OwnedFd::from(stream).into())?;
+        self.links.open(conn, async move {
+            let client =
+                ConnArrival::Client { from: (Ipv4Addr::UNSPECIFIED, 0).into(), caller: Caller::Owner };
+            // This fails only when the driver is gone.
+            let _ = inbox.conn(conn, client).await;
+            Ok((stream, ()))
+        });
         Ok(self.descriptors())
     }
 

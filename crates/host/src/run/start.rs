@@ -79,6 +79,10 @@ impl Console {
 /// Starts an agent up to its first input, for the event loop that `choose` returns. `Err` is the message for the
 /// operator.
 ///
+/// **The agent owns the process from then on.** It handles `SIGINT`, `SIGTERM`, `SIGHUP` and `SIGUSR1`, reaps all children if it is
+/// process 1, raises the limit of open files, marks all descriptors close-on-exec, prints to standard output, and runs duties by
+/// starting this executable again. To run an agent inside another program, use the crate `villein`.
+///
 /// ```no_run
 /// use villein_agent::config::{File, Sources};
 /// use villein_host::start::{Chosen, Console, start};
@@ -248,7 +252,7 @@ fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
 
 /// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
 /// them but give up one that is silent.
-fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
+pub(super) fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
     let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), SnapshotContents::default())) };
     let opened = Snapshot::open(path)
         .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));

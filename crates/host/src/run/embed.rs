@@ -1,0 +1,91 @@
+//! The start of an agent inside another program, for the crate `villein`.
+//!
+//! Invariant: nothing of the process changes. The agent gets no signals, no children, no output and no run directory, and listens
+//! only on the ports that the settings name.
+
+use crate::children::Children;
+use crate::driver::Driver;
+use crate::driver::console::Console;
+use crate::driver::writers::Writers;
+use crate::fs::files::path_error;
+use crate::inbox::inbox;
+use crate::net::bind;
+use crate::net::bind_plan::BindPlan;
+use crate::net::sinks::Sinks;
+use crate::net::sockets::{Late, Sockets};
+use crate::os::clock::Clock;
+use crate::os::{machine, process};
+use crate::port::Port;
+use crate::run::boot::{Boot, seed};
+use crate::run::start::snapshot;
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
+use villein_agent::config::{File, HostFacts, Sources, settings};
+use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::extension::SourcesExtension;
+use villein_agent::io::{ProcessEnv, Socket};
+use villein_rpc::system::os_words;
+
+/// Why an agent cannot start. Each has a message for people.
+#[derive(Debug)]
+pub enum EmbedError {
+    /// It would fail on any machine.
+    Settings(String),
+    /// This machine lacks something, or another program has it.
+    Machine(String),
+}
+
+impl From<io::Error> for EmbedError {
+    fn from(error: io::Error) -> EmbedError {
+        EmbedError::Machine(os_words(&error))
+    }
+}
+
+/// Starts an agent up to its first input. All that it prints goes to `log`. Also returns a non-blocking RPC connection to it.
+pub fn embed(file: File, log: impl Write + Clone + Send + 'static) -> Result<(Boot, UnixStream), EmbedError> {
+    use EmbedError::{Machine, Settings};
+    let tags = settings::tags(&file).map_err(Settings)?;
+    let keyring =
+        settings::key(&file).and_then(|key| key.map(settings::keyring).transpose()).map_err(Settings)?;
+    let mut place = BindPlan::of(&file, None, None, |_| ()).map_err(Settings)?;
+    if let Some(dir) = file.snapshot_path.as_deref().and_then(|path| path.parent()) {
+        fs::create_dir_all(dir).map_err(|error| Machine(path_error("create", dir, &error)))?;
+    }
+    let (snapshot, _, restored) = snapshot(&file).map_err(Machine)?;
+    let told = place.find_advertised(|| false).map_err(Machine)?;
+    let rpc =
+        file.rpc_addr.as_ref().map(|addr| bind::clients(&addr.to_string())).transpose().map_err(Machine)?;
+    let gossip = place.listen().map_err(Machine)?;
+    let facts = HostFacts {
+        host_name: machine::host_name(),
+        tags,
+        keyring,
+        addr: told.addr,
+        bind_port: gossip.port,
+        ..HostFacts::new((told.addr.ip(), told.port.unwrap_or(gossip.port)).into(), machine::machine())
+    };
+    let extension =
+        SourcesExtension { machine_id: Some(machine::fingerprint()), ..SourcesExtension::default() };
+    let config =
+        extension.merged.config(Sources { merged: file, ..Sources::default() }, facts).map_err(Settings)?;
+    let tcp = [(Port::Gossip, gossip.tcp.into())]
+        .into_iter()
+        .chain(rpc.map(|rpc| (Port::Rpc, rpc.listener)))
+        .collect();
+    let sockets = Sockets { udp: vec![(Socket::Gossip, gossip.udp)], tcp, memberships: Vec::new() };
+
+    let (clock, (sender, inbox)) = (Clock::new(), inbox());
+    let console = Console::unmonitored(log.clone())?.with_format(config.log_format);
+    let mut writers = Writers::new(snapshot, Sinks::default(), sender.clone())?;
+    writers.errors = Some(Console::unmonitored(log)?);
+    let agent = new_extended(config, extension, seed()?, restored, clock.now());
+    let children = Children::without_reaping(sender.clone());
+    let mut driver =
+        Driver::with_children(agent, clock, (sender.clone(), inbox), (console, writers), children);
+    driver.settle_in(ProcessEnv { boot: process::boot().unwrap_or_default(), ..ProcessEnv::default() });
+    let (ours, theirs) = UnixStream::pair()?;
+    theirs.set_nonblocking(true)?;
+    driver.late_sockets().send(Late::Client(ours)).expect("the driver is here");
+    Ok((Boot { driver, inbox: sender, sockets }, theirs))
+}
