@@ -68,8 +68,10 @@ pub struct World<E: Environment> {
     pub hosts: Vec<Host<E::Host>>,
     /// The environment's state that belongs to no host.
     pub env: E,
-    pub(super) network: Network,
-    pub(super) rng: Rng,
+    /// The network between the hosts.
+    pub network: Network,
+    /// Randomness for what happens on the hosts.
+    pub rng: Rng,
     /// Number of inputs that agents have had.
     pub(super) inputs: u64,
     /// Longest time that a quick local job takes, such as a write.
@@ -101,7 +103,8 @@ pub struct Host<L> {
     /// Those of them on which a process has a lock.
     pub locked: BTreeSet<String>,
     pub(super) id: HostId,
-    pub(super) has_power: bool,
+    /// Whether it is on. If so, it refuses packets while no agent runs.
+    pub has_power: bool,
     /// Until then every write fails.
     pub(super) full_until: Instant,
     /// Until then operations on files take up to a second.
@@ -179,7 +182,7 @@ impl<L> DerefMut for Host<L> {
 
 impl<E: Environment> World<E> {
     /// Creates a world without hosts, with the delays of a LAN and of real disks.
-    pub(super) fn new(env: E, seed: &Seed) -> World<E> {
+    pub fn new(env: E, seed: &Seed) -> World<E> {
         World {
             now: Instant::ORIGIN,
             hosts: Vec::new(),
@@ -226,14 +229,14 @@ impl<E: Environment> World<E> {
     }
 
     /// Gives a host its next agent, which has had no input yet.
-    pub(super) fn replace_agent(&mut self, id: HostId, agent: Agent) {
+    pub fn replace_agent(&mut self, id: HostId, agent: Agent) {
         let (now, host) = (self.now, &mut self.hosts[id.index()]);
         (host.agent, host.exit) = (agent, None);
         host.run = Run { number: host.run.number + 1, started: now, frozen_until: now, ..Run::default() };
     }
 
     /// Ends the agent of a host. Its connections close, and its children run on.
-    pub(super) fn end_agent(&mut self, id: HostId, status: u8) {
+    pub fn end_agent(&mut self, id: HostId, status: u8) {
         let host = &mut self.hosts[id.index()];
         host.exit = Some(status);
         host.run.disk_jobs.clear();
@@ -367,7 +370,7 @@ impl<E: Environment> World<E> {
     }
 
     /// Suspends the agent of a host.
-    pub(super) fn freeze(&mut self, id: HostId, time: Duration) {
+    pub fn freeze(&mut self, id: HostId, time: Duration) {
         let run = &mut self.hosts[id.index()].run;
         if run.frozen_until <= self.now {
             run.frozen_since = self.now;

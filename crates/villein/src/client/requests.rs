@@ -1,0 +1,135 @@
+//! The side of the program: what its handles ask of the client.
+
+use super::io::{Purpose, Reply};
+use super::{Asked, Client, Id, Phase};
+use crate::error::Error;
+use crate::lease::StopReason;
+use std::time::Duration;
+use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::request::{Lock, Query, Respond};
+
+impl Client {
+    pub(crate) fn new_id(&mut self) -> Id {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// The outcome of the first connection, once there is one.
+    pub(crate) fn opened(&self) -> Option<Result<(), Error>> {
+        match &self.phase {
+            Phase::Opening => None,
+            Phase::Closed(Some(error)) => self.is_finished.then(|| Err(error.clone())),
+            _ => Some(Ok(())),
+        }
+    }
+
+    /// Makes the place for a reply. Returns whether the request can be sent; if not, the reply is an error.
+    fn expect_reply(&mut self, id: Id) -> bool {
+        let error = match self.phase {
+            Phase::Parting(_) | Phase::Closed(_) => Some(Error::Closed),
+            _ => (!self.io.is_ready).then_some(Error::Disconnected),
+        };
+        let is_possible = error.is_none();
+        self.replies.insert(id, error.map(Err));
+        is_possible
+    }
+
+    pub(super) fn put_reply(&mut self, id: Id, reply: Reply) {
+        if let Some(place @ None) = self.replies.get_mut(&id) {
+            *place = Some(reply);
+            self.io.wake(id);
+        }
+    }
+
+    pub(crate) fn take_reply(&mut self, id: Id) -> Option<Reply> {
+        self.replies.get(&id)?.as_ref()?;
+        self.replies.remove(&id)?
+    }
+
+    pub(crate) fn request(&mut self, id: Id, request: &AnyRequest) {
+        if self.expect_reply(id) {
+            self.io.send(request, Purpose::Reply(id));
+        }
+    }
+
+    pub(crate) fn ask(&mut self, id: Id, query: Query) {
+        if self.expect_reply(id) {
+            self.responses.begin(id);
+            self.io.send(&AnyRequest::Query(query), Purpose::Query(id));
+        }
+    }
+
+    pub(crate) fn respond(&mut self, id: Id, asked: &Asked, payload: Vec<u8>) {
+        // On another connection, its number would mean another query.
+        if asked.connection == self.connection {
+            self.request(id, &AnyRequest::Respond(Respond { id: asked.id, payload: Some(payload) }));
+        } else {
+            self.replies.insert(id, Some(Err(Error::Disconnected)));
+        }
+    }
+
+    pub(crate) fn register(&mut self, id: Id, request: Register) {
+        if self.expect_reply(id) {
+            self.services.register(id, request, &mut self.io);
+        }
+    }
+
+    pub(crate) fn deregister(&mut self, id: Id) {
+        match self.services.withdraw(id, &mut self.io) {
+            Some(request) => self.request(id, &request),
+            None => drop(self.replies.insert(id, Some(Ok(Vec::new())))),
+        }
+    }
+
+    pub(crate) fn acquire(&mut self, id: Id, request: Lock) {
+        self.leases.request(id, request, matches!(self.phase, Phase::Open), &mut self.io);
+    }
+
+    pub(crate) fn start_timer(&mut self, id: Id, duration: Duration) {
+        let at = self.io.now.saturating_add(duration);
+        self.timers.insert(id, at);
+        self.timers_by_time.insert((at, id));
+        self.io.has_work |= self.timers_by_time.first() == Some(&(at, id));
+    }
+
+    pub(crate) fn has_fired(&self, id: Id) -> bool {
+        !self.timers.contains_key(&id)
+    }
+
+    pub(super) fn stop_timer(&mut self, id: Id) {
+        if let Some(at) = self.timers.remove(&id) {
+            self.timers_by_time.remove(&(at, id));
+        }
+    }
+
+    pub(crate) fn leave(&mut self) {
+        if matches!(self.phase, Phase::Opening | Phase::Open) {
+            self.phase = Phase::Leaving;
+            self.leases.stop_all(&StopReason::Leaving, &mut self.io);
+        }
+        self.io.has_work = true;
+    }
+
+    /// Leaves, because the program has dropped its last handle.
+    pub(crate) fn abandon(&mut self) {
+        self.is_abandoned = true;
+        self.leave();
+    }
+
+    /// Ends whatever a handle stands for.
+    pub(crate) fn forget(&mut self, id: Id) {
+        self.replies.remove(&id);
+        self.stop_timer(id);
+        self.members.unsubscribe(id);
+        self.events.unsubscribe(id);
+        self.queries.unsubscribe(id);
+        self.responses.forget(id);
+        self.services.unwatch(id);
+        if let Some(request) = self.services.withdraw(id, &mut self.io).filter(|_| self.io.is_ready) {
+            self.io.send(&request, Purpose::Nobody);
+        }
+        self.leases.release(id, &mut self.io);
+        // A waker may own other handles, so it must not be dropped under the lock.
+        self.io.wake(id);
+    }
+}

@@ -1,0 +1,186 @@
+//! The handle through which a program takes part in its cluster.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::event::Events;
+use crate::lease::LeaseRequest;
+use crate::member::{Member, MemberChanges};
+use crate::query::{Queries, Query};
+use crate::service::{self, Instance, Registration, Service, ServiceWatch};
+use crate::shared::{Handle, Shared};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use villein_rpc::internal::AnyRequest;
+use villein_rpc::request::{TagChange, UserEvent};
+use villein_rpc::response::FromReply;
+
+/// A program's access to its cluster, through an embedded agent or that of its host.
+///
+/// Clones are cheap, and share the agent. When the last clone, stream, lease and registration is dropped, the program
+/// [leaves](Cluster::leave) in the background.
+#[derive(Clone)]
+pub struct Cluster(Arc<Owner>);
+
+struct Owner(Arc<Shared>);
+
+impl Cluster {
+    /// Connects to the agent of this host at its usual address. [`Connector`](crate::Connector) has options.
+    pub async fn connect() -> Result<Cluster, Error> {
+        crate::Connector::new().connect().await
+    }
+
+    /// The name of this member. With the agent of the host, that is the host's name.
+    pub fn name(&self) -> String {
+        self.shared().with(|client| client.name.clone())
+    }
+
+    /// All members that the agent knows, sorted by name. Those that have failed or left are included for a day.
+    pub async fn members(&self) -> Result<Vec<Member>, Error> {
+        let all: Vec<villein_rpc::response::Member> = decode(&self.request(AnyRequest::Members).await?)?;
+        Ok(all.iter().filter_map(Member::of).collect())
+    }
+
+    /// A [`Joined`](crate::MemberChange::Joined) for each live member, this one included, and then each change as it happens.
+    pub fn member_changes(&self) -> MemberChanges {
+        MemberChanges(Handle::new(self, |client, id| client.members.subscribe(id)))
+    }
+
+    /// Sets a tag of this member, which all members see. Its tags may take 512 bytes in all.
+    ///
+    /// With the agent of the host, the tag is the host's, and outlasts the program.
+    pub async fn set_tag(&self, name: &str, value: &str) -> Result<(), Error> {
+        let change = TagChange { tags: [(name.into(), value.into())].into(), ..TagChange::default() };
+        self.request(AnyRequest::Tags(change)).await.map(drop)
+    }
+
+    /// Removes a tag of this member.
+    pub async fn remove_tag(&self, name: &str) -> Result<(), Error> {
+        let change = TagChange { delete_tags: vec![name.into()], ..TagChange::default() };
+        self.request(AnyRequest::Tags(change)).await.map(drop)
+    }
+
+    /// Sends an event to all members, this one included. Delivery is best effort, and is not confirmed.
+    ///
+    /// Name and payload may take 64 KiB. Serf agents receive only events of up to 512 bytes.
+    pub async fn send_event(&self, name: &str, payload: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let event = UserEvent { name: name.into(), payload: Some(payload.into()), coalesce: false };
+        self.request(AnyRequest::Event(event)).await.map(drop)
+    }
+
+    /// The events with this name, from now on.
+    pub fn events(&self, name: &str) -> Events {
+        Events(Handle::new(self, |client, id| client.events.subscribe(id, name)))
+    }
+
+    /// Prepares a query to all members, or to some.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: villein::Cluster) -> Result<(), villein::Error> {
+    /// let mut responses = cluster.query("load").with_tag("role", "app").send().await?;
+    /// while let Some(response) = responses.next().await.transpose()? {
+    ///     println!("{}: {}", response.from, String::from_utf8_lossy(&response.payload));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn query(&self, name: &str) -> Query {
+        Query::new(self, name)
+    }
+
+    /// The queries with this name that ask this member, from now on.
+    pub fn queries(&self, name: &str) -> Queries {
+        Queries(Handle::new(self, |client, id| client.queries.subscribe(id, name)))
+    }
+
+    /// Announces an instance of a service until the [`Registration`] is dropped.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: villein::Cluster) -> Result<(), villein::Error> {
+    /// let registration = cluster.register(villein::Service::new("web", 8080).http_check("/health")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn register(&self, service: Service) -> Result<Registration, Error> {
+        Registration::new(self, service).await
+    }
+
+    /// The instances of a service on all members, healthy or not.
+    ///
+    /// Fails with [`Error::NotReady`] rather than return too few, before the agent has joined or while it is partitioned.
+    pub async fn instances(&self, service: &str) -> Result<Vec<Instance>, Error> {
+        service::decode(&self.request(service::request(service)).await?)
+    }
+
+    /// The instances of a service as soon as they are known, and again after each change.
+    pub fn watch_service(&self, service: &str) -> ServiceWatch {
+        ServiceWatch(Handle::new(self, |client, id| client.services.watch(id, service, &mut client.io)))
+    }
+
+    /// Prepares a request for the lease with this name, which one member holds at a time.
+    ///
+    /// A majority of the voters grants it. It is the same lease as that of `villein lock` and of a duty with this name.
+    ///
+    /// ```no_run
+    /// # async fn lead(token: u64) {}
+    /// # async fn example(cluster: villein::Cluster) -> Result<(), villein::Error> {
+    /// loop {
+    ///     let lease = cluster.lease("leader").acquire().await?;
+    ///     if let Err(reason) = lease.run(lead(lease.token())).await {
+    ///         eprintln!("no longer the leader: {reason}");
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn lease(&self, name: &str) -> LeaseRequest {
+        LeaseRequest::new(self, name)
+    }
+
+    /// Waits for this long. Unlike the timer of an executor, it also works in the simulator.
+    pub async fn sleep(&self, duration: Duration) {
+        let timer = Handle::new(self, |client, id| client.start_timer(id, duration));
+        timer.wait(|client, id| client.has_fired(id).then_some(())).await;
+    }
+
+    /// Ends the program's part in the cluster, for all clones. Its streams end, and its instances are deregistered.
+    ///
+    /// Each [`Lease`](crate::Lease) is told to stop, and is released once it is dropped or its time is over. An embedded agent then
+    /// tells the others that it leaves, and frees its port. The agent of the host keeps running.
+    pub async fn leave(&self) {
+        Handle::new(self, |client, _| client.leave())
+            .wait(|client, _| client.is_finished().then_some(()))
+            .await;
+    }
+
+    /// Waits until the agent has accepted the client.
+    pub(crate) async fn open(shared: Arc<Shared>) -> Result<Cluster, Error> {
+        let cluster = Cluster(Arc::new(Owner(shared)));
+        Handle::new(&cluster, |_, _| ()).wait(|client, _| client.opened()).await?;
+        Ok(cluster)
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.0.0
+    }
+
+    /// Sends a request, and returns the body of the reply.
+    pub(crate) async fn request(&self, request: AnyRequest) -> Result<Vec<u8>, Error> {
+        Handle::new(self, |client, id| client.request(id, &request)).wait(Client::take_reply).await
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").field("name", &self.name()).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.with(Client::abandon);
+    }
+}
+
+pub(crate) fn decode<T: FromReply>(body: &[u8]) -> Result<T, Error> {
+    T::from_reply(body).map_err(|error| Error::Rejected(format!("the agent's reply is malformed: {error}")))
+}

@@ -1,0 +1,138 @@
+//! Leases, for leader election.
+
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::shared::Handle;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+use std::{fmt, future};
+use villein_rpc::request::Lock;
+
+/// A lease that has not been requested. See [`Cluster::lease`].
+#[derive(Clone, Debug)]
+#[must_use = "call `acquire` or `try_acquire`"]
+pub struct LeaseRequest {
+    cluster: Cluster,
+    request: Lock,
+}
+
+impl LeaseRequest {
+    pub(crate) fn new(cluster: &Cluster, name: &str) -> LeaseRequest {
+        LeaseRequest {
+            cluster: cluster.clone(),
+            request: Lock { name: name.into(), at_most: 1, ..Lock::default() },
+        }
+    }
+
+    /// Lets up to this many members hold the lease at once, from 1 to 64. All must ask for the same number.
+    pub fn holders(mut self, count: u8) -> LeaseRequest {
+        self.request.at_most = count;
+        self
+    }
+
+    /// Of the members that wait, the one with the highest priority comes first. The default is 0.
+    pub fn priority(mut self, priority: i32) -> LeaseRequest {
+        self.request.priority = priority;
+        self
+    }
+
+    /// Has a holder with a lower priority stop.
+    pub fn preempt(mut self) -> LeaseRequest {
+        self.request.take_back = true;
+        self
+    }
+
+    /// Adds to the time that the work has to stop, which is 30 % of the lease time. A failover takes that much longer.
+    pub fn time_to_stop(mut self, time: Duration) -> LeaseRequest {
+        self.request.ends_in = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        self
+    }
+
+    /// Waits until this member holds the lease, through partitions and restarts of the agent. Dropping the future withdraws the
+    /// request.
+    pub async fn acquire(self) -> Result<Lease, Error> {
+        let lease = self.send(true).await?;
+        lease.ok_or_else(|| Error::Rejected("the agent has withdrawn the request".to_owned()))
+    }
+
+    /// Acquires the lease if it is free. `None` if another member holds it or is next in line.
+    pub async fn try_acquire(self) -> Result<Option<Lease>, Error> {
+        self.send(false).await
+    }
+
+    async fn send(self, wait: bool) -> Result<Option<Lease>, Error> {
+        let request = Lock { wait, ..self.request };
+        let handle = Handle::new(&self.cluster, |client, id| client.acquire(id, request));
+        let token = handle.wait(|client, id| client.leases.outcome(id)).await?;
+        Ok(token.map(|token| Lease { handle, token }))
+    }
+}
+
+/// A lease that this member has acquired. The agent renews it. Dropping it releases it, so stop the work first.
+///
+/// No two members hold it at once, provided that each stops its work in time: after [`must_stop`](Lease::must_stop), and within
+/// [`remaining`](Lease::remaining). A process that is paused cannot do that, so have what you write to check the
+/// [`token`](Lease::token).
+#[derive(Debug)]
+#[must_use = "the lease is released when this is dropped"]
+pub struct Lease {
+    handle: Handle,
+    token: u64,
+}
+
+impl Lease {
+    /// The fencing token, which is higher for each later lease of the same name.
+    pub fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// Completes when the work must stop. That follows from the clock, so it happens even if the agent hangs, and it is final.
+    pub async fn must_stop(&self) -> StopReason {
+        self.handle.wait(|client, id| client.leases.stop_reason(id)).await
+    }
+
+    /// Whether [`must_stop`](Lease::must_stop) has not completed yet. Use it in code that cannot await.
+    pub fn is_held(&self) -> bool {
+        self.handle.with(|client, id| client.leases.stop_reason(id).is_none())
+    }
+
+    /// Time until the lease expires unless it is renewed. After that, another member may hold it.
+    pub fn remaining(&self) -> Duration {
+        self.handle.with(|client, id| client.leases.remaining(id, client.io.now))
+    }
+
+    /// Runs the work until it completes, or drops it as soon as it must stop.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, StopReason> {
+        let (mut stop, mut work) = (pin!(self.must_stop()), pin!(work));
+        future::poll_fn(|cx| match stop.as_mut().poll(cx) {
+            Poll::Ready(reason) => Poll::Ready(Err(reason)),
+            Poll::Pending => work.as_mut().poll(cx).map(Ok),
+        })
+        .await
+    }
+}
+
+/// Why the work under a [`Lease`] must stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopReason {
+    /// The lease was not renewed in time: the agent is partitioned from the voters, hangs or is gone.
+    NotRenewed,
+    /// The agent has ended it, for this reason: a member with a higher priority wants it, for instance.
+    Revoked(String),
+    /// The program leaves the cluster, or its embedded agent has exited.
+    Leaving,
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            StopReason::NotRenewed => "the lease was not renewed in time",
+            StopReason::Revoked(why) => why,
+            StopReason::Leaving => "this program is leaving the cluster",
+        })
+    }
+}
+
+impl std::error::Error for StopReason {}

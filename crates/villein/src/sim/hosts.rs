@@ -1,0 +1,241 @@
+//! What a simulated host has beside its agent: a program, the executor of its task, and the connection between the two.
+//!
+//! Invariant: nothing that a program sends after its host has crashed reaches an agent.
+
+use crate::client::{Client, Options};
+use crate::log::Log;
+use crate::shared::Shared;
+use crate::{Builder, Cluster, Error};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+use villein_agent::Agent;
+use villein_agent::config::{File, HostFacts, Machine, Sources, settings};
+use villein_agent::internal::agent::new_extended;
+use villein_agent::internal::config::extension::{Extension, SourcesExtension};
+use villein_agent::internal::io::{ExtAction, ExtInput};
+use villein_agent::io::{Action, Caller, ChildStatus, Conn, ConnEvent, ConnOp, Input, Probe, ProcessEnv};
+use villein_core::internal::Snapshot;
+use villein_core::time::Instant;
+use villein_sim::internal::agents::world::{Environment, Message, World};
+use villein_sim::network::HostId;
+
+const CONN: Conn = Conn::Rpc(0);
+
+/// Number of the first hosts, through which all join.
+const SEEDS: usize = 3;
+
+type Task = Pin<Box<dyn Future<Output = ()>>>;
+pub(super) type Program = Box<dyn Fn(Cluster) -> Task>;
+
+#[derive(Default)]
+pub(super) struct Hosts {
+    /// The time in nanoseconds, for the clients.
+    clock: Arc<AtomicU64>,
+    /// The hosts whose task or client has something to do.
+    woken: Arc<Mutex<BTreeSet<HostId>>>,
+}
+
+pub(super) struct Host {
+    pub(super) builder: Builder,
+    program: Rc<Program>,
+    log: Log,
+    boots: u64,
+    paused_until: Instant,
+    process: Option<Process>,
+}
+
+struct Process {
+    shared: Arc<Shared>,
+    task: Option<Task>,
+    waker: Waker,
+    /// The earliest tick that is planned.
+    alarm: Option<Duration>,
+}
+
+/// Something for the process of this boot of a host.
+pub(super) struct Event(HostId, u64, Arrival);
+
+enum Arrival {
+    Data(Vec<u8>),
+    Closed,
+    Alarm,
+}
+
+struct HostWaker(HostId, Arc<Mutex<BTreeSet<HostId>>>);
+
+impl Wake for HostWaker {
+    fn wake(self: Arc<Self>) {
+        self.1.lock().unwrap_or_else(PoisonError::into_inner).insert(self.0);
+    }
+}
+
+impl Environment for Hosts {
+    type Host = Host;
+    type Event = Event;
+
+    fn on_event(world: &mut World<Hosts>, Event(id, boot, arrival): Event) {
+        let (now, host) = (world.now, &mut *world.hosts[id.index()]);
+        let Some(process) = host.process.as_mut().filter(|_| host.boots == boot) else { return };
+        if now < host.paused_until {
+            let delay = host.paused_until.since(now);
+            return world.plan(delay, Event(id, boot, arrival));
+        }
+        world.env.clock.store(now.as_nanos(), Ordering::Relaxed);
+        process.alarm.take_if(|at| *at <= now.since(Instant::ORIGIN));
+        process.shared.with(|client| match arrival {
+            Arrival::Data(bytes) => client.on_data(&bytes).expect("the agent and its client agree"),
+            Arrival::Closed => {
+                client.on_disconnected(Error::Closed);
+                client.on_finished();
+            }
+            Arrival::Alarm => {}
+        });
+        process.waker.wake_by_ref();
+        run_tasks(world);
+    }
+
+    fn perform(world: &mut World<Hosts>, id: HostId, action: Action<'_>) {
+        let boot = world.hosts[id.index()].boots;
+        match action {
+            Action::Conn { conn: CONN, op } => match op {
+                ConnOp::Write(bytes) => {
+                    world.plan(Duration::ZERO, Event(id, boot, Arrival::Data(bytes.to_vec())));
+                }
+                ConnOp::Close | ConnOp::Abort => world.plan(Duration::ZERO, Event(id, boot, Arrival::Closed)),
+                ConnOp::Drain => {
+                    world.post(id, Duration::ZERO, Input::Conn { conn: CONN, event: ConnEvent::Drained });
+                }
+                _ => {}
+            },
+            Action::Resolve { id: lookup, host, port, .. } => {
+                let found =
+                    host.parse().map(|ip| vec![SocketAddr::new(ip, port)].into()).map_err(|_| "no such host");
+                world.post(id, Duration::ZERO, Input::Resolved { id: lookup, result: found });
+            }
+            Action::Probe { id: child, probe } => {
+                let output =
+                    if matches!(probe, Probe::Listeners { .. }) { "0.0.0.0\n" } else { "HTTP/1.1 200 OK" };
+                world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output.into()));
+            }
+            Action::Print(bytes) | Action::PrintError(bytes) => world.hosts[id.index()].log.push(bytes),
+            _ => world.perform(id, action),
+        }
+    }
+
+    fn perform_extension(world: &mut World<Hosts>, id: HostId, action: &ExtAction) {
+        if let ExtAction::ListListeners { id: child, ports } = action {
+            let output = ports.iter().flat_map(|port| format!("0.0.0.0:{port}\n").into_bytes()).collect();
+            world.post(id, Duration::ZERO, Message::Exited(*child, ChildStatus::Exited(0), output));
+        }
+    }
+}
+
+fn address(index: usize) -> SocketAddr {
+    (Ipv4Addr::from_bits(0x0a00_0001 + index as u32), 7946).into()
+}
+
+/// Adds a host, and boots it.
+pub(super) fn add(world: &mut World<Hosts>, builder: Builder, program: Program) {
+    let index = world.hosts.len();
+    // A host always has an agent, so this one stands for a run before the first boot.
+    let agent = agent(&builder, index, (&[], [0; 32]), world.now);
+    let (log, program) = (Log::new(&builder.name), program.into());
+    let id = world.add(
+        agent,
+        address(index),
+        Host { builder, program, log, boots: 0, paused_until: Instant::ORIGIN, process: None },
+    );
+    boot(world, id);
+}
+
+/// An agent that starts now, from this snapshot and seed.
+fn agent(builder: &Builder, index: usize, (snapshot, seed): (&[u8], [u8; 32]), now: Instant) -> Agent {
+    let file = File {
+        bind: Some(address(index).to_string().into()),
+        advertise: None,
+        retry_join: (0..SEEDS).map(|seed| address(seed).to_string().into()).collect(),
+        log_level: Some(Log::level().into()),
+        ..builder.settings.clone()
+    };
+    let config = || {
+        let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 1 };
+        let (tags, keyring) =
+            (settings::tags(&file)?, settings::key(&file)?.map(settings::keyring).transpose()?);
+        let facts = HostFacts { tags, keyring, ..HostFacts::new(address(index), machine) };
+        Extension::default().config(Sources { merged: file.clone(), ..Sources::default() }, facts)
+    };
+    let config = config().unwrap_or_else(|why: String| panic!("{}", Error::InvalidConfig(why)));
+    new_extended(config, SourcesExtension::default(), seed, Snapshot::parse(snapshot, true), now)
+}
+
+/// Starts the agent and the program of a host that is off.
+pub(super) fn boot(world: &mut World<Hosts>, id: HostId) {
+    let (seed, host) = (world.rng.seed(), &mut world.hosts[id.index()]);
+    let agent = agent(&host.builder, id.index(), (host.snapshot.bytes(), seed), world.now);
+    let (clock, waker) =
+        (world.env.clock.clone(), Waker::from(Arc::new(HostWaker(id, world.env.woken.clone()))));
+    let client = Client::new(Options { is_embedded: true, ..Options::default() });
+    let shared = Arc::new(Shared::new(
+        client,
+        move || Duration::from_nanos(clock.load(Ordering::Relaxed)),
+        waker.clone(),
+    ));
+    shared.with(Client::on_connected);
+    let (opening, program) = (Cluster::open(shared.clone()), host.program.clone());
+    let task: Task = Box::pin(async move { program(opening.await.expect("a simulated agent starts")).await });
+    host.process = Some(Process { shared, task: Some(task), waker, alarm: None });
+    (host.has_power, host.boots, host.paused_until) = (true, host.boots + 1, Instant::ORIGIN);
+    let boot = host.boots.to_string();
+    world.replace_agent(id, agent);
+    world.give(id, ExtInput::Enable);
+    world.give(id, Input::Surroundings(ProcessEnv { boot, ..ProcessEnv::default() }));
+    world.give(id, Input::Started);
+    world.give(id, Input::Boottime { ahead: Duration::ZERO });
+    let event = ConnEvent::Client { from: (Ipv4Addr::UNSPECIFIED, 0).into(), caller: Caller::Owner };
+    world.give(id, Input::Conn { conn: CONN, event });
+}
+
+pub(super) fn crash(world: &mut World<Hosts>, id: HostId) {
+    world.end_agent(id, 137);
+    let host = &mut world.hosts[id.index()];
+    host.snapshot.lose_power(world.rng.below(host.snapshot.unsynced() + 1));
+    (host.has_power, host.process) = (false, None);
+}
+
+pub(super) fn pause(world: &mut World<Hosts>, id: HostId, duration: Duration) {
+    let host = &mut *world.hosts[id.index()];
+    host.paused_until = host.paused_until.max(world.now + duration);
+    let boot = host.boots;
+    world.plan(duration, Event(id, boot, Arrival::Alarm));
+}
+
+/// Runs the tasks and clients that have something to do, until none has.
+pub(super) fn run_tasks(world: &mut World<Hosts>) {
+    let (woken, now) = (world.env.woken.clone(), world.now);
+    world.env.clock.store(now.as_nanos(), Ordering::Relaxed);
+    while let Some(id) = { woken.lock().unwrap_or_else(PoisonError::into_inner).pop_first() } {
+        let host = &mut *world.hosts[id.index()];
+        let (boot, Some(process)) = (host.boots, host.process.as_mut().filter(|_| host.paused_until <= now))
+        else {
+            continue;
+        };
+        process.shared.with(Client::on_tick);
+        process.task.take_if(|task| task.as_mut().poll(&mut Context::from_waker(&process.waker)).is_ready());
+        let (output, deadline) = process.shared.with(|client| (client.take_output(), client.deadline()));
+        if let Some(at) = deadline.filter(|at| process.alarm.is_none_or(|planned| *at < planned)) {
+            process.alarm = Some(at);
+            // A sleep may be longer than the clock can count.
+            let delay = at.saturating_sub(now.since(Instant::ORIGIN)).min(Duration::from_hours(24 * 365));
+            world.plan(delay, Event(id, boot, Arrival::Alarm));
+        }
+        if !output.is_empty() {
+            world.post(id, Duration::ZERO, Message::Data(CONN, output));
+        }
+    }
+}
