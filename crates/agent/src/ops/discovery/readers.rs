@@ -99,7 +99,9 @@ impl Readers {
         }
         let is_watch = subscription.is_watch;
         let reader = self.all.entry(subscription).or_insert(Reader::new(now));
-        reader.interval = is_known.then(|| now.since(reader.at));
+        // The time since a restart says nothing of the interval of a client that the previous agent has known.
+        reader.interval =
+            is_known.then(|| if reader.conn.is_some() { now.since(reader.at) } else { DRAIN_READERS });
         reader.at = now;
         // A command that looks like a poller must not take it along when it exits.
         if is_watch || reader.conn.is_none_or(|old| !self.open.contains_key(&old)) {
