@@ -85,7 +85,7 @@ impl Machine {
         }
     }
 
-    fn perform_released(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
+    pub(super) fn perform_released(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
         match *action {
             Action::Send { socket, to, bytes } => {
                 if let Err(error) = net.send(socket, to, bytes) {

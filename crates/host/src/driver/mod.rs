@@ -484,6 +484,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
     use villein_agent::config::{Discover, Family};
+    use villein_agent::io::ChildStatus;
     use villein_agent::io::{ChildId, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp};
     use villein_core::mdns::{GROUP_V4, Via};
     use villein_core::snapshot::Restored;
