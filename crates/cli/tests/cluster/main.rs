@@ -20,6 +20,7 @@ mod hostile;
 mod http;
 mod instances;
 mod kept_events;
+mod library;
 mod lists;
 mod mixed;
 mod moves;
