@@ -40,17 +40,27 @@ fn build() -> bool {
             (passed, log)
         });
         let passed = cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"], &[])
+            && library_without_simulator()
             && cargo(
-                &["doc", "--workspace", "--no-deps", "--document-private-items"],
+                &["doc", "--workspace", "--features=sim", "--no-deps", "--document-private-items"],
                 &[("RUSTDOCFLAGS", "-D warnings")],
             )
             && cargo(&["test", "--workspace", "--no-run"], &[])
-            && crate::run(&[], "villein-api", &[]);
+            && crate::run(&[], "villein-api", &[])
+            && cargo(&["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"], &[]);
         has_failed.store(!passed, Ordering::Relaxed);
         let (others_passed, log) = background.join().expect("the background thread does not panic");
         println!("{log}");
         passed && others_passed
     })
+}
+
+/// Lints the crate `villein` as its users build it. Its own tests always enable all features.
+fn library_without_simulator() -> bool {
+    // With the binary's package, third-party crates have the features with which they are checked already.
+    ["--package=villein-cli", "--no-default-features"]
+        .iter()
+        .all(|flag| cargo(&["clippy", "--package=villein", flag, "--lib", "--", "-D", "warnings"], &[]))
 }
 
 /// Runs an xtask command and appends its output to `log`; returns whether it passed.

@@ -1,4 +1,5 @@
-//! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` has built.
+//! Checks that `cargo test --workspace` reuses the third-party crates that `cargo build` has built, and that the crate
+//! `villein` brings no other runtime into a program.
 //!
 //! Cargo builds a crate with all features that the packages of one build ask for. If the tests, the simulator or a tool
 //! ask for one more than the binary does, cargo builds that crate again, and every crate that depends on it.
@@ -6,16 +7,27 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// Reports each third-party crate that is built twice. Add the missing feature to the workspace's manifest.
+/// What `villein` must not depend on, with any feature: programs choose their executor, and our patches of glommio's
+/// dependencies do not reach them.
+const RUNTIMES: [&str; 2] = ["glommio", "tokio"];
+
+/// Reports each third-party crate that is built twice, and each runtime that the library depends on.
 pub(crate) fn check(problems: &mut Vec<String>) {
     let binary = crates(&["--package=villein-cli", "--edges=normal,build"]);
     let all = crates(&["--workspace", "--edges=normal,build,dev"]);
-    match (binary, all) {
-        (Ok(binary), Ok(all)) => problems.extend(twice(&binary, &all)),
-        (Err(error), _) | (_, Err(error)) => problems.push(format!("Cargo.toml: {error}")),
-    }
+    let library = crates(&["--package=villein", "--all-features", "--edges=normal,build"]);
+    let found = || Ok([twice(&binary?, &all?), runtimes(&library?)].concat());
+    problems.extend(found().unwrap_or_else(|error: String| vec![format!("Cargo.toml: {error}")]));
 }
 
+fn runtimes(library: &BTreeSet<String>) -> Vec<String> {
+    let is_used = |name: &&str| library.iter().any(|line| line.split(' ').next() == Some(*name));
+    let problem =
+        |name| format!("crates/villein/Cargo.toml: depends on {name}; see `cargo tree -p villein -i {name}`");
+    RUNTIMES.into_iter().filter(is_used).map(problem).collect()
+}
+
+/// For each of these, add the missing feature to the workspace's manifest.
 fn twice(binary: &BTreeSet<String>, all: &BTreeSet<String>) -> Vec<String> {
     let is_ours = |line: &&String| line.starts_with("villein-");
     let differing = binary.difference(all).filter(|line| !is_ours(line));
@@ -45,5 +57,14 @@ mod tests {
         let all = set(&["one v1.0.0: std", "two v2.0.0: std", "villein-host v0.1.0 (/x): conformance"]);
         let expected = "Cargo.toml: the tests build with different features: two v2.0.0: ";
         assert_eq!(twice(&binary, &all), [expected]);
+    }
+
+    #[test]
+    fn a_runtime_is_found_in_the_tree_that_has_it() {
+        let found = |edges| runtimes(&crates(&["--package=villein", edges]).expect("cargo lists the tree"));
+        assert_eq!(found("--edges=normal,build"), Vec::<String>::new());
+        // An example runs on tokio.
+        let expected = "crates/villein/Cargo.toml: depends on tokio; see `cargo tree -p villein -i tokio`";
+        assert_eq!(found("--edges=normal,dev"), [expected]);
     }
 }
