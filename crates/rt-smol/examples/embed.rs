@@ -1,5 +1,7 @@
-//! A program with an agent inside: it starts the agent, lists the members, sends an event to all of them, and has the
-//! agent leave.
+//! A program that hands its process to an agent: it starts the agent, lists the members, sends an event to all of them, and
+//! has the agent leave.
+//!
+//! Such an agent takes over signals and standard output. An application should use the crate `villein` instead.
 
 use std::error::Error;
 use std::thread;
