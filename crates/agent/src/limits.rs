@@ -145,6 +145,9 @@ pub const RPC_BACKLOG_MEMBER_RECORDS: usize = 2 * RPC_BACKLOG_RECORDS;
 /// Bytes of records that wait for one connection: several member events of a large cluster.
 pub const RPC_BACKLOG_BYTES: usize = 4 << 20;
 
+/// Bytes by which a client of `watch` may be behind: the longest list of members, or a burst of 256 long events.
+pub(crate) const RPC_WATCH_BYTES: usize = 16 << 20;
+
 /// Bytes of records that wait for all connections: a few slow readers in the worst case. Without this bound, clients
 /// that subscribe and never read could fill a GiB.
 pub const RPC_BACKLOG_TOTAL: usize = 64 << 20;

@@ -12,6 +12,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 use std::{fmt, io, thread};
 use villein_agent::config::File;
+use villein_agent::io::Signal;
+use villein_host::inbox::{Arrival, Sender};
 use villein_host::internal::start::{EmbedError, embed};
 
 /// Pause between two attempts to reach the seeds. The members of a program start in any order.
@@ -111,7 +113,7 @@ impl Builder {
 
     /// Starts the agent on a thread of its own. It joins in the background, so at first it knows only itself.
     pub async fn start(self) -> Result<Cluster, Error> {
-        let agent = Embedded { builder: Some(Box::new(self)), running: None };
+        let agent = Embedded { builder: Some(Box::new(self)), running: None, inbox: None };
         link::start(agent, Options { is_embedded: true, ..Options::default() }).await
     }
 }
@@ -130,7 +132,9 @@ fn nanos(time: Duration) -> i64 {
 struct Embedded {
     builder: Option<Box<Builder>>,
     /// Has the outcome of the start, and closes when the agent's thread ends.
-    running: Option<Receiver<Result<Socket, Error>>>,
+    running: Option<Receiver<Result<(Socket, Sender), Error>>>,
+    /// The way into the running agent.
+    inbox: Option<Sender>,
 }
 
 impl Transport for Embedded {
@@ -140,7 +144,7 @@ impl Transport for Embedded {
         let run =
             move || match embed(File { log_level: Some(Log::level().into()), ..settings }, Log::new(&name)) {
                 Ok((boot, stream)) => {
-                    let _ = sender.send(Ok(stream.into()));
+                    let _ = sender.send(Ok((stream.into(), boot.inbox.clone())));
                     if let Err(error) = villein_rt_smol::run(boot) {
                         tracing::error!("the agent has failed: {error}");
                     }
@@ -152,10 +156,10 @@ impl Transport for Embedded {
             .name("villein-agent".to_owned())
             .spawn(run)
             .map_err(|error| self.describe(error))?;
-        self.running
-            .insert(receiver)
-            .recv()
-            .map_err(|_| Error::Start("its thread has panicked".to_owned()))?
+        let started = self.running.insert(receiver).recv();
+        let (socket, inbox) = started.map_err(|_| Error::Start("its thread has panicked".to_owned()))??;
+        self.inbox = Some(inbox);
+        Ok(socket)
     }
 
     fn describe(&self, error: io::Error) -> Error {
@@ -163,6 +167,10 @@ impl Transport for Embedded {
     }
 
     fn finish(&mut self) {
+        // If the connection has broken, the agent still runs, and nobody else could end it.
+        if let Some(inbox) = self.inbox.take() {
+            let _ = inbox.put_blocking(Arrival::Signal(Signal::Interrupt));
+        }
         if let Some(running) = self.running.take() {
             let _ = running.recv_timeout(EXIT_TIME);
         }

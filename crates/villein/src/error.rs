@@ -10,7 +10,7 @@ use villein_rpc::response::refusal;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// A setting of the builder is invalid.
+    /// A setting of a builder is invalid.
     InvalidConfig(String),
     /// The embedded agent cannot start, because a port or its state directory is in use, for instance.
     Start(String),
@@ -29,7 +29,7 @@ pub enum Error {
     Disconnected,
     /// The program has left the cluster, or its embedded agent has exited.
     Closed,
-    /// The agent cannot know all instances at the moment, for this reason. Keep what you have, and try again.
+    /// The agent cannot know the answer at the moment, for this reason. Keep what you have, and try again.
     NotReady(String),
     /// Leases need voters, and the agent has none.
     NoVoters,

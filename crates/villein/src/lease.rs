@@ -52,20 +52,39 @@ impl LeaseRequest {
     /// Waits until this member holds the lease, through partitions and restarts of the agent. Dropping the future withdraws the
     /// request.
     pub async fn acquire(self) -> Result<Lease, Error> {
-        let lease = self.send(true).await?;
-        lease.ok_or_else(|| Error::Rejected("the agent has withdrawn the request".to_owned()))
+        loop {
+            if let Some(lease) = self.send(true).await? {
+                return Ok(lease);
+            }
+        }
     }
 
-    /// Acquires the lease if it is free. `None` if another member holds it or is next in line.
+    /// Acquires the lease if it is free. `None` if another member holds it or is next in line, and [`Error::NotReady`] if
+    /// no majority of the voters can tell.
     pub async fn try_acquire(self) -> Result<Option<Lease>, Error> {
         self.send(false).await
     }
 
-    async fn send(self, wait: bool) -> Result<Option<Lease>, Error> {
-        let request = Lock { wait, ..self.request };
+    async fn send(&self, wait: bool) -> Result<Option<Lease>, Error> {
+        self.check().map_err(|why| Error::InvalidConfig(why.to_owned()))?;
+        let request = Lock { wait, ..self.request.clone() };
         let handle = Handle::new(&self.cluster, |client, id| client.acquire(id, request));
         let token = handle.wait(|client, id| client.leases.outcome(id)).await?;
-        Ok(token.map(|token| Lease { handle, token }))
+        // It may be over already if this task has not run for a while.
+        Ok(token.map(|token| Lease { handle, token }).filter(Lease::is_held))
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        match &self.request {
+            Lock { name, .. } if !(1..=128).contains(&name.len()) => {
+                Err("the name of a lease must have 1 to 128 bytes")
+            }
+            Lock { at_most: 0 | 65.., .. } => Err("a lease must have 1 to 64 holders"),
+            Lock { ends_in, .. } if Duration::from_nanos(*ends_in) > Duration::from_hours(1) => {
+                Err("the time to stop must be at most an hour")
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The [`Client`] behind a lock, which the program's tasks share with the thread or the simulator that drives it.
 //!
-//! Invariant: no waker runs while the lock is held.
+//! Invariant: no waker and no subscriber of the log runs while the lock is held.
 
 use crate::client::{Client, Id};
 use crate::cluster::Cluster;
@@ -31,13 +31,32 @@ impl Shared {
         client.set_time((self.clock)());
         let result = work(&mut client);
         let (tasks, has_work) = client.take_wakeups();
+        let lines = client.take_log();
         drop(client);
+        if !lines.is_empty() {
+            log(lines);
+        }
         tasks.into_iter().for_each(Waker::wake);
         if has_work {
             self.driver.wake_by_ref();
         }
         result
     }
+}
+
+/// Logs on a thread of its own. These lines are rare, and a subscriber that blocks must not delay the end of a lease.
+fn log(lines: Vec<(bool, String)>) {
+    let emit = move || {
+        for (is_warning, line) in lines {
+            if is_warning {
+                tracing::warn!("{line}");
+            } else {
+                tracing::info!("{line}");
+            }
+        }
+    };
+    // Without a thread, the lines are lost.
+    let _ = std::thread::Builder::new().name("villein-log".to_owned()).spawn(emit);
 }
 
 /// Owns one request, subscription or timer in the client, and ends it when it is dropped.

@@ -231,3 +231,21 @@ fn a_lease_needs_voters() {
     sim.run_for(seconds(1));
     assert!(matches!(outcome.take(), Some(Error::NoVoters)));
 }
+
+#[test]
+fn bad_input_is_refused_and_costs_nothing() {
+    let mut site = Site::new();
+    let (a, lease) = (site.cluster("a"), site.acquire("a"));
+    for size in [100 << 10, 2 << 20] {
+        assert!(matches!(site.wait(a.send_event("big", vec![0; size])), Err(Error::Rejected(_))));
+    }
+    assert!(matches!(site.wait(a.lease("job").holders(0).acquire()), Err(Error::InvalidConfig(_))));
+    assert!(site.wait(a.members()).is_ok() && lease.is_held());
+}
+
+#[test]
+fn without_a_quorum_a_lease_is_neither_free_nor_taken() {
+    let mut site = Site::new();
+    site.sim.partition(&["a"], seconds(60));
+    assert!(matches!(site.wait(site.cluster("a").lease("job").try_acquire()), Err(Error::NotReady(_))));
+}

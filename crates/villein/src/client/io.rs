@@ -39,6 +39,8 @@ pub(crate) struct Io {
     pub(super) woken: Vec<Waker>,
     /// Whether the driver has something new to do.
     pub(super) has_work: bool,
+    /// Lines for the log, and whether each is a warning.
+    pub(super) log: Vec<(bool, String)>,
 }
 
 impl Io {

@@ -95,13 +95,22 @@ impl Leases {
             (LeaseRecord::Held(new), State::Held(old)) if new.number != old.number => {
                 wanted.stop(StopReason::NotRenewed);
             }
+            (LeaseRecord::Held(new), State::Held(old)) => {
+                // After its restart, the agent leaves less time to stop than it has promised.
+                let promised = new.until.saturating_sub(old.until.saturating_sub(old.stop));
+                wanted.state =
+                    State::Held(Box::new(Held { stop: new.stop.min(promised.max(old.stop)), ..new }));
+            }
             (LeaseRecord::Held(held), _) => wanted.state = State::Held(Box::new(held)),
             (LeaseRecord::Waiting(why) | LeaseRecord::Taken { waits: true, why }, _) => {
-                tracing::debug!("waiting for the lease '{}': {why}", wanted.request.name);
+                io.log.push((false, format!("waiting for the lease '{}': {why}", wanted.request.name)));
             }
             (LeaseRecord::Taken { .. }, State::Waiting) => wanted.state = State::Refused(None),
             // The agent is stopping, and the next one is asked again.
-            (LeaseRecord::End(_), State::Waiting) if wanted.request.wait => {}
+            (LeaseRecord::End(_), State::Waiting) if wanted.request.wait => wanted.release(io),
+            (LeaseRecord::Refused(why), State::Waiting) if !wanted.request.wait => {
+                wanted.end(Error::NotReady(why.to_string()))
+            }
             (
                 LeaseRecord::Taken { why, .. }
                 | LeaseRecord::Refused(why)

@@ -137,7 +137,10 @@ impl Client {
             Phase::Opening => self.close(Some(error)),
             Phase::Open if !self.options.is_embedded => {
                 if self.io.is_ready {
-                    tracing::warn!("lost the connection to the agent, and will keep trying: {error}");
+                    self.io.log.push((
+                        true,
+                        format!("lost the connection to the agent, and will keep trying: {error}"),
+                    ));
                     self.events.on_gap(&mut self.io);
                     self.queries.on_gap(&mut self.io);
                 }
@@ -191,6 +194,12 @@ impl Client {
         (std::mem::take(&mut self.io.woken), std::mem::take(&mut self.io.has_work))
     }
 
+    /// Lines for the log, and whether each is a warning. An embedded agent logs for itself.
+    pub(crate) fn take_log(&mut self) -> Vec<(bool, String)> {
+        let lines = std::mem::take(&mut self.io.log);
+        if self.options.is_embedded { Vec::new() } else { lines }
+    }
+
     pub(crate) fn is_ready(&self) -> bool {
         self.io.is_ready
     }
@@ -241,7 +250,7 @@ impl Client {
             }
             Purpose::Service(id) => self.services.on_instances(id, &reply, &mut self.io),
             Purpose::Register(id) => {
-                self.services.on_registered(id, &reply);
+                self.services.on_registered(id, &reply, &mut self.io);
                 self.put_reply(id, reply);
             }
         }
@@ -252,7 +261,7 @@ impl Client {
         self.io.is_ready = true;
         match self.phase {
             Phase::Opening => self.phase = Phase::Open,
-            Phase::Open => tracing::info!("connected to the agent again"),
+            Phase::Open => self.io.log.push((false, "connected to the agent again".to_owned())),
             _ => return,
         }
         self.leases.on_connected(&mut self.io);

@@ -8,6 +8,9 @@ use std::time::Duration;
 use villein_rpc::internal::{AnyRequest, Register};
 use villein_rpc::request::{Lock, Query, Respond};
 
+/// An agent closes the connection at a much larger request. No valid one comes near.
+const REQUEST_BYTES: usize = 1 << 20;
+
 impl Client {
     pub(crate) fn new_id(&mut self) -> Id {
         self.last_id += 1;
@@ -24,8 +27,13 @@ impl Client {
     }
 
     /// Makes the place for a reply. Returns whether the request can be sent; if not, the reply is an error.
-    fn expect_reply(&mut self, id: Id) -> bool {
+    fn expect_reply(&mut self, id: Id, request: &AnyRequest) -> bool {
+        let mut encoded = Vec::new();
+        request.encode(0, &mut encoded);
         let error = match self.phase {
+            _ if encoded.len() > REQUEST_BYTES => {
+                Some(Error::Rejected(format!("the request is far too large: it has {} bytes", encoded.len())))
+            }
             Phase::Parting(_) | Phase::Closed(_) => Some(Error::Closed),
             _ => (!self.io.is_ready).then_some(Error::Disconnected),
         };
@@ -47,15 +55,16 @@ impl Client {
     }
 
     pub(crate) fn request(&mut self, id: Id, request: &AnyRequest) {
-        if self.expect_reply(id) {
+        if self.expect_reply(id, request) {
             self.io.send(request, Purpose::Reply(id));
         }
     }
 
     pub(crate) fn ask(&mut self, id: Id, query: Query) {
-        if self.expect_reply(id) {
+        let request = AnyRequest::Query(query);
+        if self.expect_reply(id, &request) {
             self.responses.begin(id);
-            self.io.send(&AnyRequest::Query(query), Purpose::Query(id));
+            self.io.send(&request, Purpose::Query(id));
         }
     }
 
@@ -69,7 +78,7 @@ impl Client {
     }
 
     pub(crate) fn register(&mut self, id: Id, request: Register) {
-        if self.expect_reply(id) {
+        if self.expect_reply(id, &AnyRequest::Register(request.clone())) {
             self.services.register(id, request, &mut self.io);
         }
     }

@@ -91,7 +91,7 @@ impl Services {
         self.on_tick(io);
     }
 
-    pub(super) fn on_registered(&mut self, id: Id, reply: &Reply) {
+    pub(super) fn on_registered(&mut self, id: Id, reply: &Reply, io: &mut Io) {
         let Some(one) = self.registrations.get_mut(&id) else { return };
         one.is_sending = false;
         match reply {
@@ -103,7 +103,9 @@ impl Services {
             }
             Err(_) if !one.is_confirmed => drop(self.registrations.remove(&id)),
             Err(Error::Disconnected | Error::Closed) => {}
-            Err(error) => tracing::warn!("cannot renew the registration of '{}': {error}", one.request.id),
+            Err(error) => {
+                io.log.push((true, format!("cannot renew the registration of '{}': {error}", one.request.id)))
+            }
         }
     }
 

@@ -254,7 +254,10 @@ impl Session {
     /// Sends a record about a lease. While the client does not read, it gets no news of a lease that goes on: a later
     /// record says the same.
     pub(super) fn put_lease(&mut self, seq: u64, record: LeaseRecord, cx: &mut Cx<'_>) {
-        if self.has_room() || !matches!(record, LeaseRecord::Held(_) | LeaseRecord::Waiting(_)) {
+        if self.has_room()
+            || self.keeps_up()
+            || !matches!(record, LeaseRecord::Held(_) | LeaseRecord::Waiting(_))
+        {
             self.write(&encoded(seq, &Record::Lease(record)), cx);
         }
     }
@@ -300,7 +303,7 @@ impl Session {
         }
         let mut room = self.room(all);
         let bytes = encoded(seq, record);
-        if self.has_room() && self.answers.is_empty() {
+        if (self.has_room() || self.keeps_up()) && self.answers.is_empty() {
             self.write(&bytes, cx);
         } else if matches!(record, Record::Answer(villein_rpc::response::QueryRecord::Done)) {
             self.answers.push_always(bytes);

@@ -6,7 +6,7 @@
 use super::Rpc;
 use super::session::{Session, encoded};
 use crate::cx::Cx;
-use crate::limits::RPC_BACKLOG_BYTES;
+use crate::limits::RPC_WATCH_BYTES;
 use crate::model::records;
 use crate::model::service::instance::Instance;
 use std::collections::BTreeSet;
@@ -23,6 +23,11 @@ pub(super) struct Watch {
 }
 
 impl Session {
+    /// Whether the client has a watch, and is not too far behind. No record of any of its requests is dropped then.
+    pub(super) fn keeps_up(&self) -> bool {
+        self.watch.is_some() && self.in_flight <= RPC_WATCH_BYTES
+    }
+
     /// Sends all members.
     pub(super) fn begin_watch(&mut self, seq: u64, cx: &mut Cx<'_>) {
         self.watch = Some(Watch { seq, is_provisional: cx.node.awaited() > 0 });
@@ -82,7 +87,7 @@ impl Rpc {
         let mut overrun = Vec::new();
         for session in self.sessions.values_mut() {
             let Some(Watch { seq, .. }) = session.watch else { continue };
-            if session.in_flight > RPC_BACKLOG_BYTES {
+            if !session.keeps_up() {
                 overrun.push(session.conn);
             } else if let Some(record) = record(session, cx) {
                 session.write(&encoded(seq, &record), cx);
