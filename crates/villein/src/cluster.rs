@@ -18,7 +18,7 @@ use villein_rpc::response::FromReply;
 /// A program's access to its cluster, through an embedded agent or that of its host.
 ///
 /// Clones are cheap, and share the agent. When the last clone, stream, lease and registration is dropped, the program
-/// [leaves](Cluster::leave) in the background.
+/// [leaves](Cluster::leave) in the background. A process that exits does not wait for that, so await `leave` at the end of `main`.
 #[derive(Clone)]
 pub struct Cluster(Arc<Owner>);
 
@@ -35,7 +35,7 @@ impl Cluster {
         self.shared().with(|client| client.name.clone())
     }
 
-    /// All members that the agent knows, sorted by name. Those that have failed or left are included for a day.
+    /// All members that the agent knows, sorted by name. Those that have failed or left are included for a day by default.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let all: Vec<villein_rpc::response::Member> = decode(&self.request(AnyRequest::Members).await?)?;
         Ok(all.iter().filter_map(Member::of).collect())
@@ -62,7 +62,7 @@ impl Cluster {
 
     /// Sends an event to all members, this one included. Delivery is best effort, and is not confirmed.
     ///
-    /// Name and payload may take 64 KiB. Serf agents receive only events of up to 512 bytes.
+    /// An event may take 64 KiB with its name, or 512 bytes while the cluster has Serf agents. A larger one is [`Error::Rejected`].
     pub async fn send_event(&self, name: &str, payload: impl Into<Vec<u8>>) -> Result<(), Error> {
         let event = UserEvent { name: name.into(), payload: Some(payload.into()), coalesce: false };
         self.request(AnyRequest::Event(event)).await.map(drop)
@@ -95,6 +95,8 @@ impl Cluster {
 
     /// Announces an instance of a service until the [`Registration`] is dropped.
     ///
+    /// The agent of the host allows that to root, its own user, the group `villein`, and clients with its token.
+    ///
     /// ```no_run
     /// # async fn example(cluster: villein::Cluster) -> Result<(), villein::Error> {
     /// let registration = cluster.register(villein::Service::new("web", 8080).http_check("/health")).await?;
@@ -119,7 +121,8 @@ impl Cluster {
 
     /// Prepares a request for the lease with this name, which one member holds at a time.
     ///
-    /// A majority of the voters grants it. It is the same lease as that of `villein lock` and of a duty with this name.
+    /// A majority of the voters grants it. It is the same lease as that of `villein lock` and of a duty with this name. Programs
+    /// that share the agent of a host also take turns.
     ///
     /// ```no_run
     /// # async fn lead(token: u64) {}

@@ -91,7 +91,7 @@ impl LeaseRequest {
 /// A lease that this member has acquired. The agent renews it. Dropping it releases it, so stop the work first.
 ///
 /// No two members hold it at once, provided that each stops its work in time: after [`must_stop`](Lease::must_stop), and within
-/// [`remaining`](Lease::remaining). A process that is paused cannot do that, so have what you write to check the
+/// [`remaining`](Lease::remaining). A process that is paused cannot do that, so have your storage check the
 /// [`token`](Lease::token).
 #[derive(Debug)]
 #[must_use = "the lease is released when this is dropped"]
@@ -107,11 +107,13 @@ impl Lease {
     }
 
     /// Completes when the work must stop. That follows from the clock, so it happens even if the agent hangs, and it is final.
+    ///
+    /// Drop the lease once the work has stopped. Until then the agent may renew it, and no other member gets it.
     pub async fn must_stop(&self) -> StopReason {
         self.handle.wait(|client, id| client.leases.stop_reason(id)).await
     }
 
-    /// Whether [`must_stop`](Lease::must_stop) has not completed yet. Use it in code that cannot await.
+    /// True until the work [must stop](Lease::must_stop). Use it in code that cannot await.
     pub fn is_held(&self) -> bool {
         self.handle.with(|client, id| client.leases.stop_reason(id).is_none())
     }
@@ -122,6 +124,8 @@ impl Lease {
     }
 
     /// Runs the work until it completes, or drops it as soon as it must stop.
+    ///
+    /// That happens only where the work awaits, and does not end the tasks or threads that it has spawned.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, StopReason> {
         let (mut stop, mut work) = (pin!(self.must_stop()), pin!(work));
         future::poll_fn(|cx| match stop.as_mut().poll(cx) {

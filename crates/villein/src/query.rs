@@ -91,6 +91,8 @@ impl IncomingQuery {
     }
 
     /// Sends this member's response. It is rejected after the query's timeout, or if the member has responded already.
+    ///
+    /// It may take 64 KiB, or 1 KiB if a Serf agent has asked.
     pub async fn respond(self, payload: impl Into<Vec<u8>>) -> Result<(), Error> {
         let handle = Handle::new(&self.cluster, |client, id| client.respond(id, &self.asked, payload.into()));
         handle.wait(Client::take_reply).await.map(drop)

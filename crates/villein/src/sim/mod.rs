@@ -64,7 +64,8 @@ impl Simulation {
         Simulation { world: World::new(Hosts::default(), &seed), rng: seed.rng("test") }
     }
 
-    /// Adds a host and starts its program, which starts again with each [`restart`](Simulation::restart).
+    /// Adds a host and starts its program, which starts again with each [`restart`](Simulation::restart). When the program
+    /// returns, its member leaves.
     ///
     /// The simulation replaces the addresses and seeds of the builder, so that all hosts form one cluster. Its state directory is on
     /// a simulated disk.
