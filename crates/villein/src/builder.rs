@@ -113,6 +113,9 @@ impl Builder {
 
     /// Starts the agent on a thread of its own. It joins in the background, so at first it knows only itself.
     pub async fn start(self) -> Result<Cluster, Error> {
+        if self.name.is_empty() {
+            return Err(Error::InvalidConfig("the member's name must not be empty".to_owned()));
+        }
         let agent = Embedded { builder: Some(Box::new(self)), running: None, inbox: None };
         link::start(agent, Options { is_embedded: true, ..Options::default() }).await
     }

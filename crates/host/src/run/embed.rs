@@ -45,6 +45,9 @@ impl From<io::Error> for EmbedError {
 /// Starts an agent up to its first input. All that it prints goes to `log`. Also returns a non-blocking RPC connection to it.
 pub fn embed(file: File, log: impl Write + Clone + Send + 'static) -> Result<(Boot, UnixStream), EmbedError> {
     use EmbedError::{Machine, Settings};
+    if let Some(problem) = settings::problems(&file).into_iter().chain(settings::conflicts(&file)).next() {
+        return Err(Settings(format!("{}: {}", problem.key, problem.reason)));
+    }
     let tags = settings::tags(&file).map_err(Settings)?;
     let keyring =
         settings::key(&file).and_then(|key| key.map(settings::keyring).transpose()).map_err(Settings)?;
