@@ -17,6 +17,7 @@ use std::io::Write;
 use std::io::{self, Read};
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Wake;
 use std::thread;
@@ -89,7 +90,17 @@ struct Connection {
 }
 
 impl<T: Transport> Link<T> {
+    /// This thread runs the program's wakers. If one panics, the client closes, so that no task waits for ever.
     fn run(mut self) {
+        while catch_unwind(AssertUnwindSafe(|| self.serve())).is_err() {
+            self.shared.with(|client| {
+                client.leave();
+                client.on_disconnected(Error::Closed);
+            });
+        }
+    }
+
+    fn serve(&mut self) {
         let mut buffer = vec![0; 64 << 10];
         loop {
             let (is_closed, is_finished) =

@@ -4,6 +4,10 @@ mod support;
 
 use futures_lite::{Stream, future};
 use std::net::{TcpListener, UdpSocket};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
 use support::{Directory, PATIENCE, address, eventually, finish, member};
 use villein::{Builder, Cluster, Error, Instance, MemberChange, MemberChanges, Service, StopReason};
 
@@ -109,7 +113,7 @@ fn handles_futures_and_streams_move_between_threads() {
         drop(shared(cluster.register(Service::new("web", 8080)).await?));
         cluster.remove_tag("role").await?;
         let lease = shared(shared(cluster.lease("leader")).acquire().await?);
-        let _ = lease.run(cluster.sleep(std::time::Duration::from_millis(1))).await;
+        let _ = lease.run(cluster.sleep(Duration::from_millis(1))).await;
         host.members().await
     });
     assert!(shared(finish(task)).expect("nothing fails")[0].tags.is_empty());
@@ -134,16 +138,56 @@ fn a_taken_port_is_named() {
 #[test]
 fn invalid_settings_are_named() {
     let cases = [
+        (member("", 6), "name"),
+        (member("a", 6).key(""), "key"),
         (member("a", 6).key("not base64"), "key"),
+        (member("a", 6).lease_time(Duration::ZERO), "lease_time"),
+        (member("a", 6).voters(["a", "a", "b"]), "voters"),
         (member("a", 6).key("c2hvcnQ="), "key"),
         (member("a", 6).voters(["a", "b"]), "voters"),
-        (member("a", 6).voters(["a"]).lease_time(std::time::Duration::from_millis(1)), "lease_time"),
+        (member("a", 6).voters(["a"]).lease_time(Duration::from_millis(1)), "lease_time"),
         (member("a", 6).tag("long", &"x".repeat(600)), "tags"),
     ];
     for (builder, setting) in cases {
         let error = failure(builder);
         assert!(matches!(&error, Error::InvalidConfig(why) if why.contains(setting)), "{setting}: {error:?}");
     }
+}
+
+/// The connection then closes without a request to leave.
+#[test]
+fn a_waker_that_panics_closes_the_cluster_and_ends_its_agent() -> Result<(), Error> {
+    struct Broken;
+    impl Wake for Broken {
+        fn wake(self: Arc<Self>) {
+            panic!("the executor is broken");
+        }
+    }
+
+    let a = finish(member("a", 10).start())?;
+    let b = finish(member("b", 10).seeds([finish(address(&a))?]).start())?;
+    finish(meet(&a, &b));
+    let (b_address, mut changes, mut events) = (finish(address(&b))?, a.member_changes(), b.events("deploy"));
+    finish(until(&mut changes, |change| change.member().name == "b"));
+    let waker = Waker::from(Arc::new(Broken));
+    assert!(pin!(events.next()).poll(&mut Context::from_waker(&waker)).is_pending());
+    finish(a.send_event("deploy", "1.4"))?;
+
+    finish(until(&mut changes, |change| matches!(change, MemberChange::Left(_))));
+    assert!(matches!(finish(b.members()), Err(Error::Closed)));
+    assert!(eventually(|| UdpSocket::bind(b_address).is_ok()), "the port is freed");
+    Ok(())
+}
+
+#[test]
+fn an_oversized_event_is_rejected_and_the_agent_goes_on() -> Result<(), Error> {
+    let cluster = finish(member("a", 11).start())?;
+    for size in [100 << 10, 2 << 20] {
+        let outcome = finish(cluster.send_event("deploy", vec![0; size]));
+        assert!(matches!(outcome, Err(Error::Rejected(_))), "{size}: {outcome:?}");
+    }
+    assert_eq!(finish(cluster.members())?.len(), 1);
+    Ok(())
 }
 
 #[test]
