@@ -68,6 +68,8 @@ pub(super) struct Hold {
     pub(super) gives_way: bool,
     /// Whether it runs out and is not wanted any more.
     pub(super) is_abandoned: bool,
+    /// Whether `stop` is only the latest possible time, because the lease is resumed and has not been extended since.
+    pub(super) is_resumed: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -258,13 +260,15 @@ impl Hold {
             is_stopping,
             gives_way,
             is_abandoned,
+            is_resumed: false,
         }
     }
 
     /// Takes the time that a round has got, if it is more; returns whether it is.
     pub(super) fn extend(&mut self, round: &Round, ends_in: Duration, terms: &Terms) -> bool {
         let known = (self.stop, self.until);
-        self.stop = self.stop.max(round.start + terms.calm());
+        let stop = round.start + terms.calm();
+        self.stop = if std::mem::take(&mut self.is_resumed) { stop } else { self.stop.max(stop) };
         self.until = self.until.max(round.until(terms, ends_in));
         known != (self.stop, self.until)
     }

@@ -133,7 +133,7 @@ impl Requester {
         let stop = Instant::from_nanos(until.as_nanos().saturating_sub(cx.terms.grace().as_nanos() as u64));
         let hold = Hold::new((life, number, place), (stop, until), Round::default(), cx.now);
         let (since, why) = (cx.now, Why::Unreachable);
-        let state = State::Holding(hold);
+        let state = State::Holding(Hold { is_resumed: true, ..hold });
         self.wishes.insert(id, LeaseRequest { want, since, state, tries: 0, why, is_low: false, told: None });
     }
 

@@ -700,6 +700,23 @@ fn a_lease_goes_on_under_a_new_agent() {
 }
 
 #[test]
+fn a_resumed_lease_leaves_its_work_the_whole_time_to_stop() {
+    let (mut cluster, wish) = (Cluster::new(4, 3), Want { ends_in: TIME * 10, ..want("vip") });
+    cluster.want("d", 1, wish.clone());
+    cluster.run(TIME);
+    let grip = cluster.grip("d");
+    cluster.news();
+    cluster.start(terms("d", &["a", "b", "c"]));
+    cluster.give(&"d".into(), Input::Resume { id: 7, want: wish.clone(), grip });
+    cluster.run(TIME);
+    let margin = |(.., event): (Text, WantId, Event)| {
+        if let Event::Held { stop, until, .. } = event { Some(until.since(stop)) } else { None }
+    };
+    let least = cluster.events.into_iter().filter_map(margin).min();
+    assert_eq!(least, Some(wish.ends_in + TIME * 3 / 10));
+}
+
+#[test]
 fn a_host_that_only_tries_leaves_nothing_undone() {
     for dead in [&[][..], &["c"]] {
         for turn in 0..20 {
