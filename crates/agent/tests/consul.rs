@@ -557,6 +557,33 @@ fn a_drain_waits_for_a_poller() {
 }
 
 #[test]
+fn an_older_wait_for_the_same_service_does_not_cut_a_drain_short() {
+    let (cluster, other) = (&mut site(), OPERATOR + 1);
+    let poller = program(cluster, "poller");
+    poller.get(cluster, WEB);
+    cluster.request(
+        S1,
+        OPERATOR,
+        1,
+        &Request::DrainService(DrainService { name: "web".into(), ..DrainService::default() }),
+    );
+    wait_until(cluster, |cluster| cluster.take(S1, OPERATOR).pop());
+    cluster.local_client(S1, other);
+    let back = Heed {
+        service: "web".into(),
+        work: true,
+        timeout: (SECOND * 90).as_nanos() as u64,
+        ..Heed::default()
+    };
+    cluster.request(S1, other, 1, &Request::Heed(back));
+    cluster.pass(SECOND * 25);
+    begin_drain(cluster, "web");
+    assert_waits(cluster, SECOND * 10);
+    poller.get(cluster, WEB);
+    assert_confirmed_after_throttle(cluster);
+}
+
+#[test]
 fn a_drain_waits_for_a_poller_that_still_has_a_removed_instance() {
     let cluster = &mut site();
     register(cluster, S1, &Value::Null);

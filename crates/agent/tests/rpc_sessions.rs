@@ -14,6 +14,7 @@ use villein_agent::limits::{
 };
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
+use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{
     CoordinateOf, ForceLeave, Handshake, Join, Key, MemberFilter, Monitor, Query, Respond, Stop, Stream,
     TagChange, UserEvent,
@@ -206,6 +207,33 @@ fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later()
     assert_eq!(dropped, total - wanted.len());
     lab.request(2, 1, &event("later"));
     assert_eq!(names(&records(&lab.take(1))), ["later"]);
+}
+
+#[test]
+fn a_client_of_watch_misses_nothing_or_loses_its_connection() {
+    let mut config = config();
+    // Only the native dialect has long events.
+    config.node.native = true;
+    let (mut lab, mut watch) = (Lab::new(config), Vec::new());
+    lab.client(1);
+    lab.client(2);
+    AnyRequest::Watch.encode(5, &mut watch);
+    lab.give(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(&watch) });
+    assert!(contains(&lab.take(1), b"member-list"));
+    lab.drains = false;
+    let send = |lab: &mut Lab, count: usize, size: usize| {
+        for _ in 0..count {
+            let event = UserEvent { name: "e".into(), payload: Some(vec![b'x'; size]), coalesce: false };
+            lab.request(2, 1, &Request::Event(event));
+            lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
+        }
+    };
+    let line = "the client is not reading its watch";
+    send(&mut lab, 2 * RPC_BACKLOG_RECORDS, 400);
+    assert_eq!(names(&records(&lab.take(1))).len(), 2 * RPC_BACKLOG_RECORDS);
+    assert!(!lab.printed.contains(line));
+    send(&mut lab, 300, 60_000);
+    assert_eq!(lab.printed.matches(line).count(), 1);
 }
 
 /// A client that misses a member event has a wrong list of members from then on.
