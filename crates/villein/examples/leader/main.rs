@@ -8,8 +8,8 @@ use std::net::Ipv4Addr;
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let number: u8 = std::env::args().nth(1).ok_or("usage: leader 1|2|3")?.parse()?;
     let cluster = villein::Builder::new(format!("app{number}"))
-        .bind((Ipv4Addr::new(127, 0, 0, number), 7946))
-        .seeds(["127.0.0.1", "127.0.0.2", "127.0.0.3"])
+        .bind((Ipv4Addr::new(127, 0, 0, number), 7950))
+        .seeds(["127.0.0.1:7950", "127.0.0.2:7950", "127.0.0.3:7950"])
         .voters(["app1", "app2", "app3"])
         .start()
         .await?;

@@ -95,12 +95,6 @@ impl Leases {
             (LeaseRecord::Held(new), State::Held(old)) if new.number != old.number => {
                 wanted.stop(StopReason::NotRenewed);
             }
-            (LeaseRecord::Held(new), State::Held(old)) => {
-                // After its restart, the agent leaves less time to stop than it has promised.
-                let promised = new.until.saturating_sub(old.until.saturating_sub(old.stop));
-                wanted.state =
-                    State::Held(Box::new(Held { stop: new.stop.min(promised.max(old.stop)), ..new }));
-            }
             (LeaseRecord::Held(held), _) => wanted.state = State::Held(Box::new(held)),
             (LeaseRecord::Waiting(why) | LeaseRecord::Taken { waits: true, why }, _) => {
                 io.log.push((false, format!("waiting for the lease '{}': {why}", wanted.request.name)));
@@ -109,7 +103,7 @@ impl Leases {
             // The agent is stopping, and the next one is asked again.
             (LeaseRecord::End(_), State::Waiting) if wanted.request.wait => wanted.release(io),
             (LeaseRecord::Refused(why), State::Waiting) if !wanted.request.wait => {
-                wanted.end(Error::NotReady(why.to_string()))
+                wanted.end(Error::NotReady(why.to_string()));
             }
             (
                 LeaseRecord::Taken { why, .. }
@@ -224,6 +218,45 @@ impl Wanted {
             State::Held(held) => Some(Duration::from_nanos(held.until)),
             State::Stopping { until, .. } => Some(*until),
             State::Waiting | State::Refused(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn held(stop: u64, until: u64) -> Held {
+        Held { number: 7, stop: stop * SECOND, until: until * SECOND, boot: "here".into(), ..Held::default() }
+    }
+
+    /// A client that has asked for the lease with the ID 1, and has got these records.
+    fn after(records: impl IntoIterator<Item = Held>) -> (Leases, Io) {
+        let (mut leases, mut io) = (Leases::default(), Io::default());
+        leases.request(1, Lock { wait: true, ..Lock::default() }, true, &mut io);
+        for record in records {
+            leases.on_record(1, LeaseRecord::Held(record), Some("here"), &mut io);
+        }
+        (leases, io)
+    }
+
+    #[test]
+    fn a_late_renewal_does_not_revive_a_lease() {
+        let (mut leases, mut io) = after([held(3, 5)]);
+        io.now = Duration::from_secs(3);
+        leases.expire(&mut io);
+        leases.on_record(1, LeaseRecord::Held(held(6, 8)), Some("here"), &mut io);
+        assert_eq!(leases.stop_reason(1), Some(StopReason::NotRenewed));
+        assert_eq!(leases.remaining(1, io.now), Duration::from_secs(2));
+    }
+
+    #[test]
+    fn a_lease_on_another_clock_is_refused() {
+        for record in [Held { boot: "elsewhere".into(), ..held(3, 5) }, Held { clock: SECOND, ..held(3, 5) }]
+        {
+            assert!(matches!(after([record]).0.outcome(1), Some(Err(Error::Rejected(_)))));
         }
     }
 }

@@ -104,7 +104,8 @@ impl Services {
             Err(_) if !one.is_confirmed => drop(self.registrations.remove(&id)),
             Err(Error::Disconnected | Error::Closed) => {}
             Err(error) => {
-                io.log.push((true, format!("cannot renew the registration of '{}': {error}", one.request.id)))
+                io.log
+                    .push((true, format!("cannot renew the registration of '{}': {error}", one.request.id)));
             }
         }
     }
