@@ -26,6 +26,8 @@ pub(in crate::agents) struct Folded {
     members: BTreeSet<String>,
     /// States of instances, by host, and service with port.
     services: BTreeMap<(String, String), String>,
+    /// Instances whose `gone` a power failure may have cut from the queue of events, after an earlier event about them.
+    doubtful: BTreeSet<(String, String)>,
 }
 
 /// A client of `/v1/events`, which resumes its stream after each start of its agent.
@@ -47,6 +49,7 @@ impl Folded {
             instance::among(&members, if knows_instances(agent) { lists(agent) } else { &none }, |_| true)
                 .into_iter();
         Folded {
+            doubtful: BTreeSet::new(),
             members: alive.map(|member| member.name.to_string()).collect(),
             services: instances
                 .map(|one| {
@@ -59,13 +62,20 @@ impl Folded {
         }
     }
 
+    /// The list that handlers begin anew after a power failure, as the manual demands. What is left of their queue still runs.
+    pub(super) fn after_torn_queue(self) -> Folded {
+        Folded { doubtful: self.services.into_keys().chain(self.doubtful).collect(), ..Folded::default() }
+    }
+
     /// Whether this is what an agent knows. A list that was begun after a host had failed lacks its instances.
     pub(in crate::agents) fn matches(&self, known: &Folded) -> bool {
         let is_told = |(key, state): (&(String, String), &String)| {
             state == state::FAILED || self.services.contains_key(key)
         };
         self.members == known.members
-            && self.services.iter().all(|(key, state)| known.services.get(key) == Some(state))
+            && self.services.iter().all(|(key, state)| {
+                known.services.get(key).map_or(self.doubtful.contains(key), |now| now == state)
+            })
             && known.services.iter().all(is_told)
     }
 

@@ -175,10 +175,15 @@ impl SiteWorld<'_> {
 
     fn cut_power(&mut self, id: HostId, pause: Duration) {
         self.end_agent(id, KILLED);
+        let before = std::mem::take(&mut self.hosts[id.index()].handled);
         self.on_agent_gone(id, true);
         let host = &mut self.hosts[id.index()];
         host.snapshot.lose_power(self.rng.below(host.snapshot.unsynced() + 1));
-        host.events.truncate(self.rng.below(host.events.len() + 1));
+        let kept = self.rng.below(host.events.len() + 1);
+        if kept < host.events.len() {
+            host.handled = before.after_torn_queue();
+        }
+        host.events.truncate(kept);
         self.env.truth.events.excuse(id, self.now);
         self.power_off(id, pause);
     }
