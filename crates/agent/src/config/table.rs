@@ -434,11 +434,11 @@ pub(super) mod added {
             example_names: Texts { key: "example.names" },
         }
         "Addresses": {
-            /// Token that only allows HTTP clients to register and deregister instances
+            /// Token that allows HTTP clients to register and deregister instances, and to read Consul's catalog API
             http_register_token: Secret {},
             /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
             consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
-            /// Name of the datacenter in Consul's catalog API
+            /// Name of the datacenter in Consul's catalog API and DNS names
             consul_datacenter: Text { default: "dc1" } checked by crate::config::entry::consul::datacenter,
         }
         "Service discovery": {

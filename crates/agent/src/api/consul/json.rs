@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_rpc::response::Member;
+use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it.
 pub(super) const VERSION: &str = "1.7.3";
@@ -33,7 +34,7 @@ pub(super) enum Status {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Node<'a> {
     #[serde(rename = "ID")]
-    id: &'a str,
+    id: String,
     #[serde(rename = "Node")]
     name: Cow<'a, str>,
     address: IpAddr,
@@ -106,7 +107,7 @@ impl<'a> Context<'a> {
     pub(super) fn node(self, member: &'a Member) -> Node<'a> {
         let meta = member.tags.iter().filter(|(name, _)| !is_reserved(name));
         Node {
-            id: "",
+            id: node_id(&member.name),
             name: String::from_utf8_lossy(&member.name),
             address: ip(member),
             datacenter: self.datacenter,
@@ -221,6 +222,12 @@ impl<'a> Context<'a> {
             "DelegateMin": member.delegate_min, "DelegateMax": member.delegate_max, "DelegateCur": member.delegate_cur,
         })
     }
+}
+
+/// A UUID (version 8) that all agents derive alike. Traefik keys health by it and the instance's ID, which hosts may share.
+pub(super) fn node_id(name: &[u8]) -> String {
+    let hex = format!("{:016x}{:016x}", xxh64(name, 0), xxh64(name, 1));
+    format!("{}-{}-8{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }
 
 fn ip(member: &Member) -> IpAddr {

@@ -1,6 +1,6 @@
 //! The routes below `agent/` and `status/` that read: what this agent knows first hand. None of them blocks.
 
-use super::json::{Context, VERSION, encode};
+use super::json::{Context, VERSION, encode, node_id};
 use super::{refuse, tags};
 use crate::api::http::response::{JSON, Response};
 use crate::cx::Cx;
@@ -90,7 +90,7 @@ fn agent(own: &Member, context: Context<'_>, cx: &Cx<'_>) -> Value {
     json!({
         "Config": {
             "Datacenter": context.datacenter, "PrimaryDatacenter": context.datacenter, "NodeName": own.name.to_string(),
-            "NodeID": "", "Revision": "", "Server": false, "Version": VERSION,
+            "NodeID": node_id(cx.node.name()), "Revision": "", "Server": false, "Version": VERSION,
         },
         "DebugConfig": {},
         "Member": context.member(own),

@@ -33,10 +33,12 @@ pub(super) fn check(request: &Request, known: &[&str], cx: &Cx<'_>) -> Result<()
                 (501, "Villein has no namespaces or partitions: use tags".to_owned())
             }
             b"filter" | b"peer" if value.is_empty() => continue,
-            b"filter" => (
-                501,
-                "Villein has no filter expressions: use the parameters passing, tag and node-meta".to_owned(),
-            ),
+            b"filter" if known.is_empty() => {
+                (501, "Villein has no filter expressions: filter in the client".to_owned())
+            }
+            b"filter" => {
+                (501, format!("Villein has no filter expressions: this endpoint takes {}", known.join(", ")))
+            }
             b"segment" if is(known) && !value.is_empty() && *value != "_all" => {
                 (501, "Villein has no network segments: use tags".to_owned())
             }
@@ -88,11 +90,16 @@ pub(super) fn filter(request: &Request, cx: &Cx<'_>) -> Result<Filter, Response>
         (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
     };
     let near = request.parameter("near").filter(|name| !name.is_empty());
+    let near = near.map(|name| if *name == "_agent" { cx.node.name().into() } else { name.clone() });
+    // A stale list may only lack the member.
+    if let Some(name) = near.as_ref().filter(|name| cx.stale.is_none() && cx.node.member(name).is_none()) {
+        return Err(refuse(400, &format!("near={name}: expected the name of a member, or _agent")));
+    }
     Ok(Filter {
         only_passing: flag(request, "passing")?.unwrap_or(false),
         tags: request.parameters("tag").filter(|tag| !tag.is_empty()).map(Text::to_string).collect(),
         node_meta: request.parameters("node-meta").map(pair).collect(),
-        near: near.map(|name| if *name == "_agent" { cx.node.name().into() } else { name.clone() }),
+        near,
     })
 }
 

@@ -72,7 +72,7 @@ fn consul_lists_members_and_registers_services() {
         };
         let members = ["n1 127.0.0.1:7946 alive dc1", "n2 127.0.0.2:7946 alive dc1"];
         assert_eq!(columns("members", &[0, 1, 2, 6]), members);
-        assert_eq!(reader.lines("catalog nodes")[1..], ["n1 127.0.0.1 dc1", "n2 127.0.0.2 dc1"]);
+        assert_eq!(columns("catalog nodes", &[0, 2, 3]), ["n1 127.0.0.1 dc1", "n2 127.0.0.2 dc1"]);
         assert_eq!(columns("catalog nodes -node-meta=zone=b", &[0]), ["n2"]);
         assert_eq!(reader.lines("catalog datacenters"), ["dc1"]);
         let info = reader.lines("info");

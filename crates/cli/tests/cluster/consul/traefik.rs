@@ -71,15 +71,15 @@ pub(super) fn drain(host: &Host, flags: &str) {
     assert_eq!((printed.status, &*printed.stderr), (Some(0), ""), "drain {flags}: {}", printed.stdout);
 }
 
-/// Starts a web server that answers with its ID, and registers it with a TTL check that passes.
-fn backend(host: &Host, id: &'static str, is_enabled: bool) {
+/// Starts a web server that answers with its name, and registers it with a TTL check that passes.
+fn backend(host: &Host, id: &str, name: &'static str, is_enabled: bool) {
     let listener = TcpListener::bind((&*host.ip, 0)).expect("a port is free");
     let port = listener.local_addr().expect("it is bound").port();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
             // The client reports an answer that is lost.
-            let _ = write!(stream, "HTTP/1.0 200 OK\r\nContent-Length: {}\r\n\r\n{id}", id.len());
+            let _ = write!(stream, "HTTP/1.0 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len());
         }
     });
     let tags = [&format!("traefik.enable={is_enabled}"), "traefik.http.routers.shop.rule=PathPrefix(`/`)"];
@@ -91,15 +91,16 @@ fn follows_health_drains_and_a_restart(mode: Mode) {
     let Some(program) = conda("traefik") else { return };
     isolated(|| {
         let [mut near, far] = pair();
-        backend(&near, "a", true);
-        backend(&far, "b", true);
-        backend(&far, "private", false);
+        // IDs are unique only on their host.
+        backend(&near, "shop-1", "a", true);
+        backend(&far, "shop-1", "b", true);
+        backend(&far, "shop-2", "private", false);
         let traefik = Traefik::start(&program, mode, "127.0.0.1:80", &near);
         traefik.balances(&["a", "b"]);
 
-        put(&far, "check/fail/service:b", "");
+        put(&far, "check/fail/service:shop-1", "");
         traefik.balances(&["a"]);
-        put(&far, "check/warn/service:b", "");
+        put(&far, "check/warn/service:shop-1", "");
         traefik.balances(&["a", "b"]);
 
         drain(&far, "");
@@ -109,14 +110,14 @@ fn follows_health_drains_and_a_restart(mode: Mode) {
 
         // Traefik would drop its routes if the new agent answered before it knows the other host's instances.
         near.restart("KILL");
-        backend(&far, "c", true);
+        backend(&far, "shop-3", "c", true);
         let has_new = || {
             let seen = traefik.backends(3);
             assert!(seen.iter().take(2).eq(["a", "b"]), "{seen:?}");
             seen.contains("c")
         };
         wait_until("Traefik has the new instance", has_new, || traefik.process.output());
-        put(&near, "service/deregister/a", "");
+        put(&near, "service/deregister/shop-1", "");
         traefik.balances(&["b", "c"]);
     });
 }
