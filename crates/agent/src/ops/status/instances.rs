@@ -84,5 +84,5 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Option<Problem> {
     let what = format!("cannot see all instances of {}", listed(&services));
     let problem =
         Problem::new(Severity::Info, kind::SETTINGS, what, "upgrade the hosts that route to these services");
-    Some(problem.because("that needs Villein 0.4 in its own dialect").of(listed(&hosts)))
+    Some(problem.because("that needs Villein 0.4 or later, without -dialect=serf").of(listed(&hosts)))
 }
