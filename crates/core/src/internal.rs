@@ -5,7 +5,13 @@ use crate::config::Config;
 use crate::member::{Member, MemberEventKind, Versions};
 pub use crate::snapshot::owner::Owner;
 pub use crate::snapshot::whole::Snapshot;
-use crate::time::Instant;
+use crate::time::{Instant, earlier};
+
+/// The earliest of some deadlines, for code that runs after every input. `flatten().min()` takes several times the instructions.
+#[inline]
+pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {
+    deadlines.into_iter().fold(None, earlier)
+}
 
 /// Does what [`Node::new`] does, with all that a snapshot says.
 pub fn new_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {

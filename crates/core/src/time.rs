@@ -68,6 +68,7 @@ impl Add<Duration> for Moment {
 }
 
 /// The earlier of two points in time, each of which may be missing.
+#[inline]
 pub(crate) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),

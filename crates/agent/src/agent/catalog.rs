@@ -10,7 +10,7 @@ use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::internal::catalog::{Action, Input, Peer, RequestId};
-use villein_core::internal::membership;
+use villein_core::internal::{earliest, membership};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
@@ -75,7 +75,7 @@ impl Agent {
         let glance = (self.link.members != Some(membership(&self.node))).then_some(pause);
         let watch = self.catalog_watch.deadline(self.knows_instances());
         let all_known = self.must_say_complete().then_some(self.clock.now);
-        [glance, all_known, watch, self.catalog.deadline()].into_iter().flatten().min()
+        earliest([glance, all_known, watch, self.catalog.deadline()])
     }
 
     fn must_say_complete(&self) -> bool {

@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
-use villein_core::internal::{Snapshot, collect_unmerged_events, new_node, new_node_with_catalog};
+use villein_core::internal::{Snapshot, collect_unmerged_events, earliest, new_node, new_node_with_catalog};
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
@@ -312,8 +312,13 @@ impl Agent {
         }
         // These are served at the beginning or the end of each input.
         let notifier = self.notifier.as_ref().and_then(Notifier::deadline);
-        let others = [self.node.deadline(), self.log.deadline(), self.telemetry.deadline(), notifier];
-        others.into_iter().chain([self.parts_deadline()]).flatten().min()
+        earliest([
+            self.node.deadline(),
+            self.log.deadline(),
+            self.telemetry.deadline(),
+            notifier,
+            self.parts_deadline(),
+        ])
     }
 
     /// The node inside this agent.

@@ -10,6 +10,7 @@ use crate::features::cluster::{EXIT_MISCONFIGURED, LifecycleState};
 use crate::io::{Outbox, ServiceState};
 use crate::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
 use villein_core::Node;
+use villein_core::internal::earliest;
 use villein_core::time::{Duration, Instant};
 
 /// State of the agent, as it was reported to the service manager.
@@ -146,7 +147,7 @@ impl Notifier {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let members = self.is_behind.then_some(self.quiet_until);
         let patience = if let Stage::Clearing(again) = self.stage { Some(again) } else { None };
-        [members, patience, self.watchdog_at].into_iter().flatten().min()
+        earliest([members, patience, self.watchdog_at])
     }
 
     /// The numbers of members, if they have changed and a report is allowed now.

@@ -8,7 +8,7 @@ use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
 use crate::ops::drain::Parts;
-use villein_core::internal::has_unmerged_events;
+use villein_core::internal::{earliest, has_unmerged_events};
 use villein_core::time::{Duration, Instant};
 
 /// State that crosses between features, as it was last passed on.
@@ -26,8 +26,8 @@ pub(super) struct Shared {
 
 impl Agent {
     pub(super) fn parts_deadline(&self) -> Option<Instant> {
-        let features = Feature::ALL.iter().map(|feature| self.features.deadline(*feature));
-        let others = [
+        earliest([
+            self.features.next_deadline(),
             self.catalog_deadline(),
             // The catalog also changes by effects, which follow the ticks.
             (self.shared.catalog_changes != self.catalog.lists().changes()
@@ -43,8 +43,7 @@ impl Agent {
             self.http.deadline(),
             self.consul.deadline(&self.discovery, [self.node.changes(), self.catalog.lists().changes()]),
             self.rpc.deadline(),
-        ];
-        features.chain(others).flatten().min()
+        ])
     }
 
     /// Features get a tick when they need one. Operations wait for the state of several features, so they get one after

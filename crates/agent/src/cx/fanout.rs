@@ -129,6 +129,9 @@ impl FanOuts {
 
     /// Ends the fan-outs that are complete or late, and opens the calls for which there is room.
     pub(crate) fn advance(&mut self, cx: &mut Cx<'_>) {
+        if self.0.is_empty() {
+            return;
+        }
         let now = cx.clock.now;
         let is_over =
             |_: &u64, fan_out: &mut FanOut| fan_out.until <= now || fan_out.open + fan_out.waiting.len() == 0;

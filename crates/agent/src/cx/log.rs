@@ -13,6 +13,7 @@ use crate::io::{Clock, Outbox, Sink};
 use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
 use crate::text::time::{LocalTime, MONTHS, TIME, time_text, with_offset};
 use std::collections::VecDeque;
+use villein_core::internal::earliest;
 use villein_core::note::Level;
 use villein_core::time::Instant;
 
@@ -106,7 +107,7 @@ impl Log {
 
     /// Time at which the next summary is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        [self.bursts.deadline(), self.repeats.deadline()].into_iter().flatten().min()
+        earliest([self.bursts.deadline(), self.repeats.deadline()])
     }
 
     /// Writes the summaries of bursts that are over by `until`.

@@ -125,6 +125,9 @@ impl Bursts {
     /// Removes bursts that are over by `now`, up to the first with lines that were left out. Returns the number of
     /// these.
     pub(crate) fn end_one(&mut self, now: Instant) -> Option<Hidden> {
+        if self.kinds.values().all(|burst| burst.until > now) {
+            return None;
+        }
         self.kinds.retain(|_, burst| burst.until > now || burst.hidden > 0);
         let (&kind, burst) = self.kinds.iter_mut().find(|(_, burst)| burst.until <= now)?;
         let hidden = burst.end(Some(kind));

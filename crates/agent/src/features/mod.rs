@@ -21,6 +21,7 @@ pub(crate) mod instances;
 use crate::config::Settings;
 use crate::cx::Cx;
 
+use villein_core::internal::earliest;
 use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
 
@@ -33,6 +34,8 @@ macro_rules! features {
             $(pub(crate) $module: $module::$name,)+
             /// For each feature, whether it has had an input since its last tick.
             has_input: [bool; Feature::ALL.len()],
+            /// For each feature, its deadline after its last tick. Computing one can visit every check or file.
+            deadlines: [Option<Instant>; Feature::ALL.len()],
         }
 
         /// Identifies a feature.
@@ -87,9 +90,10 @@ macro_rules! features {
                 match feature {
                     $(Feature::$name => self.$module.handle($module::Input::Tick, cx),)+
                 }
+                self.deadlines[feature as usize] = self.compute_deadline(feature);
             }
 
-            pub(crate) fn deadline(&self, feature: Feature) -> Option<Instant> {
+            fn compute_deadline(&self, feature: Feature) -> Option<Instant> {
                 match feature {
                     $(Feature::$name => self.$module.deadline(),)+
                 }
@@ -126,7 +130,7 @@ impl Features {
     pub(crate) fn new(settings: &mut Settings, restored: &Restored, seeds: &Seeds, now: Instant) -> Features {
         let tags = cluster::RuntimeTags::restore(settings, &restored.own_tags);
         let health = health::Health::new(settings, restored, now);
-        Features {
+        let mut features = Features {
             cluster: cluster::Cluster::new(settings, restored, tags, [seeds.discovery, seeds.healing], now),
             handlers: handlers::Handlers::new(&settings.dynamic.handlers, seeds.events),
             files: files::Files::new(restored),
@@ -136,10 +140,30 @@ impl Features {
             duties: duties::Duties::new(seeds.leases),
             dns: dns::Dns::new(settings, now),
             has_input: [false; _],
+            deadlines: [None; _],
+        };
+        features.deadlines = std::array::from_fn(|at| features.compute_deadline(Feature::ALL[at]));
+        features
+    }
+
+    /// When the first feature needs a tick at the latest.
+    #[inline]
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        earliest::<{ Feature::ALL.len() }>(std::array::from_fn(|at| self.deadline(Feature::ALL[at])))
+    }
+
+    #[inline]
+    fn deadline(&self, feature: Feature) -> Option<Instant> {
+        if self.has_input[feature as usize] {
+            return self.compute_deadline(feature);
         }
+        let deadline = self.deadlines[feature as usize];
+        debug_assert_eq!(deadline, self.compute_deadline(feature), "only inputs change {feature:?}");
+        deadline
     }
 
     /// Whether a feature gets a tick at the end of the current input.
+    #[inline]
     pub(crate) fn needs_tick(&self, feature: Feature, now: Instant) -> bool {
         self.has_input[feature as usize] || self.deadline(feature).is_some_and(|due| due <= now)
     }

@@ -15,6 +15,7 @@ use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
+use villein_core::internal::earliest;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
@@ -146,16 +147,16 @@ impl Connectivity {
     }
 
     /// Why the member list may be wrong; `None` if it can be trusted.
+    #[inline]
     pub(crate) fn stale_reason(&self) -> Option<StaleReason> {
-        let reasons = [
-            (self.seeks, StaleReason::NotJoined),
-            (self.is_partitioned, StaleReason::Partitioned),
-            (self.hears_few, StaleReason::Minority),
-            (self.is_mute, StaleReason::CannotSend),
-            (self.awaits, StaleReason::AwaitingMembers),
-            (self.reunion.is_some(), StaleReason::Rejoining),
-        ];
-        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        match self {
+            Connectivity { seeks: true, .. } => Some(StaleReason::NotJoined),
+            Connectivity { is_partitioned: true, .. } => Some(StaleReason::Partitioned),
+            Connectivity { hears_few: true, .. } => Some(StaleReason::Minority),
+            Connectivity { is_mute: true, .. } => Some(StaleReason::CannotSend),
+            Connectivity { awaits: true, .. } => Some(StaleReason::AwaitingMembers),
+            Connectivity { reunion, .. } => reunion.map(|_| StaleReason::Rejoining),
+        }
     }
 
     /// Whether no member is missing. Those of before the restart count until they fail, so one that has died meanwhile does
@@ -167,6 +168,7 @@ impl Connectivity {
 
     /// Reason why generated files must stay as they are. An awaited member is none: it keeps its place in them, while
     /// other members come and go.
+    #[inline]
     pub(crate) fn stale_reason_for_files(&self) -> Option<StaleReason> {
         self.stale_reason().filter(|_| self.lacks_tags || !self.misses_nobody())
     }
@@ -189,6 +191,6 @@ impl Connectivity {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let first =
             self.began.filter(|_| self.seeks).zip(self.first_after).map(|(began, after)| began + after);
-        [first, self.reunion].into_iter().flatten().min()
+        earliest([first, self.reunion])
     }
 }

@@ -35,6 +35,7 @@ use crate::model::tags::TagChange;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
+use villein_core::internal::earliest;
 use villein_core::mdns;
 use villein_core::member::Tags;
 use villein_core::snapshot::Restored;
@@ -213,11 +214,17 @@ impl Cluster {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let discovery = self.discovery.as_ref().map(Discovery::deadline);
-        let all = [discovery, self.lifecycle.deadline(), self.seeds.deadline(), self.connectivity.deadline()];
-        all.into_iter().chain([self.persistence.deadline()]).flatten().min()
+        earliest([
+            discovery,
+            self.lifecycle.deadline(),
+            self.seeds.deadline(),
+            self.connectivity.deadline(),
+            self.persistence.deadline(),
+        ])
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "each input reads single fields of it a dozen times")]
     pub(crate) fn report(&self) -> Report<'_> {
         Report {
             state: self.lifecycle.state(),

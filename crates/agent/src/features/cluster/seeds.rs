@@ -15,6 +15,7 @@ use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use crate::limits::{FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 use villein_core::command::Command;
 use villein_core::gotext;
+use villein_core::internal::earliest;
 use villein_core::limits::{SEED, SEEDS};
 use villein_core::note::Level;
 use villein_core::rng::Rng;
@@ -123,8 +124,7 @@ impl Seeds {
             Healing::Waits(at) => Some(at),
             Healing::Off | Healing::Runs => None,
         };
-        let retries = self.retry.iter().flat_map(|retry| [retry.at, retry.early]);
-        retries.chain([healing]).flatten().min()
+        self.retry.as_ref().map_or(healing, |retry| earliest([retry.at, retry.early, healing]))
     }
 
     /// Handles the outcome of an attempt of the retry join. Returns whether no attempt is left.

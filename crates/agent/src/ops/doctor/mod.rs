@@ -320,8 +320,19 @@ impl Doctor {
         }
     }
 
+    #[inline]
     pub(crate) fn on_tick(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
         self.settings.on_tick(cx);
+        if !self.is_idle() {
+            self.advance(view, cx);
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.tests.is_empty() && self.visits.is_empty() && self.watch.is_idle()
+    }
+
+    fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
         let got = |number: &u64| self.got.get(number).map(|(_, got)| got.clone()).unwrap_or_default();
         self.visits.retain(|number, visit| !visit.on_tick(|| got(number), view, cx));
         let mut rounds = Vec::new();
@@ -345,7 +356,11 @@ impl Doctor {
         }
     }
 
+    #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
+        if self.is_idle() {
+            return None;
+        }
         let tests = self.tests.values().map(Test::deadline);
         tests.chain(self.visits.values().map(Visit::deadline)).chain(self.watch.deadline()).min()
     }

@@ -67,6 +67,10 @@ impl Watch {
         self.dialed.values().map(|(_, at)| *at + WATCH_CONNECTION).min()
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.dialed.is_empty()
+    }
+
     /// Finds the live member that is to be tested, unless it was tested lately.
     fn choose(&mut self, is_it: impl Fn(&Member) -> bool, cx: &Cx<'_>) -> Option<Member> {
         let now = cx.clock.now;
