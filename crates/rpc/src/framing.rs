@@ -279,12 +279,30 @@ impl Scanner {
                 }
                 return Ok(whole);
             }
+            self.skip_short(bytes);
             let Some(rest) = usize::try_from(self.walked).ok().and_then(|walked| bytes.get(walked..)) else {
                 return Ok(None);
             };
             let Some(head) = read_head(rest)? else { return Ok(None) };
             self.step(&head)?;
         }
+    }
+
+    /// Skips small numbers and short strings, which are nearly all of a record. The last element of a list or map, and one that
+    /// may pass the size limit, are left to [`step`](Scanner::step).
+    fn skip_short(&mut self, bytes: &[u8]) {
+        let Some(missing) = self.missing.last_mut() else { return };
+        let end = self.limits.object_bytes_max.saturating_sub(32).min(bytes.len() as u64);
+        let (mut at, mut left) = (self.walked, *missing);
+        while left > 1 && at < end {
+            at += match bytes[at as usize] {
+                0..0x80 => 1,
+                fixstr @ 0xa0..0xc0 => 1 + u64::from(fixstr & 0x1f),
+                _ => break,
+            };
+            left -= 1;
+        }
+        (self.walked, *missing) = (at, left);
     }
 
     fn step(&mut self, head: &Head) -> Result<(), Violation> {
