@@ -1,13 +1,20 @@
 //! Writes standard output and standard error on a thread, so that a slow or absent reader does not block the agent.
 //!
+//! Waking that thread costs more than most inputs do. So an occasional line is written directly, if the kernel can promise not
+//! to block (`RWF_NOWAIT`), as it does for journald's socket and, since Linux 6.4, for pipes.
+//!
 //! Invariant: each write is printed whole and in order. When the queue is full, new writes are dropped, and the next
 //! one that fits reports how many were lost.
 
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
 use crate::os::worker::{Ending, Jobs, Worker, thread_named};
-use std::io::{self, Write};
-
+use rustix::fs::{FileType, fstat};
+use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+use std::io::{self, IoSlice, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 use villein_agent::config::LogFormat;
@@ -18,6 +25,10 @@ pub struct Console {
     writer: Option<Worker<Vec<u8>>>,
     format: LogFormat,
     dropped: u64,
+    /// Bytes that the thread has been given and has not written yet.
+    backlog: Arc<AtomicUsize>,
+    /// The output, if it may be written directly, and the earliest time for that. The thread combines the lines of a burst.
+    direct: Option<(OwnedFd, Instant)>,
 }
 
 impl Console {
@@ -26,21 +37,31 @@ impl Console {
         Console::start(out, Some(inbox))
     }
 
+    /// The same for a descriptor, which is written directly when that cannot block.
+    fn direct(out: impl Write + AsFd + Send + 'static, inbox: Sender) -> io::Result<Console> {
+        // A frozen file system blocks a write whatever its flags are.
+        let is_stream = fstat(&out).is_ok_and(|stat| !FileType::from_raw_mode(stat.st_mode).is_file());
+        let copy = out.as_fd().try_clone_to_owned().ok().filter(|_| is_stream);
+        Ok(Console { direct: copy.map(|copy| (copy, Instant::now())), ..Console::new(out, inbox)? })
+    }
+
     /// Prints to `out`, and does not report if its reader is gone.
     pub(crate) fn unmonitored(out: impl Write + Send + 'static) -> io::Result<Console> {
         Console::start(out, None)
     }
 
     fn start(out: impl Write + Send + 'static, inbox: Option<Sender>) -> io::Result<Console> {
+        let backlog = Arc::<AtomicUsize>::default();
+        let unwritten = backlog.clone();
         let writer = Worker::start(thread_named("console"), limits::CONSOLE_BACKLOG, move |pieces| {
-            if write_all(out, &pieces).is_err()
+            if write_all(out, &pieces, &unwritten).is_err()
                 && let Some(inbox) = inbox
             {
                 // This fails only when the driver is gone, which is fine.
                 let _ = inbox.put_blocking(Arrival::OutputClosed);
             }
         })?;
-        Ok(Console { writer: Some(writer), format: LogFormat::Text, dropped: 0 })
+        Ok(Console { writer: Some(writer), format: LogFormat::Text, dropped: 0, backlog, direct: None })
     }
 
     /// Sets the format of the lines that the host itself prints, which is that of the log.
@@ -51,7 +72,8 @@ impl Console {
 
     /// Prints these bytes.
     pub fn print(&mut self, bytes: &[u8]) {
-        let Some(writer) = &self.writer else { return };
+        let bytes = &bytes[self.write_directly(bytes)..];
+        let Some(writer) = self.writer.as_ref().filter(|_| !bytes.is_empty()) else { return };
         let mut piece = Vec::new();
         if self.dropped > 0 {
             let what =
@@ -63,10 +85,31 @@ impl Console {
             piece = (line + "\n").into();
         }
         piece.extend_from_slice(bytes);
+        self.backlog.fetch_add(piece.len(), Ordering::Relaxed);
         match writer.submit_bytes(piece) {
             Ok(()) => self.dropped = 0,
-            Err(_) => self.dropped += 1,
+            Err(piece) => {
+                self.backlog.fetch_sub(piece.len(), Ordering::Relaxed);
+                self.dropped += 1;
+            }
         }
+    }
+
+    /// Writes what the output takes at once, unless earlier output is pending. Returns the number of bytes.
+    fn write_directly(&mut self, bytes: &[u8]) -> usize {
+        let Some((out, next)) = &mut self.direct else { return 0 };
+        let now = Instant::now();
+        let is_burst = now < std::mem::replace(next, now + limits::CONSOLE_PAUSE);
+        let is_pending = self.dropped > 0 || self.backlog.load(Ordering::Acquire) > 0;
+        if is_burst || is_pending || bytes.len() > limits::CONSOLE_BYTES {
+            return 0;
+        }
+        // This offset means the current position.
+        pwritev2(out, &[IoSlice::new(bytes)], u64::MAX, ReadWriteFlags::NOWAIT).unwrap_or_else(|error| {
+            // The thread handles outputs that lack the flag, and reports a reader that is gone.
+            self.direct.take_if(|_| error != Errno::AGAIN);
+            0
+        })
     }
 
     /// Waits until everything is written, for [`limits::EXIT_LINGER`] at most.
@@ -77,12 +120,18 @@ impl Console {
 
     /// Closes the console. Waiting pieces are still written.
     pub(crate) fn close(&mut self) -> Option<Ending> {
+        self.direct = None;
         self.writer.take().map(Worker::close)
     }
 }
 
+/// The console for the standard output of the process.
+pub(crate) fn stdout(inbox: Sender) -> io::Result<Console> {
+    Console::direct(io::stdout(), inbox)
+}
+
 /// Writes all pieces, until the console is closed or the reader is gone.
-fn write_all(mut out: impl Write, pieces: &Jobs<Vec<u8>>) -> io::Result<()> {
+fn write_all(mut out: impl Write, pieces: &Jobs<Vec<u8>>, backlog: &AtomicUsize) -> io::Result<()> {
     while let Some(mut all) = pieces.next() {
         while all.len() < limits::CONSOLE_BYTES
             && let Some(piece) = pieces.try_next()
@@ -94,6 +143,7 @@ fn write_all(mut out: impl Write, pieces: &Jobs<Vec<u8>>) -> io::Result<()> {
             // A full disk may have room again later, but a reader that is gone does not come back.
             Ok(()) | Err(_) => {}
         }
+        backlog.fetch_sub(all.len(), Ordering::Release);
         // Waking this thread for each line would cost more time than most of the agent's work between two lines.
         thread::sleep(limits::CONSOLE_PAUSE);
     }
@@ -128,7 +178,8 @@ mod tests {
     use crate::inbox::inbox;
     use crate::os::alone::alone;
     use std::io::Read;
-    use std::sync::{Arc, Mutex};
+    use std::os::unix::net::UnixStream;
+    use std::sync::Mutex;
 
     #[test]
     fn everything_is_written_before_the_end() {
@@ -141,6 +192,26 @@ mod tests {
         let mut text = String::new();
         reader.read_to_string(&mut text).expect("it was text");
         assert_eq!(text, "one\ntwo\n");
+    }
+
+    #[test]
+    fn direct_writes_never_block_and_keep_the_order() {
+        let (sender, _inbox) = inbox();
+        let (mut reader, writer) = UnixStream::pair().expect("a socket pair");
+        let mut console = Console::direct(writer, sender).expect("a thread");
+        assert_eq!(console.write_directly(b"first\n"), 6);
+        let (mut printed, mut read) = (b"first\n".to_vec(), Vec::new());
+        for number in 0..=u8::MAX {
+            console.direct.as_mut().expect("a full socket is no error").1 = Instant::now();
+            console.print(&[number; 9000]);
+            printed.extend([number; 9000]);
+            // The socket fills up, and has room again now and then while the thread is behind.
+            (&reader).take(4000).read_to_end(&mut read).expect("a socket can be read");
+        }
+        assert!(console.backlog.load(Ordering::Acquire) > 0);
+        console.close();
+        reader.read_to_end(&mut read).expect("a socket can be read");
+        assert!(read == printed);
     }
 
     #[test]

@@ -94,7 +94,9 @@ impl Boot {
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
         let restored = SnapshotContents::parse(&kept.known, config.node.rejoin_after_leave);
-        Boot::restored(config, SourcesExtension::default(), sockets, (kept, restored), out)
+        Boot::restored(config, SourcesExtension::default(), sockets, (kept, restored), |inbox| {
+            Console::new(out, inbox)
+        })
     }
 
     /// The same with a snapshot that is parsed already.
@@ -103,14 +105,14 @@ impl Boot {
         extension: SourcesExtension,
         sockets: Sockets,
         (kept, restored): (Kept, SnapshotContents),
-        out: impl Write + Send + 'static,
+        console: impl FnOnce(Sender) -> io::Result<Console>,
     ) -> io::Result<Boot> {
         machine::allow_open_files();
         machine::keep_descriptors();
         let mut clock = Clock::new();
         let (seed, start) = (seed()?, clock.read());
         let (sender, inbox) = inbox();
-        let console = Console::new(out, sender.clone())?.with_format(config.log_format);
+        let console = console(sender.clone())?.with_format(config.log_format);
         let mut outlets = Writers::new(kept.snapshot, kept.sinks, sender.clone())?;
         kept.events.map_or(Ok(()), |events| outlets.keep_events(events))?;
         outlets.flags = config.sources.flags.clone().into();

@@ -6,6 +6,7 @@
 //! all files are open.
 
 use crate::children::events_file::Known;
+use crate::driver::console::stdout;
 use crate::fs::files::{self, ConfigRead};
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
@@ -196,8 +197,7 @@ fn start_with<L>(
     let config = extension.merged.config(sources, found).map_err(creating)?;
     let (port, (sockets, extra)) = (opened.gossip.port, opened.sockets());
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
-    let mut boot =
-        Boot::restored(config, extension, sockets, (kept, restored), io::stdout()).map_err(failed)?;
+    let mut boot = Boot::restored(config, extension, sockets, (kept, restored), stdout).map_err(failed)?;
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
     extra.hand_over(&boot.late()).map_err(failed)?;
