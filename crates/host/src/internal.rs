@@ -39,6 +39,7 @@ pub mod net {
 }
 
 pub mod os {
+    pub use crate::os::memory::share_heap;
     pub use crate::os::*;
 
     pub mod clock {

@@ -264,6 +264,9 @@ pub const ADDRESS_REMINDER: Duration = Duration::from_mins(1);
 /// Attempts to find a port that is free for TCP and for UDP.
 pub const PORT_ATTEMPTS: usize = 16;
 
+/// Threads that stay for the next probes. Each holds some pages of stack, and few hosts run more checks at the same moment.
+pub(crate) const IDLE_THREADS: usize = 16;
+
 /// Stack size of a thread that only waits and copies.
 pub const THREAD_STACK: usize = 128 << 10;
 
@@ -288,7 +291,10 @@ pub const PROBE_REST: u64 = 1 << 20;
 /// are read before the next one, so that pings are answered.
 pub const TURN: Duration = Duration::from_millis(5);
 
-/// Pause after such a turn. Only while its tasks wait is an event loop sure to ask the kernel for news.
+/// Time for which busy tasks run before the event loop polls the other sockets and the timers.
+pub(crate) const TIME_SLICE: Duration = Duration::from_millis(1);
+
+/// Pause after a turn that took longer than [`TURN`]. Only while its tasks wait is an event loop sure to ask the kernel for news.
 pub const TURN_PAUSE: Duration = Duration::from_micros(200);
 
 /// Quiet time after large work until free memory goes back to the system.

@@ -25,6 +25,7 @@ use self::output::BoundedOutput;
 use self::shell::ParentPipes;
 use crate::inbox::{Arrival, Sender};
 use crate::limits;
+use crate::os::pool::Pool;
 use crate::os::process;
 use crate::os::worker::thread_named;
 use nix::errno::Errno;
@@ -48,6 +49,7 @@ pub struct Children {
     /// Each running child holds a clone of this, so the reference count is the number of children.
     places: Arc<()>,
     shared: Shared,
+    probes: Pool,
     pub(crate) next: NextChild,
 }
 
@@ -75,7 +77,7 @@ impl Children {
     fn with(inbox: Sender, waited: Waited) -> Children {
         let groups = Groups::default();
         let shared = Shared { inbox, groups, waited, private: Arc::default() };
-        Children { places: Arc::new(()), shared, next: NextChild::default() }
+        Children { places: Arc::new(()), shared, probes: Pool::default(), next: NextChild::default() }
     }
 
     /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
@@ -171,13 +173,16 @@ impl Children {
         probe: impl FnOnce() -> Result<Vec<u8>, String> + Send + 'static,
     ) -> Result<(), String> {
         self.has_room()?;
-        self.start_thread(move |shared, _place| {
+        let (place, inbox) = (self.places.clone(), self.shared.inbox.clone());
+        let job = move || {
             let found = probe();
+            drop(place);
             let status = ChildStatus::Exited(found.is_err().into());
             let output = found.unwrap_or_else(String::into_bytes);
             let output_total = output.len() as u64;
-            let _ = shared.inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
-        })
+            let _ = inbox.put_blocking(Arrival::ChildExited { id, status, output, output_total });
+        };
+        self.probes.run(job).map_err(|error| os_words(&error))
     }
 
     fn has_room(&self) -> Result<(), String> {

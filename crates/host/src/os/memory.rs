@@ -1,6 +1,17 @@
-//! Returns free heap memory to the operating system.
+//! Keeps the heap small.
 
-/// The allocator of the GNU C library keeps what is free unless it lies at the end of its heap.
+/// Has all threads of the process share one heap. The GNU C library would give each its own, with free memory that no other
+/// can use, although only one thread of an agent is ever busy.
+pub fn share_heap() {
+    #[cfg(target_env = "gnu")]
+    #[expect(unsafe_code, reason = "the allocator has no other interface")]
+    // SAFETY: it takes no pointer, and locks what it changes.
+    unsafe {
+        nix::libc::mallopt(nix::libc::M_ARENA_MAX, 1);
+    }
+}
+
+/// Returns free memory to the operating system. The GNU C library keeps it unless it lies at the end of its heap.
 #[cfg(target_env = "gnu")]
 #[expect(unsafe_code, reason = "the allocator has no other interface")]
 pub(crate) fn trim() {
