@@ -8,6 +8,8 @@ fn main() -> ExitCode {
         villein_host::internal::os::declare_static();
         villein_rpc::system::resolve_with(villein_host::internal::net::resolve::lookup);
     }
+    villein_host::internal::os::share_heap();
+    villein_rt_smol::internal::claim_reactor();
     // Nobody can set RUST_BACKTRACE after a crash.
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}\n{}", std::backtrace::Backtrace::force_capture());

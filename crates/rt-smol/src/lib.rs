@@ -1,9 +1,7 @@
 //! Event loop over epoll, built on `smol` and its `async-io`.
 //!
 //! Implements the operations that [`villein_host::serve`] needs from an event loop. Its only policy is which thread
-//! polls the sockets. Under light load the agent's thread leaves that to the `async-io` thread
-//! ([`smol::future::block_on`]), because if both may poll, each event wakes both of them twice. Under heavy load the
-//! agent's thread polls directly ([`smol::block_on`]), which saves two context switches per request.
+//! runs the agent: the caller's in a library, and that of `async-io` in the `villein` binary.
 //! `docs/internals/decisions.md` explains the choice of event loop.
 //!
 //! ```
@@ -15,7 +13,9 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
+mod caller_thread;
 mod compat;
+mod reactor_thread;
 
 #[doc(hidden)] // Its path in release 0.1.0.
 pub use compat::Readiness;
@@ -27,12 +27,15 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use villein_host::boot::Boot;
 use villein_host::internal::os_words;
 use villein_host::serve::{EventLoop, Watched, serve};
+
+static OWNS_REACTOR: AtomicBool = AtomicBool::new(false);
 
 /// Event loop of this crate.
 #[derive(Debug)]
@@ -40,73 +43,26 @@ pub struct Smol;
 
 /// Runs an agent until it ends, and returns its exit status. `Err` if the sockets cannot be watched.
 pub fn run(boot: Boot) -> io::Result<u8> {
-    block_on(serve::<Smol>(boot))?
+    check()?;
+    if OWNS_REACTOR.load(Ordering::Relaxed) {
+        reactor_thread::run(|| serve::<Smol>(boot))?
+    } else {
+        caller_thread::run(serve::<Smol>(boot))
+    }
 }
 
 /// Runs a future that uses the operations of [`Smol`]. `Err` if the event loop cannot start.
 pub fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
     check()?;
-    let (mut future, mut pace) = (pin!(future), Pace::new());
-    let mut ended = None;
-    loop {
-        future::block_on(future::poll_fn(|cx| {
-            ended = output(future.as_mut().poll(cx));
-            if ended.is_some() || pace.is_busy() { Poll::Ready(()) } else { Poll::Pending }
-        }));
-        if let Some(ended) = ended {
-            return Ok(ended);
-        }
-        let mut has_looked = false;
-        smol::block_on(future::poll_fn(|cx| {
-            ended = output(future.as_mut().poll(cx));
-            if ended.is_some() || !pace.is_busy() {
-                return Poll::Ready(());
-            }
-            // A client that waits for an answer sends its next request some microseconds later. Another look at the
-            // sockets takes as long, and less than falling asleep and waking up.
-            has_looked = !has_looked;
-            if has_looked {
-                cx.waker().wake_by_ref();
-            }
-            Poll::Pending
-        }));
-        if let Some(ended) = ended {
-            return Ok(ended);
-        }
-    }
+    Ok(caller_thread::run(future))
 }
 
-fn output<T>(polled: Poll<T>) -> Option<T> {
-    match polled {
-        Poll::Ready(output) => Some(output),
-        Poll::Pending => None,
-    }
-}
-
-/// How quickly polls follow each other.
-#[derive(Debug)]
-struct Pace {
-    last: Instant,
-    /// Number of polls in a row that came soon after the one before.
-    quick: u32,
-}
-
-impl Pace {
-    /// Longest time between polls while the agent is busy.
-    const SOON: Duration = Duration::from_millis(1);
-    /// Polls in a row that make it busy. A single event causes fewer.
-    const MANY: u32 = 8;
-
-    fn new() -> Pace {
-        Pace { last: Instant::now(), quick: 0 }
-    }
-
-    /// Records a poll. Returns whether the agent is busy.
-    fn is_busy(&mut self) -> bool {
-        let now = Instant::now();
-        let is_soon = now - std::mem::replace(&mut self.last, now) < Pace::SOON;
-        self.quick = if is_soon { self.quick.saturating_add(1) } else { 0 };
-        self.quick >= Pace::MANY
+/// For the other crates of this workspace. It is outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    /// Promises that nothing else in this process uses `async-io`. [`run`](crate::run) then needs half the wake-ups.
+    pub fn claim_reactor() {
+        super::OWNS_REACTOR.store(true, super::Ordering::Relaxed);
     }
 }
 
@@ -132,8 +88,18 @@ impl EventLoop for Smol {
         Async::new_nonblocking(socket)
     }
 
-    fn readable(watch: &Async<Watched>) -> impl Future<Output = io::Result<()>> {
-        watch.readable()
+    /// Returns at the first wake-up. `async-io` distrusts an event from a wait that began before the registration, and would
+    /// ask the kernel again. On the caller's thread, that is nearly every event.
+    async fn readable(watch: &Async<Watched>) -> io::Result<()> {
+        let (mut readable, mut is_registered) = (pin!(watch.readable()), false);
+        future::poll_fn(|cx| {
+            if std::mem::replace(&mut is_registered, true) {
+                Poll::Ready(Ok(()))
+            } else {
+                readable.as_mut().poll(cx)
+            }
+        })
+        .await
     }
 
     fn stream(stream: TcpStream) -> io::Result<Connection> {

@@ -56,7 +56,22 @@ pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
     verbs.listen(sockets)?;
     // As a task of its own, it runs in the same pass as the tasks that wake it.
     let driving = executor.spawn(async move { drive(driver, &mut verbs).await });
-    Ok(executor.run(driving).await)
+    Ok(future::or(driving, run_tasks(&executor)).await)
+}
+
+/// Runs tasks for ever. An event loop may poll its sockets only while this future is pending, so busy tasks are interrupted
+/// by time. `LocalExecutor::run` counts to 200 instead, which can take longer than a peer waits for an ack.
+async fn run_tasks<T>(executor: &LocalExecutor<'_>) -> T {
+    loop {
+        executor.tick().await;
+        let end = Instant::now() + limits::TIME_SLICE;
+        while executor.try_tick() {
+            if Instant::now() >= end {
+                future::yield_now().await;
+                break;
+            }
+        }
+    }
 }
 
 async fn drive<L: EventLoop>(mut driver: Driver, verbs: &mut Network<L>) -> u8 {
