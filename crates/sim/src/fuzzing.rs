@@ -62,7 +62,7 @@ fn wanted(arguments: &[String]) -> Result<(Vec<&'static str>, u32), String> {
 fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
     let installed = Command::new("cargo-fuzz").arg("--version").output();
     if !installed.is_ok_and(|output| output.status.success()) {
-        return Err("cargo-fuzz is not installed: run 'cargo install cargo-fuzz'".to_owned());
+        return Err("cargo-fuzz is not installed: run 'cargo install --locked cargo-fuzz'".to_owned());
     }
     if run_target(CANARY, CANARY_SECONDS)?.finding.is_none() {
         return Err(format!("the fuzzer did not find the canary's planted bug within {CANARY_SECONDS} s"));
