@@ -3,6 +3,7 @@
 //! Every binary is measured externally and in the same way. Their runs are interleaved, so that other load on the
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.
 
+mod backend;
 mod beat;
 mod cluster;
 mod crowd;

@@ -1,15 +1,13 @@
 //! How fast is Consul's catalog API, and what do its blocking queries cost? Villein and Consul get the same requests.
 
 use super::Run;
-use crate::cluster::host;
+use crate::backend::{Backend, PORT};
 use crate::datacenter::{Datacenter, SERVERS, Service, connect, has_api, register, wait_for};
 use crate::figures::{Figures, Target, Unit};
-use crate::http::{Client, read_line};
+use crate::http::Client;
 use crate::process::Usage;
 use serde_json::{Value, json};
-use std::io::{self, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
+use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 use villein_sim::statistics::{median, quantile};
@@ -22,9 +20,6 @@ const ORIGIN: usize = SERVERS;
 
 /// The agent that gets all queries.
 const OBSERVER: usize = SIZE - 1;
-
-/// Port of the services that are checked.
-const PORT: u16 = 9000;
 
 /// Number of instances of the service whose rate is measured.
 const INSTANCES: usize = 50;
@@ -200,61 +195,4 @@ fn cpu_per_minute(process: u32, time: Duration) -> io::Result<f64> {
     let (before, begin) = (usage()?, Instant::now());
     thread::sleep(time);
     Ok((usage()? - before).cpu / begin.elapsed().as_secs_f64() * 60.0)
-}
-
-/// The HTTP server that the checks ask. It ends with the first connection after this is dropped.
-struct Backend {
-    /// Paths that are to fail from now on.
-    to_fail: Sender<String>,
-    /// The time at which each of them first did.
-    failed: Receiver<Instant>,
-}
-
-impl Backend {
-    fn start() -> io::Result<Backend> {
-        let listener = TcpListener::bind(Backend::addr())?;
-        let ((to_fail, orders), (reports, failed)) = (mpsc::channel(), mpsc::channel());
-        thread::spawn(move || serve(&listener, &orders, &reports));
-        Ok(Backend { to_fail, failed })
-    }
-
-    fn addr() -> SocketAddr {
-        (host(ORIGIN), PORT).into()
-    }
-}
-
-impl Drop for Backend {
-    /// Frees the port, which the next run needs if it has no network of its own.
-    fn drop(&mut self) {
-        self.to_fail = mpsc::channel().0;
-        let _ = TcpStream::connect(Backend::addr());
-    }
-}
-
-fn serve(listener: &TcpListener, orders: &Receiver<String>, reports: &Sender<Instant>) {
-    // Each failing path, and whether that has been reported.
-    let mut failing = Vec::new();
-    for mut stream in listener.incoming().flatten() {
-        match orders.try_recv() {
-            Ok(path) => failing.push((path, false)),
-            Err(TryRecvError::Empty) => {}
-            Err(TryRecvError::Disconnected) => return,
-        }
-        let Ok(path) = requested_path(&stream) else { continue };
-        let entry = failing.iter_mut().find(|(failing, _)| *failing == path);
-        let status = if entry.is_some() { "503 Service Unavailable" } else { "200 OK" };
-        if let Some((_, is_reported @ false)) = entry {
-            *is_reported = reports.send(Instant::now()).is_ok();
-        }
-        let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-        // An agent that has hung up checks again.
-        let _ = stream.write_all(response.as_bytes());
-    }
-}
-
-fn requested_path(stream: &TcpStream) -> io::Result<String> {
-    let mut reader = BufReader::new(stream);
-    let first = read_line(&mut reader)?;
-    while !read_line(&mut reader)?.is_empty() {}
-    Ok(first.split(' ').nth(1).unwrap_or_default().to_owned())
 }
