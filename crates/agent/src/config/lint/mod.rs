@@ -8,6 +8,7 @@ pub(crate) mod address;
 pub(crate) mod check;
 pub(crate) mod command;
 pub(crate) mod expression;
+mod floating;
 pub(crate) mod name;
 pub(crate) mod shebang;
 pub(crate) mod suspicious;
@@ -192,6 +193,7 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
         Some(correction(flaw.at(&format!("files[{at}].check"))))
     }));
     found.extend(check::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
+    found.extend(floating::lint(file).map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(of_services(file, extension).map(|flaw| warning(flaw.at("services"))));
     found
 }
