@@ -19,11 +19,12 @@ ip link set lo up && ip address add "$1/24" dev eth0 && ip link set eth0 up || e
 "$2" answer &
 "#;
 
-/// Runs a stand-in for a service manager, whose service works while the file `on` is there, and the agent. A killed agent
-/// is started again after a second, as by the unit of the package.
+/// Runs the agent and, if a duty needs it, a stand-in for a service manager, whose service works while the file `on` is there.
+/// A killed agent is started again after the longest delay of the package's unit: `RestartSec` plus 0.25 s of timer slack.
 const VILLEIN: &str = r#"
-while :; do if [ -e on ]; then touch running; "$2" beat service on; rm -f running; fi; sleep 0.02; done &
-while :; do "$3" agent -config-file=configuration </dev/null >>log 2>&1; [ $? = 137 ] && sleep 1; done
+grep -q '"service"' configuration &&
+    while :; do if [ -e on ]; then touch running; "$2" beat service on; rm -f running; fi; sleep 0.02; done &
+while :; do "$3" agent -config-file=configuration </dev/null >>log 2>&1; [ $? = 137 ] && sleep 0.35; done
 "#;
 
 /// Runs keepalived in the same way, unless the file `drained` is there.
@@ -32,7 +33,7 @@ while :; do
     while [ -e drained ]; do sleep 0.1; done
     rm -f run/*
     "$3" --dont-fork --vrrp --log-console --no-syslog -f "$PWD/configuration" -p "$PWD/run/pid" -r "$PWD/run/vrrp" >>log 2>&1
-    [ $? = 137 ] && sleep 1
+    [ $? = 137 ] && sleep 0.35
 done
 "#;
 
@@ -162,9 +163,20 @@ impl Host {
 
     /// Runs a command of Villein on this host.
     pub(crate) fn villein(&self, words: &[&str]) -> Result<(), String> {
+        self.run_in_network(&self.program, words)
+    }
+
+    /// Drops 1 % of the packets from other hosts, until the next boot.
+    pub(crate) fn lose_one_percent(&self) -> Result<(), String> {
+        let rules = "table inet loss { chain received { \
+            type filter hook input priority 0; iif eth0 numgen random mod 100 < 1 drop; }; }";
+        self.run_in_network(Path::new("nft"), &[rules])
+    }
+
+    fn run_in_network(&self, program: &Path, words: &[&str]) -> Result<(), String> {
         let process = self.power.as_ref().map_or(0, Child::id).to_string();
         let mut command = Command::new("nsenter");
-        command.args(["--target", &process, "--net"]).arg(&self.program).args(words);
+        command.args(["--target", &process, "--net"]).arg(program).args(words);
         run(&mut command)
     }
 

@@ -5,6 +5,7 @@ mod consul;
 mod convergence;
 mod detection;
 mod duties;
+mod failover;
 mod footprint;
 mod growth;
 mod handlers;
@@ -74,6 +75,7 @@ scenarios! {
         catalog, "memory of an agent that knows 100,000 instances";
         voters, "cost of ten leases to a voter while all hosts wait for them";
         duties, "failover time and mutual exclusion of duties while hosts fail";
+        failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
         loss, "false positives and missed events under packet loss";
     }
     "consul" {

@@ -25,7 +25,7 @@ const HOSTS: usize = 3;
 /// Names of the duties. keepalived has only the first one.
 const DUTIES: [&str; 3] = ["address", "job", "service"];
 /// Pause between two connections of the client, and between two looks where the address is.
-const PACE: Duration = Duration::from_millis(20);
+pub(super) const PACE: Duration = Duration::from_millis(20);
 /// Longest time that the client waits for the greeting.
 const GREETING: Duration = Duration::from_millis(200);
 /// Time after a fault in which everything has its place again.
@@ -49,7 +49,7 @@ const FAULTS: [(&str, Fault); 11] = [
 ];
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(super) enum Fault {
     /// Processes whose command line has one of these words get a signal.
     Signal(&'static [&'static str], Signal),
     /// The same processes, or all, stand still for a while.
@@ -63,10 +63,18 @@ enum Fault {
     Loop,
 }
 
+/// What the hosts with Villein are configured with.
+pub(super) struct Settings {
+    pub(super) duties: &'static [&'static str],
+    pub(super) lease_time: Duration,
+    /// Options of `hold-address`.
+    pub(super) hold_options: String,
+}
+
 /// Hosts that share an address.
-struct Group {
-    kind: Kind,
-    address: &'static str,
+pub(super) struct Group {
+    pub(super) kind: Kind,
+    pub(super) address: &'static str,
     duties: &'static [&'static str],
     hosts: RwLock<Vec<Host>>,
 }
@@ -89,6 +97,20 @@ struct Seen {
 }
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
+    let settings =
+        Settings { duties: &DUTIES, lease_time: Duration::from_secs(5), hold_options: String::new() };
+    let faults = run.pick(20, 1) * FAULTS.len();
+    compare(run, figures, &settings, |group| group.watch(faults), Group::judge)
+}
+
+/// Observes a group with Villein and one with keepalived at the same time, and then judges them in this order.
+pub(super) fn compare<T: Send>(
+    run: &Run<'_>,
+    figures: &mut Figures,
+    settings: &Settings,
+    observe: impl Fn(&Group) -> Result<T, String> + Sync,
+    mut judge: impl FnMut(&Group, &T, &mut Figures),
+) -> Result<(), String> {
     if run.program.name == "serf" {
         figures.note("duties are not supported");
         return Ok(());
@@ -96,17 +118,16 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let _network = Network::new();
     hosts::bridge("10.77.0.254/24")?;
     let folder = env::temp_dir().join(format!("villein-duties-{}", std::process::id()));
-    let mut groups = vec![Group::new(&folder, Kind::Villein, &run.program.path)?];
+    let mut groups = vec![Group::new(&folder, Kind::Villein, &run.program.path, settings)?];
     let folders = env::var_os("PATH").unwrap_or_default();
     match env::split_paths(&folders).map(|folder| folder.join("keepalived")).find(|path| path.is_file()) {
-        Some(path) => groups.push(Group::new(&folder, Kind::Keepalived, &path)?),
+        Some(path) => groups.push(Group::new(&folder, Kind::Keepalived, &path, settings)?),
         None => figures.note("keepalived is not installed"),
     }
-    let faults = run.pick(20, 1) * FAULTS.len();
     thread::scope(|scope| {
-        let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| group.watch(faults)))).collect();
+        let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| observe(group)))).collect();
         runs.into_iter().try_for_each(|(group, run)| {
-            run.join().expect("no thread panics").map(|seen| group.judge(&seen, figures))
+            run.join().expect("no thread panics").map(|seen| judge(group, &seen, figures))
         })
     })
     .map_err(|why| format!("{why}; see {}", folder.display()))?;
@@ -116,46 +137,59 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
 }
 
 impl Group {
-    fn new(folder: &Path, kind: Kind, program: &Path) -> Result<Group, String> {
+    fn new(folder: &Path, kind: Kind, program: &Path, settings: &Settings) -> Result<Group, String> {
         let (first, address, duties) = match kind {
-            Kind::Villein => (0, "10.77.0.100", &DUTIES[..]),
+            Kind::Villein => (0, "10.77.0.100", settings.duties),
             Kind::Keepalived => (HOSTS, "10.77.0.101", &DUTIES[..1]),
         };
         let mut hosts = Vec::new();
         for number in first..first + HOSTS {
-            let text = if kind == Kind::Villein { configuration(number, address)? } else { vrrp(address) };
+            let text =
+                if kind == Kind::Villein { configuration(number, address, settings)? } else { vrrp(address) };
             hosts.push(Host::new(folder, (kind, program), number, &text)?);
         }
         hosts.iter_mut().try_for_each(Host::start)?;
         Ok(Group { kind, address, duties, hosts: RwLock::new(hosts) })
     }
 
-    fn hosts(&self) -> RwLockReadGuard<'_, Vec<Host>> {
+    pub(super) fn hosts(&self) -> RwLockReadGuard<'_, Vec<Host>> {
         self.hosts.read().expect("no thread panics")
     }
 
     /// Host that does this work now.
-    fn holder(&self, duty: &str) -> Option<usize> {
+    pub(super) fn holder(&self, duty: &str) -> Option<usize> {
         self.hosts().iter().position(|host| match duty {
             "address" => host.has(self.address),
             _ => spells(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2),
         })
     }
 
-    /// Observes the address while this number of faults strikes.
-    fn watch(&self, faults: usize) -> Result<Seen, String> {
+    /// Whether several hosts have the address now.
+    pub(super) fn is_double(&self) -> bool {
+        self.hosts().iter().filter(|host| host.has(self.address)).count() > 1
+    }
+
+    /// Waits until each duty has a leader, and the address answers.
+    pub(super) fn wait_for_duties(&self) -> Result<(), String> {
         let begin = Instant::now();
-        while self.duties.iter().any(|duty| self.holder(duty).is_none()) || !is_answered(self.address) {
+        while self.duties.iter().any(|duty| self.holder(duty).is_none())
+            || !is_answered(self.address, GREETING)
+        {
             if begin.elapsed() > START {
                 return Err(format!("no host with {:?} acquired the duties", self.kind));
             }
             thread::sleep(PACE);
         }
+        Ok(())
+    }
+
+    /// Observes the address while this number of faults strikes.
+    fn watch(&self, faults: usize) -> Result<Seen, String> {
+        self.wait_for_duties()?;
         let is_over = AtomicBool::new(false);
-        let is_double = || self.hosts().iter().filter(|host| host.has(self.address)).count() > 1;
         thread::scope(|scope| {
-            let answers = scope.spawn(|| sample(&is_over, || is_answered(self.address)));
-            let doubles = scope.spawn(|| sample(&is_over, is_double));
+            let answers = scope.spawn(|| sample(&is_over, || is_answered(self.address, GREETING)));
+            let doubles = scope.spawn(|| sample(&is_over, || self.is_double()));
             let struck = self.strike(faults);
             is_over.store(true, Ordering::Relaxed);
             let [answers, doubles] = [answers, doubles].map(|seen| seen.join().expect("no thread panics"));
@@ -185,7 +219,7 @@ impl Group {
     }
 
     /// Begins a fault, or ends it.
-    fn apply(&self, fault: Fault, victim: usize, begins: bool) -> Result<(), String> {
+    pub(super) fn apply(&self, fault: Fault, victim: usize, begins: bool) -> Result<(), String> {
         let tell = |host: usize, words: &[&str], signal| {
             // keepalived has no guards: both of its processes stand for any part of Villein.
             let is_other = self.kind == Kind::Keepalived && !words.is_empty();
@@ -269,20 +303,23 @@ impl Group {
 }
 
 /// Configuration of a host with Villein. All offer the same duties.
-fn configuration(number: usize, address: &str) -> Result<String, String> {
+fn configuration(number: usize, address: &str, settings: &Settings) -> Result<String, String> {
     let this = env::current_exe().map_err(|error| format!("cannot find the path of this binary: {error}"))?;
     let hold = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../dist/hold-address");
-    let hold = format!("exec {} {address} eth0", hold.display());
+    let hold = |options: &str| format!("exec {} {options} {address} eth0", hold.display());
     let seeds: Vec<String> = (0..HOSTS).map(hosts::address).collect();
     let duties = serde_json::json!([
         {"name": "job", "run": format!("exec {} beat job", this.display())},
         {"name": "service", "start": "touch on", "stop": "rm -f on; while [ -e running ]; do sleep 0.01; done"},
-        {"name": "address", "run": hold, "stop": hold.replace("hold-address ", "hold-address -stop ")},
+        {"name": "address", "run": hold(&settings.hold_options), "stop": hold("-stop")},
     ]);
+    let is_wanted = |duty: &&serde_json::Value| settings.duties.iter().any(|name| duty["name"] == *name);
+    let duties: Vec<_> = duties.as_array().into_iter().flatten().filter(is_wanted).collect();
     let value = serde_json::json!({
         "node_name": format!("host{number}"), "bind": hosts::address(number), "snapshot_path": "snapshot",
         "retry_join": seeds, "retry_interval": "1s", "rejoin_after_leave": true,
         "lease_voters": ["host0", "host1", "host2"], "duties": duties,
+        "lease_time": format!("{}ms", settings.lease_time.as_millis()),
     });
     Ok(value.to_string())
 }
@@ -295,9 +332,10 @@ fn vrrp(address: &str) -> String {
     )
 }
 
-fn is_answered(address: &str) -> bool {
+/// Whether a client connects within `timeout`, and is greeted.
+pub(super) fn is_answered(address: &str, timeout: Duration) -> bool {
     let to = SocketAddr::new(address.parse().expect("it is an address"), PORT);
-    let greeted = TcpStream::connect_timeout(&to, GREETING).and_then(|mut stream| {
+    let greeted = TcpStream::connect_timeout(&to, timeout).and_then(|mut stream| {
         stream.set_read_timeout(Some(GREETING))?;
         stream.read_exact(&mut [0])
     });
@@ -305,7 +343,7 @@ fn is_answered(address: &str) -> bool {
 }
 
 /// Asks at a steady pace until the campaign is over. Each answer stands for the time until the next question.
-fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Spell, bool)> {
+pub(super) fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Spell, bool)> {
     let mut samples = Vec::new();
     while !is_over.load(Ordering::Relaxed) {
         let (from, next) = (beat::now(), Instant::now() + PACE);
