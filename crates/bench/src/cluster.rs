@@ -7,6 +7,7 @@ use crate::network::Network;
 use crate::process::{Memory, Usage};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::env;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -41,6 +42,15 @@ pub(crate) struct Agent {
 }
 
 impl Program {
+    /// Looks for a program in `$PATH`.
+    pub(crate) fn find(name: &str) -> Option<Program> {
+        let directories = env::var_os("PATH")?;
+        let path = env::split_paths(&directories)
+            .map(|directory| directory.join(name))
+            .find(|path| path.is_file())?;
+        Some(Program { name: name.to_owned(), path })
+    }
+
     /// Command line of the agent with this number. Its addresses follow from the number, and `{host}` in a flag stands for
     /// its IP address.
     pub(crate) fn agent(&self, number: usize, flags: &[&str]) -> Command {
@@ -101,8 +111,17 @@ impl Agent {
 
     /// Suspends the process.
     pub(crate) fn freeze(&self) -> Result<(), String> {
+        self.signal(Signal::SIGSTOP)
+    }
+
+    /// Resumes a suspended process.
+    pub(crate) fn thaw(&self) -> Result<(), String> {
+        self.signal(Signal::SIGCONT)
+    }
+
+    fn signal(&self, signal: Signal) -> Result<(), String> {
         let process = Pid::from_raw(self.child.id().cast_signed());
-        kill(process, Signal::SIGSTOP).map_err(|error| format!("freeze {process}: {error}"))
+        kill(process, signal).map_err(|error| format!("send {signal} to {process}: {error}"))
     }
 
     fn end(&mut self) {
@@ -180,8 +199,13 @@ impl Cluster {
 
     /// Starts one more agent, which knows no other.
     pub(crate) fn add(&mut self) -> Result<usize, String> {
+        self.add_wrapped(|command| command)
+    }
+
+    /// Does the same with a command line that `wrap` derives from the usual one.
+    pub(crate) fn add_wrapped(&mut self, wrap: impl FnOnce(Command) -> Command) -> Result<usize, String> {
         let number = self.agents.len();
-        self.agents.push(Agent::start(&self.command(number))?);
+        self.agents.push(Agent::start(&wrap(self.command(number)))?);
         self.connect(number)?;
         Ok(number)
     }

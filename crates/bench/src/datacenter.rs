@@ -3,6 +3,7 @@
 //! The first [`SERVERS`] agents of Consul are servers, and the others are clients. All agents keep their state in the
 //! directory for temporary files.
 
+use crate::backend::Backend;
 use crate::cluster::{Agent, Program, host, name, rpc_addr};
 use crate::http::Client;
 use crate::network::Network;
@@ -18,7 +19,7 @@ use std::{env, fs, io, thread};
 pub(crate) const SERVERS: usize = 3;
 
 const HTTP_PORT: u16 = 8500;
-const DNS_PORT: u16 = 8600;
+pub(crate) const DNS_PORT: u16 = 8600;
 
 /// Villein needs a token for registrations. Consul runs without ACLs, and ignores it.
 const TOKEN: &str = "benchmark-register-token";
@@ -29,26 +30,28 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// Interval at which it is asked meanwhile.
 const POLL: Duration = Duration::from_millis(100);
 
-/// A service whose path `/NAME` is checked over HTTP every second. One failure makes it unhealthy.
+/// A service whose path `/NAME` on the [`Backend`] is checked over HTTP. One failure makes it unhealthy.
 pub(crate) struct Service {
     pub(crate) name: String,
     /// Number of its agent.
     pub(crate) agent: usize,
     pub(crate) port: u16,
+    /// Interval between checks, such as `10s`.
+    pub(crate) interval: &'static str,
 }
 
 impl Service {
     fn url(&self) -> String {
-        format!("http://{}:{}/{}", host(self.agent), self.port, self.name)
+        format!("http://{}/{}", Backend::addr(), self.name)
     }
 
     /// Its definition for `agent/service/register`, and for Consul's configuration.
     pub(crate) fn definition(&self) -> Value {
-        json!({ "name": self.name, "port": self.port, "check": { "http": self.url(), "interval": "1s" } })
+        json!({ "name": self.name, "port": self.port, "check": { "http": self.url(), "interval": self.interval } })
     }
 
     fn villein_entry(&self) -> Value {
-        json!({ "name": self.name, "port": self.port, "check": self.url(), "every": "1s", "failures": 1 })
+        json!({ "name": self.name, "port": self.port, "check": self.url(), "every": self.interval, "failures": 1 })
     }
 }
 

@@ -4,6 +4,7 @@
 
 use crate::cluster::Program;
 use serde_json::{Value, json};
+use std::ops::Range;
 use villein_sim::report::numbers::{NOTHING, number, percent, seconds};
 use villein_sim::report::{Bars, Report, Table};
 use villein_sim::statistics::median;
@@ -28,12 +29,17 @@ pub(crate) enum Target {
     AtLeast(f64),
     /// At most this value, whatever the reference's figure is.
     Within(f64),
+    /// At most this value, or the benchmark fails. This is for figures that do not depend on the machine's load.
+    Budget(f64),
 }
+
+/// The targets of a figure, each with the name of its reference. `None` stands for the scenario's first reference.
+type Targets = Vec<(Option<&'static str>, Target)>;
 
 /// Figures of one run of one program, in the order in which they were measured.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
-    figures: Vec<(String, Unit, Option<Target>, f64)>,
+    figures: Vec<(String, Unit, Targets, f64)>,
     notes: Vec<String>,
 }
 
@@ -42,17 +48,26 @@ impl Figures {
     pub(crate) fn put(&mut self, name: impl Into<String>, unit: Unit, value: f64) {
         let name = name.into();
         eprintln!("  {name}: {}", unit.show(value));
-        self.figures.push((name, unit, None, value));
+        self.figures.push((name, unit, Vec::new(), value));
     }
 
-    /// Sets the target of the figure that was added last.
+    /// Gives a target to the figure that was added last. A ratio refers to the scenario's first reference.
     pub(crate) fn target(&mut self, target: Target) {
-        self.figures.last_mut().expect("a target belongs to a figure").2 = Some(target);
+        self.last_targets().push((None, target));
+    }
+
+    /// Gives it a target that refers to another of the scenario's references.
+    pub(crate) fn target_against(&mut self, reference: &'static str, target: Target) {
+        self.last_targets().push((Some(reference), target));
+    }
+
+    fn last_targets(&mut self) -> &mut Targets {
+        &mut self.figures.last_mut().expect("a target belongs to a figure").2
     }
 
     /// Removes all targets, because they do not apply to small clusters.
     pub(crate) fn forget_targets(&mut self) {
-        self.figures.iter_mut().for_each(|figure| figure.2 = None);
+        self.figures.iter_mut().for_each(|figure| figure.2.clear());
     }
 
     /// Adds a remark for the reader, such as a figure that could not be measured and the reason.
@@ -61,39 +76,60 @@ impl Figures {
     }
 }
 
+/// Prints that something is left out for lack of a program, and returns the same as a note for the report.
+pub(crate) fn skipped(what: &str, program: &str) -> String {
+    let text = format!("SKIPPED {what}: no {program} binary. See \"Benchmarks\" in CONTRIBUTING.md.");
+    eprintln!("{text}");
+    text
+}
+
 /// One figure, with its values of all runs.
 #[derive(Debug)]
 struct Row {
     name: String,
     unit: Unit,
-    target: Option<Target>,
+    targets: Targets,
     /// Values of each program, one for each run.
     values: Vec<Vec<f64>>,
 }
 
-/// Figures of one scenario. If a reference (Serf or Consul) takes part, it is the last program, and the others are
-/// compared with it.
+/// Whether a program reaches a target, with a sentence that says so.
+struct Verdict {
+    target: Target,
+    holds: bool,
+    text: String,
+}
+
+/// Figures of one scenario. The binaries under test come first, and each is compared with all references, which follow.
 #[derive(Debug)]
 pub(crate) struct Results {
     programs: Vec<String>,
-    has_reference: bool,
+    /// Number of binaries under test.
+    tested: usize,
+    /// Name of the scenario's first reference, even if it is missing: its targets must not pass to the next one.
+    first_reference: Option<&'static str>,
     rows: Vec<Row>,
     notes: Vec<String>,
 }
 
 impl Results {
     /// Creates results without any run.
-    pub(crate) fn new(programs: &[Program], has_reference: bool) -> Results {
+    pub(crate) fn new(
+        programs: &[Program],
+        tested: usize,
+        references: &[&'static str],
+        notes: Vec<String>,
+    ) -> Results {
         let programs = programs.iter().map(|program| program.name.clone()).collect();
-        Results { programs, has_reference, rows: Vec::new(), notes: Vec::new() }
+        Results { programs, tested, first_reference: references.first().copied(), rows: Vec::new(), notes }
     }
 
     /// Adds a run of the program with this number.
     pub(crate) fn add(&mut self, program: usize, run: Figures) {
-        for (name, unit, target, value) in run.figures {
+        for (name, unit, targets, value) in run.figures {
             let place = self.rows.iter().position(|row| row.name == name).unwrap_or_else(|| {
                 let values = vec![Vec::new(); self.programs.len()];
-                self.rows.push(Row { name, unit, target, values });
+                self.rows.push(Row { name, unit, targets, values });
                 self.rows.len() - 1
             });
             self.rows[place].values[program].push(value);
@@ -106,33 +142,32 @@ impl Results {
         }
     }
 
-    /// Whether this program is compared with the reference: there is one, and this is another program.
-    fn is_compared(&self, program: usize) -> bool {
-        self.has_reference && program + 1 < self.programs.len()
+    /// Numbers of the programs that this one is compared with. A reference is compared with none.
+    fn references(&self, program: usize) -> Range<usize> {
+        if program < self.tested { self.tested..self.programs.len() } else { 0..0 }
     }
 
-    /// Median of the reference, for a program that is compared with it.
-    fn reference(&self, row: &Row, program: usize) -> Option<f64> {
-        let theirs = row.values.last().filter(|_| self.is_compared(program))?;
-        Some(median(theirs)).filter(|median| !median.is_nan())
+    /// Number of the reference with this name, or of the scenario's first; `None` if it does not take part.
+    fn reference(&self, program: usize, name: Option<&str>) -> Option<usize> {
+        let name = name.or(self.first_reference)?;
+        self.references(program).find(|reference| self.programs[*reference] == name)
     }
 
-    /// Median of a program divided by the reference's; `None` if that is not defined.
-    fn ratio(&self, row: &Row, program: usize) -> Option<f64> {
-        let ratio = median(&row.values[program]) / self.reference(row, program)?;
-        // A figure that results from a subtraction can be negative, and then a ratio means nothing.
-        (ratio.is_finite() && ratio >= 0.0 && self.reference(row, program)? > 0.0).then_some(ratio)
+    /// The verdicts on all binaries under test.
+    fn claims(&self) -> impl Iterator<Item = Verdict> {
+        self.rows.iter().flat_map(|row| (0..self.tested).flat_map(|program| self.verdicts(row, program)))
+    }
+
+    /// A sentence for each budget that is exceeded.
+    pub(crate) fn over_budget(&self) -> impl Iterator<Item = String> {
+        let missed = self.claims().filter(|claim| !claim.holds);
+        missed.filter(|claim| matches!(claim.target, Target::Budget(_))).map(|claim| claim.text)
     }
 
     /// Adds claims, a table and notes to the report.
     pub(crate) fn tell(&self, report: &mut Report) {
-        for row in &self.rows {
-            let measured = self.programs.len() - usize::from(self.has_reference);
-            for program in 0..measured {
-                if let Some((holds, text)) = self.verdict(row, program) {
-                    report.claim(holds, text);
-                }
-            }
+        for claim in self.claims() {
+            report.claim(claim.holds, claim.text);
         }
         if !self.rows.is_empty() {
             report.table(self.table());
@@ -151,41 +186,55 @@ impl Results {
         }
     }
 
-    /// Whether a program reaches the target of a figure, with a sentence that says so; `None` without a target or
-    /// without values.
-    fn verdict(&self, row: &Row, program: usize) -> Option<(bool, String)> {
-        let (target, ours) = (row.target?, median(&row.values[program]));
-        let (ratio, name) = (self.ratio(row, program), &self.programs[program]);
-        let theirs = self.reference(row, program);
+    /// The verdicts on those targets of a figure that can be judged.
+    fn verdicts(&self, row: &Row, program: usize) -> impl Iterator<Item = Verdict> {
+        row.targets.iter().filter_map(move |(name, target)| {
+            self.verdict(row, program, self.reference(program, *name), *target)
+        })
+    }
+
+    /// Returns `None` if the values that the target needs are missing.
+    fn verdict(
+        &self,
+        row: &Row,
+        program: usize,
+        reference: Option<usize>,
+        target: Target,
+    ) -> Option<Verdict> {
+        let (ours, theirs) = (row.median(program)?, reference.and_then(|reference| row.median(reference)));
         let (holds, wanted) = match target {
-            Target::AtMost(most) => (ours <= most * theirs?, format!("at most {}", times(most))),
-            Target::AtLeast(least) => (ours >= least * theirs?, format!("at least {}", times(least))),
-            Target::Within(most) => (ours <= most, format!("at most {}", row.unit.show(most))),
+            Target::AtMost(most) => (ours <= most * theirs?, format!("target is at most {}", times(most))),
+            Target::AtLeast(least) => {
+                (ours >= least * theirs?, format!("target is at least {}", times(least)))
+            }
+            Target::Within(most) => (ours <= most, format!("target is at most {}", row.unit.show(most))),
+            Target::Budget(most) => {
+                (ours <= most, format!("budget is {} ({} used)", row.unit.show(most), percent(ours / most)))
+            }
         };
-        let compared = ratio.map_or(String::new(), |ratio| {
+        let compared = reference.and_then(|reference| {
+            let ratio = row.ratio(program, reference)?;
             let of = if ratio < 0.99 { " of" } else { "" };
-            let mut reference = self.programs[self.programs.len() - 1].clone();
-            reference[..1].make_ascii_uppercase();
-            format!(", {}{of} {reference}'s", times(ratio))
+            Some(format!(", {}{of} {}'s", times(ratio), self.programs[reference]))
         });
-        let ours = row.unit.show(ours);
-        Some((holds, format!("{}: {name} {ours}{compared}; the target is {wanted}", row.name)))
+        let (name, ours, compared) =
+            (&self.programs[program], row.unit.show(ours), compared.unwrap_or_default());
+        Some(Verdict { target, holds, text: format!("{}: {name} {ours}{compared}; the {wanted}", row.name) })
     }
 
     fn table(&self) -> Table {
-        let mut columns = vec!["figure"];
+        let mut columns = vec!["figure".to_owned()];
         for (program, name) in self.programs.iter().enumerate() {
-            columns.push(name);
-            if self.is_compared(program) {
-                columns.push("ratio");
-            }
+            columns.push(name.clone());
+            columns.extend(self.references(program).map(|other| format!("vs {}", self.programs[other])));
         }
+        let columns = columns.iter().map(String::as_str);
         self.rows.iter().fold(Table::new("Medians, with minimum and maximum", columns), |table, row| {
             let mut cells = vec![row.name.clone()];
             for program in 0..self.programs.len() {
                 cells.push(row.cell(program));
-                if self.is_compared(program) {
-                    cells.push(self.ratio(row, program).map_or(NOTHING.to_owned(), times));
+                for reference in self.references(program) {
+                    cells.push(row.ratio(program, reference).map_or(NOTHING.to_owned(), times));
                 }
             }
             table.row(cells)
@@ -213,10 +262,14 @@ impl Results {
     pub(crate) fn json(&self) -> Value {
         let rows = self.rows.iter().map(|row| {
             let of_program = |(program, name): (usize, &String)| {
-                let (values, ratio) = (&row.values[program], self.ratio(row, program));
-                let reached = self.verdict(row, program).map(|(holds, _)| holds);
-                let result =
-                    json!({ "median": median(values), "runs": values, "ratio": ratio, "reached": reached });
+                let values = &row.values[program];
+                let ratio = self.reference(program, None).and_then(|first| row.ratio(program, first));
+                let to = |other: usize| (self.programs[other].clone(), json!(row.ratio(program, other)));
+                let ratios: serde_json::Map<_, _> = self.references(program).map(to).collect();
+                let reached = self.verdicts(row, program).map(|verdict| verdict.holds).reduce(|a, b| a && b);
+                let result = json!({
+                    "median": median(values), "runs": values, "ratio": ratio, "ratios": ratios, "reached": reached,
+                });
                 (name.clone(), result)
             };
             let programs: serde_json::Map<_, _> = self.programs.iter().enumerate().map(of_program).collect();
@@ -227,6 +280,17 @@ impl Results {
 }
 
 impl Row {
+    fn median(&self, program: usize) -> Option<f64> {
+        Some(median(&self.values[program])).filter(|median| !median.is_nan())
+    }
+
+    /// Median of a program divided by that of a reference; `None` if that is not defined.
+    fn ratio(&self, program: usize, reference: usize) -> Option<f64> {
+        let (ours, theirs) = (self.median(program)?, self.median(reference)?);
+        // A figure that results from a subtraction can be negative, and then a ratio means nothing.
+        (ours.is_finite() && ours >= 0.0 && theirs > 0.0).then(|| ours / theirs)
+    }
+
     fn cell(&self, program: usize) -> String {
         let values = &self.values[program];
         let of = |choose: fn(f64, f64) -> f64| {
@@ -267,7 +331,7 @@ mod tests {
 
     fn results(runs: &[(usize, f64)], target: Target) -> Results {
         let programs = ["villein", "serf"].map(|name| Program { name: name.to_owned(), path: name.into() });
-        let mut results = Results::new(&programs, true);
+        let mut results = Results::new(&programs, 1, &["serf"], Vec::new());
         for (program, value) in runs {
             let mut figures = Figures::default();
             figures.put("delivery", Unit::Seconds, *value);
@@ -278,7 +342,7 @@ mod tests {
     }
 
     fn verdicts(results: &Results) -> Vec<bool> {
-        results.rows.iter().filter_map(|row| results.verdict(row, 0)).map(|(holds, _)| holds).collect()
+        results.claims().map(|claim| claim.holds).collect()
     }
 
     #[test]
@@ -295,6 +359,31 @@ mod tests {
     fn without_serf_only_plain_limits_are_judged() {
         assert!(verdicts(&results(&[(0, 0.1)], Target::AtMost(1.0))).is_empty());
         assert_eq!(verdicts(&results(&[(0, 0.1)], Target::Within(0.01))), [false]);
+    }
+
+    #[test]
+    fn each_target_keeps_its_reference() {
+        let judge = |values: &[(&str, f64)]| {
+            let program = |(name, _): &(&str, f64)| Program { name: (*name).to_owned(), path: name.into() };
+            let programs: Vec<Program> = values.iter().map(program).collect();
+            let mut results = Results::new(&programs, 1, &["serf", "baseline"], Vec::new());
+            for (program, (_, value)) in values.iter().enumerate() {
+                let mut figures = Figures::default();
+                figures.put("delivery", Unit::Seconds, *value);
+                figures.target(Target::AtMost(0.1));
+                figures.target_against("baseline", Target::AtMost(1.0));
+                results.add(program, figures);
+            }
+            verdicts(&results)
+        };
+        assert_eq!(judge(&[("villein", 2.0), ("serf", 30.0), ("baseline", 1.0)]), [true, false]);
+        assert_eq!(judge(&[("villein", 2.0), ("baseline", 3.0)]), [true]);
+    }
+
+    #[test]
+    fn only_an_exceeded_budget_is_a_failure() {
+        let failures = |target| results(&[(0, 2.0), (1, 9.0)], target).over_budget().count();
+        assert_eq!([Target::Budget(1.0), Target::Budget(2.0), Target::Within(1.0)].map(failures), [1, 0, 0]);
     }
 
     #[test]

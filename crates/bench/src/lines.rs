@@ -9,6 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::slice;
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_rpc::internal::{AnyRequest, ask};
 use villein_rpc::request::{Handshake, VERSION};
 use villein_rpc::{Record, Request, Response, Session, Text};
 
@@ -116,6 +117,19 @@ impl Lines {
     /// Sends a request and waits for its answer. Everything else that arrives meanwhile is kept in its order.
     pub(crate) fn call(&mut self, line: usize, request: &Request) -> Result<Vec<u8>, String> {
         let seq = self.send(line, request)?;
+        let command = || String::from_utf8_lossy(request.command()).into_owned();
+        self.answer(line, seq).map_err(|error| format!("agent {line}, request {}: {error}", command()))
+    }
+
+    /// Does the same for a request that [`Request`] lacks.
+    pub(crate) fn call_any(&mut self, line: usize, request: &AnyRequest) -> Result<Vec<u8>, String> {
+        let (state, mut bytes) = (&mut self.all[line], Vec::new());
+        let seq = ask(&mut state.session, request, &mut bytes);
+        state.socket.write_all(&bytes).map_err(|error| format!("write to agent {line}: {error}"))?;
+        self.answer(line, seq).map_err(|error| format!("agent {line}, request {request:?}: {error}"))
+    }
+
+    fn answer(&mut self, line: usize, seq: u64) -> Result<Vec<u8>, String> {
         let deadline = Instant::now() + PATIENCE;
         let mut kept = VecDeque::new();
         let answer = loop {
@@ -130,8 +144,7 @@ impl Lines {
         };
         kept.append(&mut self.arrivals);
         self.arrivals = kept;
-        let command = || String::from_utf8_lossy(request.command()).into_owned();
-        answer.map_err(|error| format!("agent {line}, request {}: {error}", command()))
+        answer
     }
 
     /// Stops reading a connection. Its end is not reported either.

@@ -1,10 +1,11 @@
-//! Measures Villein beside Serf or Consul on real sockets: `cargo xtask bench`.
+//! Measures Villein beside Serf, Consul and others on real sockets: `cargo xtask bench`.
 //!
 //! Every binary is measured externally and in the same way. Their runs are interleaved, so that other load on the
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.
 
 mod backend;
 mod beat;
+mod callgrind;
 mod cluster;
 mod crowd;
 mod datacenter;
@@ -15,6 +16,7 @@ mod http;
 mod lines;
 mod network;
 mod process;
+mod resolver;
 mod scenarios;
 
 use clap::Parser;
@@ -43,11 +45,21 @@ struct Arguments {
     #[arg(long)]
     consul: Option<PathBuf>,
     #[arg(long)]
+    baseline: Option<PathBuf>,
+    #[arg(long)]
     alone: bool,
     #[arg(long, default_value = "target/bench")]
     out: PathBuf,
     #[arg(long, short)]
     help: bool,
+}
+
+impl Arguments {
+    /// The references whose paths are given, by name.
+    fn given(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+        let options = [("consul", &self.consul), ("baseline", &self.baseline)];
+        options.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?)))
+    }
 }
 
 const USAGE: &str = "\
@@ -57,8 +69,9 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --runs N         Number of interleaved runs per binary [default: 3]
   --villein PATH   Measure this binary instead of building one; can be repeated
   --consul PATH    The binary of Consul [default: consul in $PATH]
-  --alone          Skip the comparison with Serf or Consul
-  --out DIR        Output directory for HTML reports, plots and JSON [default: target/bench]
+  --baseline PATH  An earlier release of Villein, for comparison in convergence and rpc
+  --alone          Skip all comparisons with other programs
+  --out DIR        Output directory for HTML reports, plots, JSON and profiles [default: target/bench]
 
 Scenarios (default: all):
 ";
@@ -89,7 +102,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the chosen scenarios. A missed target is a result; only a failed measurement is an error.
+/// Runs the chosen scenarios. A missed target is a result; only a failed measurement or an exceeded budget is an error.
 fn run(arguments: &Arguments) -> Result<(), String> {
     let find = |name: &String| {
         let found = scenarios::ALL.iter().find(|scenario| scenario.name == name);
@@ -99,18 +112,24 @@ fn run(arguments: &Arguments) -> Result<(), String> {
     if chosen.is_empty() {
         chosen.extend(scenarios::ALL);
     }
-    if let Some(path) = arguments.consul.as_ref().filter(|path| !path.is_file()) {
-        return Err(format!("--consul {}: no such file; give the path of Consul's binary", path.display()));
+    if let Some((name, path)) = arguments.given().find(|(_, path)| !path.is_file()) {
+        return Err(format!("--{name} {}: no such file; give the path of the binary", path.display()));
     }
     let villeins = villeins(arguments)?;
     let _turn = turn().map_err(|error| format!("lock: {error}"))?;
     let mut failures = Vec::new();
     for scenario in chosen {
-        let reference = reference(scenario.reference, arguments);
-        let has_reference = reference.is_some();
-        let programs: Vec<Program> = villeins.iter().cloned().chain(reference).collect();
-        let results = measure(scenario, arguments, &programs, has_reference, &mut failures);
+        let (mut programs, mut skipped) = (villeins.clone(), Vec::new());
+        for name in scenario.references.iter().filter(|_| !arguments.alone) {
+            match reference(name, arguments) {
+                Some(program) => programs.push(program),
+                None => skipped.push(figures::skipped(&format!("the comparison with {name}"), name)),
+            }
+        }
+        let mut results = Results::new(&programs, villeins.len(), scenario.references, skipped);
+        measure(scenario, arguments, &programs, &mut results, &mut failures);
         show(scenario, arguments, &programs, &results)?;
+        failures.extend(results.over_budget().map(|text| format!("OVER BUDGET: {}: {text}", scenario.name)));
     }
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -131,16 +150,16 @@ fn measure(
     scenario: &Scenario,
     arguments: &Arguments,
     programs: &[Program],
-    has_reference: bool,
+    results: &mut Results,
     failures: &mut Vec<String>,
-) -> Results {
-    let mut results = Results::new(programs, has_reference);
+) {
     let runs = if arguments.quick { 1 } else { arguments.runs };
     for number in 1..=runs {
         for (place, program) in programs.iter().enumerate() {
             eprintln!("{}: {}, run {number} of {runs}", scenario.name, program.name);
             let mut figures = Figures::default();
-            if let Err(error) = (scenario.run)(&Run { program, quick: arguments.quick }, &mut figures) {
+            let run = Run { program, quick: arguments.quick, out: &arguments.out };
+            if let Err(error) = (scenario.run)(&run, &mut figures) {
                 eprintln!("{error}");
                 figures.note(format!("run {number} ended early: {error}"));
                 failures.push(format!("{}: {}: {error}", scenario.name, program.name));
@@ -151,7 +170,6 @@ fn measure(
             results.add(place, figures);
         }
     }
-    results
 }
 
 fn show(
@@ -193,22 +211,12 @@ fn villeins(arguments: &Arguments) -> Result<Vec<Program>, String> {
     Ok(programs)
 }
 
-/// The program with this name to compare with, unless it is unwanted or missing.
+/// The program with this name to compare with, unless it is missing.
 fn reference(name: &str, arguments: &Arguments) -> Option<Program> {
-    if arguments.alone {
-        return None;
+    match arguments.given().find(|(given, _)| *given == name) {
+        Some((_, path)) => Some(Program { name: name.to_owned(), path: path.canonicalize().ok()? }),
+        None => Program::find(name),
     }
-    let given =
-        arguments.consul.as_ref().filter(|_| name == "consul").and_then(|path| path.canonicalize().ok());
-    let folders = env::var_os("PATH").unwrap_or_default();
-    let path = given
-        .or_else(|| env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file()));
-    if path.is_none() {
-        eprintln!(
-            "`{name}` is not in $PATH: skipping the comparison. See \"Benchmarks\" in CONTRIBUTING.md."
-        );
-    }
-    Some(Program { name: name.to_owned(), path: path? })
 }
 
 /// Builds `villein` in release mode, and returns its path.
@@ -228,9 +236,11 @@ fn build() -> Result<PathBuf, String> {
 
 /// First line that a program prints about its version.
 fn version(program: &Path) -> String {
-    let printed =
-        Command::new(program).arg("version").output().map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&printed).lines().next().unwrap_or("unknown version").to_owned()
+    let output = Command::new(program).arg("--version").output();
+    let printed = output.map(|output| [output.stdout, output.stderr].concat()).unwrap_or_default();
+    let printed = String::from_utf8_lossy(&printed);
+    // dnsmasq appends its copyright after two spaces.
+    printed.lines().next().and_then(|line| line.split("  ").next()).unwrap_or("unknown version").to_owned()
 }
 
 fn machine() -> String {

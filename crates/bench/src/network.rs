@@ -158,7 +158,7 @@ fn received(statistics: &str) -> f64 {
 }
 
 /// Runs a program and returns what it prints. `Err` says why it failed.
-fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+pub(crate) fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
     let failed = |why: String| format!("{program} {}: {why}", arguments.join(" "));
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -102,6 +102,14 @@ pub(crate) fn descendants(process: u32) -> Vec<u32> {
     found.split_off(1)
 }
 
+/// Whether a thread of the process is running, or waits only for a CPU or a disk.
+pub(crate) fn is_busy(process: u32) -> Result<bool, String> {
+    Ok(threads(process)?.iter().any(|thread| {
+        let stat = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).unwrap_or_default();
+        stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
+    }))
+}
+
 /// Ids of its threads.
 pub(crate) fn threads(process: u32) -> Result<Vec<String>, String> {
     let path = format!("/proc/{process}/task");

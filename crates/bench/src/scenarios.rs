@@ -4,12 +4,15 @@ mod catalog;
 mod consul;
 mod convergence;
 mod detection;
+mod dns;
 mod duties;
 mod failover;
 mod footprint;
 mod growth;
 mod handlers;
+mod idle;
 mod instances;
+mod instructions;
 mod join;
 mod loss;
 mod overload;
@@ -20,6 +23,7 @@ mod wire;
 
 use crate::cluster::Program;
 use crate::figures::Figures;
+use std::path::Path;
 
 /// One measurement of one program.
 #[derive(Clone, Copy)]
@@ -28,6 +32,8 @@ pub(crate) struct Run<'a> {
     /// Whether to use small clusters and short times, which show that a scenario works. Their figures are not for
     /// comparison.
     pub(crate) quick: bool,
+    /// Directory for files that are kept.
+    pub(crate) out: &'a Path,
 }
 
 impl Run<'_> {
@@ -44,30 +50,32 @@ pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The question, in one line.
     pub(crate) about: &'static str,
-    /// Name of the binary that Villein is compared with.
-    pub(crate) reference: &'static str,
+    /// Names of the programs that Villein is compared with. A target refers to the first, unless it names another.
+    pub(crate) references: &'static [&'static str],
     /// Function that measures a program once. `Err` says why the measurement failed.
     pub(crate) run: fn(&Run<'_>, &mut Figures) -> Result<(), String>,
 }
 
 macro_rules! scenarios {
-    ($($reference:literal { $($name:ident, $about:literal;)* })*) => {
+    ($($references:tt { $($name:ident, $about:literal;)* })*) => {
         /// All scenarios.
         pub(crate) const ALL: &[Scenario] = &[$($(
-            Scenario { name: stringify!($name), about: $about, reference: $reference, run: $name::run },
+            Scenario { name: stringify!($name), about: $about, references: &$references, run: $name::run },
         )*)*];
     };
 }
 
 scenarios! {
-    "serf" {
+    ["serf", "baseline"] {
         convergence, "time for an event to reach every agent";
+        rpc, "RPC throughput and cost per request";
+    }
+    ["serf"] {
         wire, "network traffic when idle, per event and per join";
         query, "time until all query responses arrive, and until the query ends";
         footprint, "memory, threads, wake-ups and CPU time of idle agents";
         join, "time and cost of many agents joining one seed at once";
         detection, "time to detect a killed, partitioned or frozen agent, and its recovery";
-        rpc, "RPC throughput and cost per request";
         handlers, "handler throughput, and whether a slow handler blocks anything";
         overload, "maximum event rate that reaches all agents, and behaviour above it";
         growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
@@ -78,7 +86,14 @@ scenarios! {
         failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
         loss, "false positives and missed events under packet loss";
     }
-    "consul" {
+    ["consul"] {
         consul, "latency, throughput and cost of the Consul API, compared with Consul";
+        idle, "CPU time and memory of an idle agent with ten services, compared with a Consul client";
+    }
+    ["dnsmasq", "consul"] {
+        dns, "DNS answers per second for a service, compared with dnsmasq and Consul";
+    }
+    [] {
+        instructions, "instructions per datagram, DNS query, members call and service change, with budgets";
     }
 }

@@ -46,7 +46,8 @@ fn measure(run: &Run<'_>, figures: &mut Figures) -> io::Result<()> {
         return Ok(());
     }
     let [configured, registered] = ["configured", "registered"].map(|kind| {
-        let service = |number| Service { name: format!("{kind}-{number}"), agent: ORIGIN, port: PORT };
+        let service =
+            |number| Service { name: format!("{kind}-{number}"), agent: ORIGIN, port: PORT, interval: "1s" };
         (0..run.pick(7, 2)).map(service).collect::<Vec<_>>()
     });
     let datacenter = Datacenter::start(run.program, SIZE, &configured)?;

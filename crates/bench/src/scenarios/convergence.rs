@@ -23,6 +23,10 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
             let title = format!("{profile}, {size} agents");
             let (times, late) = measure(&mut cluster, run.pick(30, 5), false)?;
             figures.put(format!("{title}: median"), Unit::Seconds, quantile(&times, 0.5));
+            if (profile, *size) == ("lan", 100) {
+                figures.target(Target::AtMost(1.0 / 45.0));
+                figures.target_against("baseline", Target::AtMost(1.0));
+            }
             // With some tens of events, this is also the limit below which 99 % stay.
             figures.put(format!("{title}: maximum"), Unit::Seconds, quantile(&times, 1.0));
             if (profile, *size) == ("lan", 100) {
