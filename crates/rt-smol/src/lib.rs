@@ -16,11 +16,12 @@
 mod caller_thread;
 mod compat;
 mod reactor_thread;
+mod timer;
 
 #[doc(hidden)] // Its path in release 0.1.0.
 pub use compat::Readiness;
 
-use async_io::{Async, Timer};
+use async_io::Async;
 use smol::future;
 use smol::io::{AsyncRead, AsyncWrite};
 use std::future::Future;
@@ -44,10 +45,14 @@ pub struct Smol;
 /// Runs an agent until it ends, and returns its exit status. `Err` if the sockets cannot be watched.
 pub fn run(boot: Boot) -> io::Result<u8> {
     check()?;
+    let agent = || async {
+        timer::prepare()?;
+        serve::<Smol>(boot).await
+    };
     if OWNS_REACTOR.load(Ordering::Relaxed) {
-        reactor_thread::run(|| serve::<Smol>(boot))?
+        reactor_thread::run(agent)?
     } else {
-        caller_thread::run(serve::<Smol>(boot))
+        caller_thread::run(agent())
     }
 }
 
@@ -122,7 +127,7 @@ impl EventLoop for Smol {
     }
 
     async fn sleep_until(then: Instant) {
-        Timer::at(then).await;
+        timer::sleep_until(then).await;
     }
 }
 

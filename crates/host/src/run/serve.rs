@@ -64,9 +64,11 @@ pub async fn serve<L: EventLoop>(boot: Boot) -> io::Result<u8> {
 async fn run_tasks<T>(executor: &LocalExecutor<'_>) -> T {
     loop {
         executor.tick().await;
-        let end = Instant::now() + limits::TIME_SLICE;
-        while executor.try_tick() {
-            if Instant::now() >= end {
+        let mut end = None;
+        // A single datagram or request takes fewer steps, and so never reads the clock.
+        while (0..4).all(|_| executor.try_tick()) {
+            let now = Instant::now();
+            if now >= *end.get_or_insert(now + limits::TIME_SLICE) {
                 future::yield_now().await;
                 break;
             }
