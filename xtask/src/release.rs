@@ -17,7 +17,7 @@ const REQUIREMENTS: &str = "crates/dist/zig.txt";
 
 /// The release profile leaves LLVM bitcode in the libraries, so the packager needs link-time code generation too. It
 /// runs for only a moment, and without optimisation that step takes seconds instead of minutes.
-const PACKAGER_FLAGS: [&str; 1] = ["-Copt-level=0"];
+const PACKAGER_FLAGS: [&str; 2] = ["-Copt-level=0", "-Clto=thin"];
 
 /// Builds the Debian package.
 pub(crate) fn deb() -> Result<(), String> {
@@ -92,9 +92,14 @@ impl Build {
         self.compile("villein-dist", "villein-dist", &PACKAGER_FLAGS)
     }
 
-    /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc.
+    /// Links the same crates once more, statically. The host's linker does it, because zig has no static glibc. Few
+    /// hosts need this binary, so it gets the quicker kind of link-time optimisation.
     fn compile_static_binary(&self) -> Result<(), String> {
-        self.compile("villein-cli", "villein", &["-Ctarget-feature=+crt-static", "-Clinker=cc"])?;
+        self.compile(
+            "villein-cli",
+            "villein",
+            &["-Ctarget-feature=+crt-static", "-Clinker=cc", "-Clto=thin"],
+        )?;
         let copy = self.output("villein-static");
         fs::copy(self.output("villein"), &copy).map_err(|error| format!("{}: {error}", copy.display()))?;
         Ok(())
