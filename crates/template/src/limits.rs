@@ -24,6 +24,10 @@ pub(crate) const QUOTED: usize = 100;
 /// Tokens of one expression without a comma between them. The engine compiles a chain of operators or filters recursively.
 pub(crate) const CHAIN: usize = 1000;
 
+/// `elif` branches that are open at once: one for each host of a large cluster. The engine nests each in the one before, at up to
+/// 1 KiB of stack.
+pub(crate) const BRANCHES: usize = 5000;
+
 /// Bytes that a run prints, including those that macros and blocks capture. A generated file cannot be larger.
 pub(crate) const OUTPUT: usize = 64 << 20;
 

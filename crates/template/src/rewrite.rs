@@ -10,7 +10,7 @@
 
 use crate::containers::CHANGING;
 use crate::header::Header;
-use crate::limits::{CHAIN, UNCOUNTED_TEXT};
+use crate::limits::{BRANCHES, CHAIN, UNCOUNTED_TEXT};
 use crate::methods::METERED;
 use minijinja::machinery::ast::{BinOp, BinOpKind, Call, CallArg, Expr, Macro, Stmt};
 use minijinja::machinery::{Span, Token, parse, tokenize};
@@ -34,9 +34,10 @@ pub(crate) struct Rewritten {
 
 impl Rewritten {
     pub(crate) fn of(source: &str, header: &Header) -> Result<Rewritten, Error> {
-        check_chains(
-            tokenize(source, false, header.syntax.clone(), header.whitespace).map_while(Result::ok),
-        )?;
+        let tokens =
+            || tokenize(source, false, header.syntax.clone(), header.whitespace).map_while(Result::ok);
+        check_chains(tokens())?;
+        check_branches(tokens())?;
         let tree = parse(source, crate::NAME, header.syntax.clone(), header.whitespace)?;
         let tokens: Vec<_> =
             tokenize(source, false, header.syntax.clone(), header.whitespace).collect::<Result<_, _>>()?;
@@ -342,6 +343,28 @@ fn check_chains<'a>(tokens: impl Iterator<Item = (Token<'a>, Span)>) -> Result<(
         if length > CHAIN {
             let line = span.start_line;
             let why = format!("the expression on line {line} has more than {CHAIN} parts: split it with set");
+            return Err(Error::new(ErrorKind::InvalidOperation, why));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a chain of `elif` for the same reason.
+fn check_branches<'a>(tokens: impl Iterator<Item = (Token<'a>, Span)>) -> Result<(), Error> {
+    let (mut open, mut outer, mut is_keyword) = (0, Vec::new(), false);
+    for (token, span) in tokens {
+        match token {
+            Token::Ident("if") if is_keyword => outer.push(open),
+            Token::Ident("elif") if is_keyword => open += 1,
+            Token::Ident("endif") if is_keyword => open = outer.pop().unwrap_or(0),
+            _ => {}
+        }
+        is_keyword = matches!(token, Token::BlockStart);
+        if open > BRANCHES {
+            let line = span.start_line;
+            let why = format!(
+                "the elif on line {line} follows {BRANCHES} others: look the value up in a dictionary"
+            );
             return Err(Error::new(ErrorKind::InvalidOperation, why));
         }
     }

@@ -148,6 +148,9 @@ fn nothing_overflows_the_stack_or_runs_forever() {
         STEPS,
         "1000 parts",
     );
+    let branches = |count| format!("{{% if 0 %}}{}{{% endif %}}", "{% elif 0 %}".repeat(count));
+    check([branches(50_000)], STEPS, "follows 5000 others");
+    assert_eq!(fill(&branches(10).repeat(600), 0, STEPS).as_deref(), Ok(""));
     let wide = [
         "'%9999999999s' % 1",
         "'%.99999f' | format(1.5)",
