@@ -47,6 +47,15 @@ fn refused(flags: &[&str]) -> (Option<i32>, String, String) {
 }
 
 #[test]
+fn the_agent_chooses_its_own_stack_size_and_handlers_do_not_inherit_it() {
+    let mut command = agent(&FREE);
+    command
+        .args(["-log-level=debug", "-event-handler=echo stack=$RUST_MIN_STACK"])
+        .env("RUST_MIN_STACK", "16384");
+    support::Agent::spawn(command, "").wait_for("stack=16384");
+}
+
+#[test]
 fn what_cannot_start_says_why_on_standard_output() {
     let big = format!("-tag=big={}", "x".repeat(510));
     let before = [
