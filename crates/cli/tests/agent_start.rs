@@ -50,7 +50,7 @@ fn refused(flags: &[&str]) -> (Option<i32>, String, String) {
 fn the_agent_chooses_its_own_stack_size_and_handlers_do_not_inherit_it() {
     let mut command = agent(&FREE);
     command
-        .args(["-log-level=debug", "-event-handler=echo stack=$RUST_MIN_STACK"])
+        .args(["-log-level=debug", "-event-handler=*=echo stack=$RUST_MIN_STACK"])
         .env("RUST_MIN_STACK", "16384");
     support::Agent::spawn(command, "").wait_for("stack=16384");
 }
