@@ -78,12 +78,6 @@ scenarios! {
         detection, "time to detect a killed, partitioned or frozen agent, and its recovery";
         handlers, "handler throughput, and whether a slow handler blocks anything";
         overload, "maximum event rate that reaches all agents, and behaviour above it";
-        growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
-        instances, "time for the change of an instance to reach every agent, compared with an event";
-        catalog, "memory of an agent that knows 100,000 instances";
-        voters, "cost of ten leases to a voter while all hosts wait for them";
-        duties, "failover time and mutual exclusion of duties while hosts fail";
-        failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
         loss, "false positives and missed events under packet loss";
     }
     ["consul"] {
@@ -93,7 +87,14 @@ scenarios! {
     ["dnsmasq", "consul"] {
         dns, "DNS answers per second for a service, compared with dnsmasq and Consul";
     }
+    // These need features that Serf lacks. `duties` and `failover` run keepalived themselves.
     [] {
+        growth, "cost of many generated files and web UI clients in a large cluster, and ping latency under that load";
+        instances, "time for the change of an instance to reach every agent, compared with an event";
+        catalog, "memory of an agent that knows 100,000 instances";
+        voters, "cost of ten leases to a voter while all hosts wait for them";
+        duties, "failover time and mutual exclusion of duties while hosts fail";
+        failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
         instructions, "instructions per datagram, DNS query, members call and service change, with budgets";
     }
 }

@@ -18,12 +18,12 @@ use villein_rpc::Request;
 use villein_rpc::internal::{AnyRequest, Register};
 use villein_rpc::request::{Stream, UserEvent};
 
-/// The operations with their budgets. A commit that raises a budget says what the instructions buy.
+/// The operations with their budgets, about a tenth above the counts on amd64. A commit that raises one says what the instructions buy.
 const OPERATIONS: [Operation; 4] = [
-    Operation { name: "datagram", budget: 62_000, repeats: 3, perform: Subject::event },
-    Operation { name: "dns-query", budget: 20_000, repeats: 20, perform: Subject::query },
-    Operation { name: "members-call", budget: 26_000, repeats: 20, perform: Subject::members },
-    Operation { name: "service-change", budget: 140_000, repeats: 3, perform: Subject::change },
+    Operation { name: "datagram", budget: 42_000, repeats: 3, perform: Subject::event },
+    Operation { name: "dns-query", budget: 10_500, repeats: 20, perform: Subject::query },
+    Operation { name: "members-call", budget: 17_500, repeats: 20, perform: Subject::members },
+    Operation { name: "service-change", budget: 112_000, repeats: 3, perform: Subject::change },
 ];
 
 /// Number of the agent under callgrind, which is the last one.
