@@ -9,10 +9,11 @@ use std::fmt::Write as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Tasks that run in the background: ten seeds whose runs must not have changed, 200 worlds with
-/// faults, 500 with leases, 300 with whole agents, their planted bugs, a rolling deployment, a thousand nodes that
-/// join at once, and the distribution, which some tests install.
+/// Tasks that run in the background. The distribution, which some tests install, is first, because its link uses only one core.
+/// Then come ten seeds whose runs must not have changed, 200 worlds with faults, 500 with leases, 300 with whole agents, their
+/// planted bugs, a rolling deployment, and a thousand nodes that join at once.
 const BACKGROUND: [&[&str]; 8] = [
+    &["dist"],
     &["sim", "digests"],
     &["sim", "swarm", "--seeds=200"],
     &["sim", "leases", "--seeds=500"],
@@ -20,7 +21,6 @@ const BACKGROUND: [&[&str]; 8] = [
     &["sim", "agents", "--planted"],
     &["sim", "agents", "--rollout=200", "--servers=20"],
     &["sim", "bootstrap"],
-    &["dist"],
 ];
 
 /// Runs all checks; returns whether they passed.
