@@ -64,13 +64,16 @@ fn hold(mut queue: Queue, by: Duration, ended: &Receiver<()>) -> io::Result<()> 
         loop {
             match queue.recv() {
                 Ok(packet) => held.push_back((Instant::now() + by, packet)),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                // One packet passes at a time, because the replies to a whole batch can overflow the socket.
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    let Some((_, packet)) = held.pop_front_if(|(due, _)| *due <= Instant::now()) else {
+                        break;
+                    };
+                    // The default verdict is to accept the packet.
+                    queue.verdict(packet)?;
+                }
                 Err(error) => return Err(error),
             }
-        }
-        while let Some((_, packet)) = held.pop_front_if(|(due, _)| *due <= Instant::now()) {
-            // The default verdict is to accept the packet.
-            queue.verdict(packet)?;
         }
     }
     Ok(())
