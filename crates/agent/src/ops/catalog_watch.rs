@@ -50,12 +50,17 @@ struct Seen {
 }
 
 impl Seen {
-    fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
-        self.list.instances().iter().filter_map(Endpoint::read)
+    /// Its endpoints, except those that are the same in `other`. Decoding is expensive, and most changes affect one instance.
+    fn endpoints_except(&self, other: Option<&Seen>) -> impl Iterator<Item = Endpoint> {
+        let others = other.map_or(&[][..], |other| other.list.instances());
+        let differing = self.list.instances().iter().filter(|one| {
+            !others.binary_search_by(|other| other.id.cmp(&one.id)).is_ok_and(|at| others[at] == **one)
+        });
+        differing.filter_map(Endpoint::read)
     }
 
-    fn instances(&self) -> Vec<Instance> {
-        self.endpoints().filter_map(|endpoint| instance::on(&self.member, &endpoint)).collect()
+    fn instances_except(&self, other: Option<&Seen>) -> Vec<Instance> {
+        self.endpoints_except(other).filter_map(|endpoint| instance::on(&self.member, &endpoint)).collect()
     }
 }
 
@@ -150,13 +155,15 @@ impl CatalogWatch {
         let [old_list, new_list] =
             [&before, &now].map(|seen| seen.as_ref().map(|seen| (&seen.list, &seen.member.addr)));
         let is_same_list = old_list == new_list;
-        let is_same = is_same_list
-            && before.iter().zip(&now).all(|(old, new)| !old.is_inherited && old.member == new.member);
+        let is_same_host =
+            before.iter().zip(&now).all(|(old, new)| !old.is_inherited && old.member == new.member);
         let mut work = 1;
-        if !is_same {
-            let [old, new] =
-                [&before, &now].map(|seen| seen.as_ref().map(Seen::instances).unwrap_or_default());
-            work += old.len() + new.len();
+        if !(is_same_list && is_same_host) {
+            let [old, new] = [(&before, &now), (&now, &before)].map(|(seen, other)| {
+                let other = other.as_ref().filter(|_| is_same_host);
+                seen.as_ref().map(|seen| seen.instances_except(other)).unwrap_or_default()
+            });
+            work += before.iter().chain(&now).map(|seen| seen.list.instances().len()).sum::<usize>();
             let found = if before.as_ref().is_some_and(|before| before.is_inherited) {
                 [changes::gone(&old, &new), new].concat()
             } else {
@@ -188,7 +195,7 @@ impl CatalogWatch {
     pub(crate) fn covers(&self, tagged: &Instance) -> bool {
         self.seen
             .get(&tagged.host)
-            .is_some_and(|seen| seen.instances().iter().any(|one| is_same_place(one, tagged)))
+            .is_some_and(|seen| seen.instances_except(None).iter().any(|one| is_same_place(one, tagged)))
     }
 
     /// Writes the file if it lacks a change.
@@ -228,8 +235,9 @@ fn retagged<'a>(before: Option<&'a Seen>, now: Option<&'a Seen>) -> BTreeSet<&'a
 
 /// The labels of the instances whose own state has changed, with the new one.
 fn states_between(before: Option<&Seen>, now: Option<&Seen>) -> Vec<(String, Option<State>)> {
-    let [before, now]: [BTreeMap<String, State>; 2] = [before, now].map(|seen| {
-        seen.iter().flat_map(|seen| seen.endpoints()).map(|one| (one.label(), one.service.state)).collect()
+    let [before, now]: [BTreeMap<String, State>; 2] = [(before, now), (now, before)].map(|(seen, other)| {
+        let differing = seen.into_iter().flat_map(|seen| seen.endpoints_except(other));
+        differing.map(|one| (one.label(), one.service.state)).collect()
     });
     let changed = now.iter().filter(|(label, state)| before.get(*label) != Some(state));
     let gone = before.keys().filter(|label| !now.contains_key(*label));
