@@ -202,6 +202,9 @@ pub const LEAVE_ALLOWANCE: Duration = Duration::from_secs(3);
 /// overloaded host takes seconds to start `systemctl`, and without the answer a restart would move all duties.
 pub const ENDING_QUESTION: Duration = Duration::from_secs(5);
 
+/// Time for which SIGINT or SIGTERM waits for the files of an earlier reload. A hung disk must not prevent a stop.
+pub(crate) const RELOAD_BEFORE_STOP: Duration = Duration::from_secs(2);
+
 /// Nesting of lists and maps in a file. The configuration needs two levels; each level costs some stack.
 pub const JSON_DEPTH: usize = 64;
 

@@ -206,6 +206,7 @@ fn terminate_and_hangup() {
     lab.signal(Signal::Hangup);
     assert_eq!(lab.log_since(mark), "==> Caught signal: hangup\n==> Reloading configuration...");
     assert_eq!(lab.config_wanted, [Vec::<std::path::PathBuf>::new()], "flags are the only source");
+    lab.give(Input::ConfigRead(Ok(Vec::new().into())));
     lab.signal(Signal::Terminate);
     assert_eq!(lab.exit, Some(1));
     assert!(lab.printed.contains("==> Caught signal: terminated\n"), "{}", lab.printed);

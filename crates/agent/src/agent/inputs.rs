@@ -49,7 +49,10 @@ impl Agent {
             Input::AddressBack => self.send(cluster::Input::AddressBack, out),
             Input::AddressLost { lost, now } => self.on_address_lost(lost, now, out),
             Input::StoreFailed { why } => self.drive_node(node_io::Input::StoreFailed { why }, out),
-            Input::ConfigRead(result) => self.on_config_read(result.as_deref().map_err(|why| *why), out),
+            Input::ConfigRead(result) => {
+                self.on_config_read(result.as_deref().map_err(|why| *why), out);
+                self.send(cluster::Input::ConfigRead, out);
+            }
             Input::SinkFailed { sink, why } => {
                 if let Some(text) = self.telemetry.on_failed(sink, why) {
                     self.log(Level::Warn, "agent", &text, out);

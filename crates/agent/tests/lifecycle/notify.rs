@@ -211,6 +211,7 @@ fn every_end_is_told() {
     ends.signal(Signal::Hangup);
     told(&mut ends);
     ends.signal(Signal::Terminate);
+    ends.give(Input::ConfigRead(Ok(Cow::Borrowed(&[]))));
     assert_eq!(ends.exit, Some(1));
     assert_eq!(told(&mut ends), [[ServiceState::Stopping { leaves: false }]]);
 }

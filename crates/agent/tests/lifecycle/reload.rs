@@ -224,6 +224,45 @@ fn signals_mean_what_the_last_configuration_says() {
 }
 
 #[test]
+fn a_stop_waits_for_all_earlier_reloads() {
+    for (signal, last, status) in [
+        (Signal::Terminate, r#"{"leave_on_terminate": true}"#, 0),
+        (Signal::Interrupt, r#"{"skip_leave_on_interrupt": true}"#, 1),
+        (Signal::Interrupt, r#"{"tags": {"role": "db"}}"#, 0),
+        (Signal::Interrupt, "{bad", 0),
+    ] {
+        let mut lab = Lab::new(started_with("{}"));
+        for signal in [Signal::Hangup, Signal::Hangup, signal] {
+            lab.signal(signal);
+        }
+        for (text, caught) in [("{}", 2), (last, 3)] {
+            lab.give(Input::ConfigRead(Ok(files(text).into())));
+            assert_eq!(lab.printed.matches("Caught signal").count(), caught, "{}", lab.printed);
+        }
+        lab.pass(Duration::from_secs(3));
+        assert_eq!(lab.exit, Some(status), "{last}");
+    }
+}
+
+#[test]
+fn a_reload_that_hangs_does_not_prevent_a_stop() {
+    let stopping = || {
+        let mut lab = Lab::new(started_with("{}"));
+        lab.signal(Signal::Hangup);
+        lab.signal(Signal::Terminate);
+        assert_eq!(lab.exit, None);
+        lab
+    };
+    let mut lab = stopping();
+    lab.pass(Duration::from_secs(2));
+    assert_eq!(lab.exit, Some(1));
+
+    let mut lab = stopping();
+    lab.signal(Signal::Terminate);
+    assert_eq!(lab.exit, Some(1), "a second signal does not wait");
+}
+
+#[test]
 fn what_needs_a_restart_is_named() {
     let mut lab = Lab::new(started_with(r#"{"bind": "10.0.0.1", "discover": "x"}"#));
     let text = r#"{"bind": "10.0.0.2", "rpc_addr": ":7374", "discover": "x"}"#;

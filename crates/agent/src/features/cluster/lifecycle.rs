@@ -11,7 +11,7 @@ use crate::cx::ids::ChildOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::banner;
 use crate::io::{ChildId, Kill, Printed, Signal};
-use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE};
+use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE, RELOAD_BEFORE_STOP};
 use crate::model::shutdown::{self, Departure, Ending};
 use crate::model::tags;
 use crate::text::escape;
@@ -33,6 +33,11 @@ enum Phase {
     /// The start join may be running; log lines are only collected.
     Starting,
     Running,
+    /// This signal waits for an earlier reload, which may change whether the agent leaves.
+    AwaitingReload {
+        signal: Signal,
+        until: Instant,
+    },
     /// systemd is asked what this signal means.
     AskingSystemd {
         signal: Signal,
@@ -81,18 +86,22 @@ pub(crate) enum LifecycleState {
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     phase: Phase,
+    /// Reloads whose files have not been read yet.
+    pending_reloads: usize,
 }
 
 impl Lifecycle {
     pub(crate) fn new() -> Lifecycle {
-        Lifecycle { phase: Phase::Starting }
+        Lifecycle { phase: Phase::Starting, pending_reloads: 0 }
     }
 
     pub(crate) fn state(&self) -> LifecycleState {
         match self.phase {
             Phase::Starting => LifecycleState::Starting,
             Phase::Running => LifecycleState::Running,
-            Phase::AskingSystemd { .. } | Phase::Announcing { .. } => LifecycleState::Stopping,
+            Phase::AwaitingReload { .. } | Phase::AskingSystemd { .. } | Phase::Announcing { .. } => {
+                LifecycleState::Stopping
+            }
             Phase::StoppingDuties { .. } => LifecycleState::StoppingDuties,
             Phase::Leaving { until, .. } => LifecycleState::Leaving { until },
             Phase::Done => LifecycleState::Done,
@@ -163,16 +172,37 @@ impl Lifecycle {
             }
             return;
         }
-        let (name, graceful) = match signal {
-            Signal::Interrupt => ("interrupt", !cx.settings.dynamic.skip_leave_on_interrupt),
-            Signal::Terminate => ("terminated", cx.settings.dynamic.leave_on_terminate),
-            Signal::User1 => return,
+        match signal {
+            Signal::Interrupt | Signal::Terminate if self.pending_reloads > 0 => {
+                self.phase = Phase::AwaitingReload { signal, until: cx.clock.now + RELOAD_BEFORE_STOP };
+            }
+            Signal::Interrupt | Signal::Terminate => self.stop(signal, cx),
+            Signal::User1 => {}
             Signal::Hangup => {
                 cx.announce("Caught signal: hangup");
                 cx.announce("Reloading configuration...");
                 cx.emit(Effect::Transition(Transition::Reload));
-                return;
+                self.pending_reloads += 1;
             }
+        }
+    }
+
+    /// Handles the end of a reload, whether its files were applied or rejected.
+    pub(crate) fn on_config_read(&mut self, cx: &mut Cx<'_>) {
+        self.pending_reloads = self.pending_reloads.saturating_sub(1);
+        if let Phase::AwaitingReload { signal, .. } = self.phase
+            && self.pending_reloads == 0
+        {
+            self.stop(signal, cx);
+        }
+    }
+
+    /// Begins the shutdown for SIGINT or SIGTERM.
+    fn stop(&mut self, signal: Signal, cx: &mut Cx<'_>) {
+        let (name, graceful) = if signal == Signal::Interrupt {
+            ("interrupt", !cx.settings.dynamic.skip_leave_on_interrupt)
+        } else {
+            ("terminated", cx.settings.dynamic.leave_on_terminate)
         };
         cx.announce(&format!("Caught signal: {name}"));
         if graceful {
@@ -253,7 +283,7 @@ impl Lifecycle {
                 clients.push(client);
             }
             Phase::Done => {}
-            Phase::Starting | Phase::Running | Phase::AskingSystemd { .. } => {
+            Phase::Starting | Phase::Running | Phase::AwaitingReload { .. } | Phase::AskingSystemd { .. } => {
                 let stop = Departure { ending: Ending::Stop, spares_others: true };
                 self.depart(stop, true, Some(client), cx);
             }
@@ -281,8 +311,13 @@ impl Lifecycle {
         self.end_leave(result, cx);
     }
 
-    /// Gives up a question or a leave that takes too long.
+    /// Gives up a step of the shutdown that takes too long.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
+        if let Phase::AwaitingReload { signal, until } = self.phase
+            && until <= cx.clock.now
+        {
+            self.stop(signal, cx);
+        }
         if let Phase::AskingSystemd { signal, leaves, question, until } = self.phase
             && until <= cx.clock.now
         {
@@ -300,10 +335,12 @@ impl Lifecycle {
         }
     }
 
-    /// Time at which a question or a leave is given up.
+    /// Time at which the current step of the shutdown is given up.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::AskingSystemd { until, .. } | Phase::Leaving { until, .. } => Some(until),
+            Phase::AwaitingReload { until, .. }
+            | Phase::AskingSystemd { until, .. }
+            | Phase::Leaving { until, .. } => Some(until),
             _ => None,
         }
     }

@@ -67,6 +67,8 @@ pub(crate) enum Input<'a> {
     /// The node runs, so the start join can begin.
     NodeStarted,
     Signal(Signal),
+    /// The files of a reload have been applied or rejected.
+    ConfigRead,
     /// The program that asks systemd about a signal has exited.
     Child(ChildId, &'a Printed<'a>),
     /// A client asks the agent to leave.
@@ -177,6 +179,7 @@ impl Cluster {
                 self.lifecycle.begin_start_join(cx);
             }
             Input::Signal(signal) => self.lifecycle.on_signal(signal, cx),
+            Input::ConfigRead => self.lifecycle.on_config_read(cx),
             Input::Child(id, output) => self.lifecycle.on_program(id, output, cx),
             Input::Leave(client) => self.lifecycle.on_leave_wanted(client, cx),
             Input::DutiesStopped => self.lifecycle.on_duties_stopped(cx),

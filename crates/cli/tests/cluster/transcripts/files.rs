@@ -83,6 +83,7 @@ pub(super) fn reload(runtime: Runtime) -> Vec<String> {
     reload(&mut replay);
     n1.wait_for("Failed to update tags");
     reload(&mut replay);
+    n1.wait_for_times("configuration read again", 4);
     host.run("serf event -coalesce=false two");
     reload(&mut replay);
     n1.signal("TERM");
