@@ -23,7 +23,7 @@ const OPERATIONS: [Operation; 4] = [
     Operation { name: "datagram", budget: 42_000, repeats: 3, perform: Subject::event },
     Operation { name: "dns-query", budget: 10_500, repeats: 20, perform: Subject::query },
     Operation { name: "members-call", budget: 17_500, repeats: 20, perform: Subject::members },
-    Operation { name: "service-change", budget: 112_000, repeats: 3, perform: Subject::change },
+    Operation { name: "service-change", budget: 88_000, repeats: 3, perform: Subject::change },
 ];
 
 /// Number of the agent under callgrind, which is the last one.
