@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_citation_that_leads_nowhere_is_found() {
+    fn citation_of_missing_section_is_found() {
         let sections = ["rpc.md", "rpc.md 2", "rpc.md 2.1", "rpc.md 13.10"].map(str::to_owned).into();
         let problems = |text| {
             let mut problems = Vec::new();

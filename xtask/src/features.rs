@@ -5,7 +5,6 @@
 //! ask for one more than the binary does, cargo builds that crate again, and every crate that depends on it.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 /// What `villein` must not depend on, with any feature: programs choose their executor, and our patches of glommio's
 /// dependencies do not reach them.
@@ -29,17 +28,16 @@ fn runtimes(library: &BTreeSet<String>) -> Vec<String> {
 
 /// For each of these, add the missing feature to the workspace's manifest.
 fn twice(binary: &BTreeSet<String>, all: &BTreeSet<String>) -> Vec<String> {
-    let is_ours = |line: &&String| line.starts_with("villein-");
-    let differing = binary.difference(all).filter(|line| !is_ours(line));
+    let is_own = |line: &&String| line.starts_with("villein-");
+    let differing = binary.difference(all).filter(|line| !is_own(line));
     differing.map(|line| format!("Cargo.toml: the tests build with different features: {line}")).collect()
 }
 
 /// Lists the crates of a build, each with its version and features.
 fn crates(flags: &[&str]) -> Result<BTreeSet<String>, String> {
-    let cargo = crate::cargo_path();
-    let mut tree = Command::new(cargo);
-    tree.args(["tree", "--locked", "--prefix=none", "--no-dedupe", "--format={p}: {f}"]).args(flags);
-    let output = tree.current_dir(super::root()).output().map_err(|error| format!("cargo tree: {error}"))?;
+    let mut tree =
+        crate::cargo::command(&["tree", "--locked", "--prefix=none", "--no-dedupe", "--format={p}: {f}"]);
+    let output = tree.args(flags).output().map_err(|error| format!("cargo tree: {error}"))?;
     if !output.status.success() {
         return Err(format!("cargo tree: {}", String::from_utf8_lossy(&output.stderr).trim_end()));
     }
@@ -51,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_feature_that_only_tests_want_is_found() {
+    fn feature_enabled_only_by_tests_is_found() {
         let set = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
         let binary = set(&["one v1.0.0: std", "two v2.0.0: ", "villein-host v0.1.0 (/x): "]);
         let all = set(&["one v1.0.0: std", "two v2.0.0: std", "villein-host v0.1.0 (/x): conformance"]);
@@ -60,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_is_found_in_the_tree_that_has_it() {
+    fn runtime_dependency_is_found() {
         let found = |edges| runtimes(&crates(&["--package=villein", edges]).expect("cargo lists the tree"));
         assert_eq!(found("--edges=normal,build"), Vec::<String>::new());
         // An example runs on tokio.

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_facades_are_no_way_around() {
+    fn upward_imports_through_facades_are_found() {
         for code in
             ["use crate::Agent;", "use crate::internal::ops::status;", "use crate::compat::paths::guard;"]
         {

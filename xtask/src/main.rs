@@ -1,5 +1,6 @@
 //! Development tasks: `cargo xtask <command>`.
 
+mod cargo;
 mod ci;
 mod citations;
 mod demo;
@@ -8,10 +9,11 @@ mod layers;
 mod links;
 mod release;
 mod tidy;
+mod tiers;
+mod vocabulary;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 const USAGE: &str = "\
 Usage: cargo xtask <command>
@@ -25,36 +27,46 @@ Package it, into target/dist:
     image [NAME:TAG ...]      Build a container image from the output of `dist`
 
 Check it:
-    test                      Build and run all tests
-    tidy                      Check file and function lengths, layering, leftovers and links
+    test                      Run the everyday tests, which need neither root nor other programs
+    test --slow               Run the tests that are left out of those because they take seconds each
+    test --system [AREA ...]  Run the tests with Serf, namespaces, Docker and more; AREA::MODULE runs part of an area
+    test --extended [AREA ...]
+                              Run the tests with slow third-party programs, which CI leaves out
+    tidy                      Check file and function lengths, layering, names, leftovers and links
     api [record VERSION]      Check that the public Rust API is compatible with every release
-    ci                        Run all checks that a change must pass
+    ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
     bench [SCENARIO ...]      Benchmark Villein against Serf on this machine; see --help
     fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration";
+
+/// Flags for the simulator and the benchmark, which need an optimised build.
+const OPTIMISED: &[&str] = &["--profile=sim"];
 
 fn main() -> ExitCode {
     let line: Vec<String> = std::env::args().skip(1).collect();
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
     let passed = match line[..] {
-        ["api", ref arguments @ ..] => run(&[], "villein-api", arguments),
-        ["bench", ref arguments @ ..] => run(OPTIMISED, "villein-bench", arguments),
-        ["ci"] => ci::run(),
+        ["help" | "--help" | "-h"] | ["test" | "ci", .., "--help" | "-h"] => {
+            println!("{}", help());
+            true
+        }
+        ["api", ref arguments @ ..] => cargo::run_package(&[], "villein-api", arguments),
+        ["bench", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-bench", arguments),
+        ["ci", ref lanes @ ..] => report(ci::run(lanes)),
         ["deb"] => report(release::deb()),
         ["demo"] => report(demo::build_and_run()),
         ["demo", "--villein", binary] => report(demo::run(Path::new(binary))),
         ["dist"] => report(release::dist()),
-        ["fuzz", ..] => run(&[], "villein-sim", &line),
+        ["fuzz", ..] => cargo::run_package(&[], "villein-sim", &line),
         ["image", ref tags @ ..] => report(release::image(tags)),
-        ["sim", ref arguments @ ..] => run(OPTIMISED, "villein-sim", arguments),
-        ["test"] => test(),
+        ["sim", ref arguments @ ..] => cargo::run_package(OPTIMISED, "villein-sim", arguments),
+        ["test"] => cargo::run(&tiers::EVERYDAY),
+        ["test", "--slow"] => cargo::run(&tiers::SLOW),
+        ["test", "--system", ref areas @ ..] => report(tiers::run("system", areas)),
+        ["test", "--extended", ref areas @ ..] => report(tiers::run("extended", areas)),
         ["tidy"] => tidy::run(),
-        ["help" | "--help" | "-h"] => {
-            println!("{USAGE}");
-            true
-        }
         _ => {
-            eprintln!("{USAGE}");
+            eprintln!("{}", help());
             false
         }
     };
@@ -77,37 +89,6 @@ fn target_dir() -> PathBuf {
     root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-fn cargo_path() -> OsString {
-    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
-}
-
-/// Prints a cargo command, runs it, and returns whether it succeeded.
-fn cargo(arguments: &[&str], env: &[(&str, &str)]) -> bool {
-    let shown: Vec<String> = env.iter().map(|(name, value)| format!("{name}={value:?} ")).collect();
-    eprintln!("\n$ {}cargo {}", shown.concat(), arguments.join(" "));
-    let mut command = Command::new(cargo_path());
-    command.args(arguments).current_dir(root()).envs(env.iter().copied());
-    match command.status() {
-        Ok(status) => status.success(),
-        Err(error) => {
-            eprintln!("cannot run cargo: {error}");
-            false
-        }
-    }
-}
-
-/// Flags for the simulator and the benchmark, which need an optimised build.
-const OPTIMISED: &[&str] = &["--profile=sim"];
-
-/// Builds the binary of another package with `flags`, and runs it with `arguments`.
-fn run(flags: &[&str], package: &str, arguments: &[&str]) -> bool {
-    cargo(&[&["run", "--package", package][..], flags, &["--"], arguments].concat(), &[])
-}
-
-/// Kills a test binary that hangs; by then it has printed which tests are still running. The slowest binary takes five
-/// minutes on two cores. `--foreground` lets Ctrl-C reach the tests.
-const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
-
-fn test() -> bool {
-    cargo(&["test", "--workspace", TIMEOUT], &[])
+fn help() -> String {
+    [USAGE.to_owned(), tiers::help(), ci::help()].join("\n\n")
 }

@@ -47,6 +47,11 @@ pub(crate) fn image(tags: &[&str]) -> Result<(), String> {
     build.package(&[&["image"], tags].concat())
 }
 
+/// The binary that [`dist`] makes.
+pub(crate) fn binary() -> PathBuf {
+    crate::target_dir().join("dist/villein")
+}
+
 /// The target triple for a machine, given Rust's names of its system and architecture.
 fn triple(os: &str, arch: &str) -> Result<String, String> {
     match (os, arch) {
@@ -160,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_target_is_the_build_machine() {
+    fn triple_matches_the_build_machine() {
         assert_eq!(triple("linux", "x86_64").as_deref(), Ok("x86_64-unknown-linux-gnu"));
         assert_eq!(triple("linux", "aarch64").as_deref(), Ok("aarch64-unknown-linux-gnu"));
         for (os, arch) in [("linux", "riscv64"), ("macos", "aarch64")] {

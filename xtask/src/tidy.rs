@@ -1,6 +1,6 @@
-//! `cargo xtask tidy`: checks that the compiler does not make, such as lengths, layering, purity, leftovers and links.
+//! `cargo xtask tidy`: checks that the compiler does not make, such as lengths, layering, purity, names, leftovers and links.
 
-use crate::{citations, features, layers, links};
+use crate::{citations, features, layers, links, vocabulary};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -40,6 +40,9 @@ const IMPURE: &[&str] = &[
 const LEFTOVERS: &[&str] =
     &["todo!(", "unimplemented!(", "dbg!(", "FIXME", "TODO", "XXX", "#[ignore", "#[allow("];
 
+/// The only reason to leave a test out of the everyday tier. CI runs those tests in a lane of their own.
+const SLOW: &str = "#[ignore = \"slow\"]";
+
 /// Checks the workspace, prints the problems, and returns whether there were none.
 pub(crate) fn run() -> bool {
     let root = super::root();
@@ -50,14 +53,17 @@ pub(crate) fn run() -> bool {
     }
     sources.sort();
     let sections = citations::sections(&root.join("docs/protocol"));
-    let compat = [("agent", "compat.rs"), ("host", "compat/paths.rs")].map(|(name, file)| {
+    let compat = [("agent", "compat/paths.rs"), ("host", "compat/paths.rs")].map(|(name, file)| {
         let paths = fs::read_to_string(root.join("crates").join(name).join("src").join(file));
         (format!("villein_{name}"), paths.expect("the crate lists its old paths"))
     });
+    let mut names = vocabulary::Names::default();
     for path in &sources {
         let text = fs::read_to_string(path).expect("a source file is UTF-8 text");
         let name = path.strip_prefix(&root).expect("sources are inside the workspace").display().to_string();
         check(&name, &text, &mut problems);
+        let modified = fs::metadata(path).and_then(|file| file.modified()).expect("the file was just read");
+        names.search(&name, &text, modified);
         // The programs of earlier releases in crates/api must use the old paths.
         for (krate, paths) in
             compat.iter().filter(|_| name.starts_with("crates/") && !name.starts_with("crates/api/"))
@@ -68,6 +74,7 @@ pub(crate) fn run() -> bool {
             citations::check(&sections, &name, &text, &mut problems);
         }
     }
+    names.check(&mut problems);
     problems.extend(runtimes(&sources));
     features::check(&mut problems);
     links::check(&root, &mut problems);
@@ -102,7 +109,7 @@ fn is_test(name: &str) -> bool {
 
 fn check(name: &str, text: &str, problems: &mut Vec<String>) {
     if !name.ends_with("tidy.rs") {
-        find(LEFTOVERS, name, text, problems);
+        find(LEFTOVERS, name, &text.replace(SLOW, ""), problems);
     }
     if is_test(name) {
         return;
@@ -199,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_function_is_found() {
+    fn long_function_is_found() {
         let body = "    let x = 1;\n".repeat(FUNCTION_LINES);
         let text = format!("//! Head.\n\npub(crate) fn long() {{\n{body}}}\n\nfn short() {{}}\n");
         let mut problems = Vec::new();
@@ -208,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_outside_world_is_found_in_pure_crates_only() {
+    fn io_is_found_only_in_pure_crates() {
         let text = "//! Head.\nuse std::fs;\n// std::fs in a comment\n";
         let found = |name: &str| {
             let mut problems = Vec::new();
@@ -220,13 +227,20 @@ mod tests {
     }
 
     #[test]
-    fn left_overs_are_found_in_tests_too() {
+    fn leftovers_are_found_in_tests_too() {
         let text = format!("//! Head.\n#[cfg(test)]\nmod tests {{\n    #[ig{}]\n}}\n", "nore]");
         for name in ["crates/core/src/a.rs", "crates/core/tests/a.rs"] {
             let mut problems = Vec::new();
             check(name, &text, &mut problems);
             assert_eq!(problems.len(), 1, "{name}: {problems:?}");
         }
+    }
+
+    #[test]
+    fn only_slow_tests_may_be_ignored() {
+        let mut problems = Vec::new();
+        check("crates/core/tests/a.rs", &format!("{SLOW}\n#[ignore = \"flaky\"]\n"), &mut problems);
+        assert_eq!(problems, ["crates/core/tests/a.rs:2: #[ignore"]);
     }
 
     #[test]

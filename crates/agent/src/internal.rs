@@ -28,6 +28,10 @@ pub mod client {
 }
 
 pub mod config {
+    pub mod decoder {
+        pub use crate::config::decoder::*;
+    }
+
     pub mod diagnostic {
         pub use crate::config::diagnostic::*;
     }
@@ -53,10 +57,6 @@ pub mod config {
         pub mod join {
             pub use crate::config::entry::join::*;
         }
-    }
-
-    pub mod extension {
-        pub use crate::config::extension::*;
     }
 
     pub mod lint {
@@ -85,6 +85,26 @@ pub mod config {
         pub mod shebang {
             pub use crate::config::lint::shebang::*;
         }
+    }
+
+    pub mod merge {
+        pub use crate::config::merge::*;
+    }
+
+    pub mod origins {
+        pub use crate::config::origins::*;
+    }
+
+    pub mod raw {
+        pub use crate::config::raw::*;
+    }
+
+    pub mod setup {
+        pub use crate::config::setup::*;
+    }
+
+    pub mod values {
+        pub use crate::config::values::*;
     }
 }
 
@@ -121,8 +141,8 @@ pub mod features {
 }
 
 pub mod io {
-    pub use crate::io::extension::*;
     pub use crate::io::http_response::ResponseReader;
+    pub use crate::io::inner::{Action, Input};
     pub use crate::io::outbox::all_actions;
 }
 
@@ -179,7 +199,7 @@ pub mod ops {
 }
 
 pub mod recording {
-    pub use crate::recording::extension::*;
+    pub use crate::recording::stored::*;
 }
 
 pub mod render {

@@ -38,6 +38,6 @@ mod text;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;
-pub use compat::*;
+pub use compat::paths::*;
 pub use features::cluster::EXIT_MISCONFIGURED;
 pub use recording::replay;

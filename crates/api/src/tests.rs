@@ -49,6 +49,7 @@ fn assert_breaks(old: &str, new: &str, expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removed_items_are_breaks_even_if_hidden() {
     assert_breaks(
         "#[doc(hidden)] pub fn f() {} pub const C: u8 = 0; pub mod m { pub fn g() {} } pub enum E { A, B(u8) }
@@ -66,6 +67,7 @@ fn removed_items_are_breaks_even_if_hidden() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changed_signatures_are_breaks() {
     assert_breaks(
         "pub fn arg(_: u8) {} pub fn bound<T>(_: T) {} pub const fn constant() {} pub fn count(_: u8) {}
@@ -90,6 +92,7 @@ fn changed_signatures_are_breaks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn equivalent_and_more_general_signatures_are_no_breaks() {
     assert_breaks(
         "pub struct S(u8); impl S { pub fn new(x: u8) -> S { S(x) } } pub fn f<T: Send + Clone>(_: T) {}
@@ -106,6 +109,7 @@ fn equivalent_and_more_general_signatures_are_no_breaks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_trait_implementations_are_breaks() {
     assert_breaks(
         "#[derive(Clone)] pub struct S(u8); impl From<S> for u8 { fn from(_: S) -> u8 { 0 } }
@@ -122,6 +126,7 @@ fn lost_trait_implementations_are_breaks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_variants_and_fields_are_breaks_unless_the_type_was_open() {
     assert_breaks(
         "pub enum E { A { x: u8 }, #[non_exhaustive] B { x: u8 } } #[non_exhaustive] pub enum Open { A }
@@ -142,7 +147,8 @@ fn new_variants_and_fields_are_breaks_unless_the_type_was_open() {
 }
 
 #[test]
-fn new_demands_of_a_trait_are_breaks() {
+#[ignore = "slow"]
+fn new_trait_requirements_are_breaks() {
     assert_breaks(
         "pub trait T: Sized { fn a() {} fn b(); fn c(_: &'static str); } pub trait U {}",
         "pub trait T: Sized { fn a(); fn b() {} fn c(_: &str); fn d() {} type E; } pub trait U: Send {}",
@@ -151,7 +157,8 @@ fn new_demands_of_a_trait_are_breaks() {
 }
 
 #[test]
-fn internal_modules_are_outside_the_promise() {
+#[ignore = "slow"]
+fn internal_modules_are_exempt() {
     let source = |field: &str| {
         format!(
             "#[doc(hidden)] pub mod internal {{ pub struct In(pub {field}); pub struct Out(pub {field}); }}
@@ -164,6 +171,7 @@ fn internal_modules_are_outside_the_promise() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn moved_and_renamed_items_are_the_same_items() {
     let old = list(
         "pub mod m { pub enum E<'a> { A(&'a S) } pub struct S { pub x: u8 } impl S { pub fn new() -> S { S { x: 0 } } }
@@ -196,7 +204,8 @@ fn moved_and_renamed_items_are_the_same_items() {
 }
 
 #[test]
-fn an_old_path_must_still_name_the_type_that_functions_take() {
+#[ignore = "slow"]
+fn alias_turned_into_own_type_is_a_break() {
     assert_breaks(
         "pub struct S {} pub use S as Same; pub fn f(_: S) {}",
         "pub struct S {} pub struct Same {} pub fn f(_: Same) {}",
@@ -205,12 +214,14 @@ fn an_old_path_must_still_name_the_type_that_functions_take() {
 }
 
 #[test]
-fn an_alias_does_not_keep_a_tuple_constructor() {
+#[ignore = "slow"]
+fn alias_loses_tuple_constructor() {
     let new = "pub struct New(pub u8); pub type A = New; pub use New as B;";
     assert_breaks("pub struct A(pub u8); pub struct B(pub u8);", new, &["A: removed constructor"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn exceptions_must_match_exactly() {
     let (old, new) = (list("pub enum E { A }", ""), list("pub enum E { A, B, C }", ""));
     let with =

@@ -1,6 +1,6 @@
 //! Work that writes down when it is done: `villein-bench beat FILE`, a command for duties.
 //!
-//! The file holds spells, each with its first and its last moment. A process that stood still begins a new spell, because
+//! The file holds intervals, each with its first and its last moment. A process that stood still begins a new interval, because
 //! nothing was done meanwhile. Times are those of `CLOCK_MONOTONIC`, which all processes of the machine share.
 
 use nix::time::{ClockId, clock_gettime};
@@ -13,18 +13,18 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-/// Pause between two entries, which is also how exactly a spell is known.
+/// Pause between two entries, which is also how exactly an interval is known.
 pub(crate) const BEAT: Duration = Duration::from_millis(10);
 
-/// Longest time between two entries of one spell. A busy machine lets a process wait, too.
+/// Longest time between two entries of one interval. A busy machine lets a process wait, too.
 const STILL: f64 = 0.1;
 
-/// Bytes of a spell: its first and last moment.
-const SPELL: usize = 16;
+/// Bytes of an interval: its first and last moment.
+const INTERVAL_BYTES: usize = 16;
 
 /// Time in which work was done, in seconds of the machine's clock.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Spell {
+pub(crate) struct Interval {
     pub(crate) from: f64,
     pub(crate) until: f64,
 }
@@ -50,34 +50,37 @@ pub(crate) fn run(words: &[OsString]) -> ExitCode {
 fn write(path: &Path, reason: Option<&Path>) -> io::Result<()> {
     let file = OpenOptions::new().create(true).append(false).write(true).truncate(false).open(path)?;
     let mut place = file.metadata()?.len();
-    let mut spell = Spell { from: now(), until: now() };
+    let mut interval = Interval { from: now(), until: now() };
     while reason.is_none_or(Path::exists) {
         let now = now();
-        if now - spell.until > STILL {
-            (place, spell.from) = (place + SPELL as u64, now);
+        if now - interval.until > STILL {
+            (place, interval.from) = (place + INTERVAL_BYTES as u64, now);
         }
-        spell.until = now;
-        put(&file, place, spell)?;
+        interval.until = now;
+        put(&file, place, interval)?;
         thread::sleep(BEAT);
     }
     Ok(())
 }
 
-fn put(file: &File, place: u64, spell: Spell) -> io::Result<()> {
-    let mut bytes = [0; SPELL];
-    bytes[..SPELL / 2].copy_from_slice(&spell.from.to_le_bytes());
-    bytes[SPELL / 2..].copy_from_slice(&spell.until.to_le_bytes());
+fn put(file: &File, place: u64, interval: Interval) -> io::Result<()> {
+    let mut bytes = [0; INTERVAL_BYTES];
+    bytes[..INTERVAL_BYTES / 2].copy_from_slice(&interval.from.to_le_bytes());
+    bytes[INTERVAL_BYTES / 2..].copy_from_slice(&interval.until.to_le_bytes());
     file.write_all_at(&bytes, place)
 }
 
-/// The spells in a file; none if there is no such file.
-pub(crate) fn spells(path: &Path) -> Vec<Spell> {
+/// The intervals in a file; none if there is no such file.
+pub(crate) fn intervals(path: &Path) -> Vec<Interval> {
     let bytes = fs::read(path).unwrap_or_default();
-    let (spells, _) = bytes.as_chunks::<SPELL>();
+    let (intervals, _) = bytes.as_chunks::<INTERVAL_BYTES>();
     let number = |bytes: &[u8]| f64::from_le_bytes(bytes.try_into().expect("half of a spell is a number"));
-    spells
+    intervals
         .iter()
-        .map(|spell| Spell { from: number(&spell[..SPELL / 2]), until: number(&spell[SPELL / 2..]) })
+        .map(|interval| Interval {
+            from: number(&interval[..INTERVAL_BYTES / 2]),
+            until: number(&interval[INTERVAL_BYTES / 2..]),
+        })
         .collect()
 }
 
@@ -86,16 +89,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spells_are_read_as_they_were_written() {
+    fn intervals_round_trip() {
         let path = std::env::temp_dir().join(format!("villein-beat-{}", std::process::id()));
         let file = File::create(&path).expect("there is room for a file");
-        let written = [Spell { from: 1.5, until: 2.25 }, Spell { from: 7.0, until: 7.5 }];
-        for (place, spell) in written.iter().enumerate() {
-            put(&file, (place * SPELL) as u64, *spell).expect("it is open");
+        let written = [Interval { from: 1.5, until: 2.25 }, Interval { from: 7.0, until: 7.5 }];
+        for (place, interval) in written.iter().enumerate() {
+            put(&file, (place * INTERVAL_BYTES) as u64, *interval).expect("it is open");
         }
-        let read = spells(&path);
+        let read = intervals(&path);
         fs::remove_file(&path).expect("it is there");
         assert_eq!(read, written);
-        assert_eq!(spells(&path), []);
+        assert_eq!(intervals(&path), []);
     }
 }

@@ -70,7 +70,7 @@ impl Figures {
         self.figures.iter_mut().for_each(|figure| figure.2.clear());
     }
 
-    /// Adds a remark for the reader, such as a figure that could not be measured and the reason.
+    /// Adds a note for the reader, such as a figure that could not be measured and the reason.
     pub(crate) fn note(&mut self, text: impl Into<String>) {
         self.notes.push(text.into());
     }
@@ -165,7 +165,7 @@ impl Results {
     }
 
     /// Adds claims, a table and notes to the report.
-    pub(crate) fn tell(&self, report: &mut Report) {
+    pub(crate) fn add_to(&self, report: &mut Report) {
         for claim in self.claims() {
             report.claim(claim.holds, claim.text);
         }
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_a_ratio_of_medians() {
+    fn target_is_ratio_of_medians() {
         let runs = [(0, 0.1), (1, 1.0), (0, 0.2), (1, 2.0), (0, 9.0), (1, 8.0)];
         assert_eq!(verdicts(&results(&runs, Target::AtMost(0.1))), [true]);
         assert_eq!(verdicts(&results(&runs, Target::AtMost(0.09))), [false]);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn without_serf_only_plain_limits_are_judged() {
+    fn without_serf_only_absolute_limits_apply() {
         assert!(verdicts(&results(&[(0, 0.1)], Target::AtMost(1.0))).is_empty());
         assert_eq!(verdicts(&results(&[(0, 0.1)], Target::Within(0.01))), [false]);
     }
@@ -381,13 +381,13 @@ mod tests {
     }
 
     #[test]
-    fn only_an_exceeded_budget_is_a_failure() {
+    fn only_exceeded_budget_fails() {
         let failures = |target| results(&[(0, 2.0), (1, 9.0)], target).over_budget().count();
         assert_eq!([Target::Budget(1.0), Target::Budget(2.0), Target::Within(1.0)].map(failures), [1, 0, 0]);
     }
 
     #[test]
-    fn ratios_are_for_people() {
+    fn ratios_are_readable() {
         assert_eq!([1.0 / 40.0, 0.8, 0.9996, 3.1].map(times), ["1/40", "1/1.25", "1 ×", "3.1 ×"]);
         assert_eq!(Unit::Bytes.show(15.2 * 1024.0 * 1024.0), "15.2 MiB");
     }

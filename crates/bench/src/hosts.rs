@@ -1,4 +1,4 @@
-//! Hosts on one machine that can be switched off, cut off and frozen, each with an agent that is started again when it ends.
+//! Hosts on one machine that can be switched off, partitioned and frozen, each with an agent that is started again when it ends.
 //!
 //! A host is a process with its own network and its own process numbers; what runs on it ends with that process. All hosts
 //! are on one bridge, and this program is there too.
@@ -50,7 +50,7 @@ pub(crate) const PORT: u16 = 80;
 /// A host. It loses its power when this is dropped.
 pub(crate) struct Host {
     number: usize,
-    folder: PathBuf,
+    dir: PathBuf,
     kind: Kind,
     program: PathBuf,
     power: Option<Child>,
@@ -93,26 +93,26 @@ fn run(command: &mut Command) -> Result<(), String> {
 impl Host {
     /// A host without power, whose agent will have this configuration.
     pub(crate) fn new(
-        folder: &Path,
+        dir: &Path,
         (kind, program): (Kind, &Path),
         number: usize,
         configuration: &str,
     ) -> Result<Host, String> {
-        let folder = folder.join(number.to_string());
-        fs::create_dir_all(folder.join("run"))
-            .and_then(|()| fs::write(folder.join("configuration"), configuration))
-            .map_err(|error| format!("{}: {error}", folder.display()))?;
-        Ok(Host { number, folder, kind, program: program.to_owned(), power: None })
+        let dir = dir.join(number.to_string());
+        fs::create_dir_all(dir.join("run"))
+            .and_then(|()| fs::write(dir.join("configuration"), configuration))
+            .map_err(|error| format!("{}: {error}", dir.display()))?;
+        Ok(Host { number, dir, kind, program: program.to_owned(), power: None })
     }
 
     /// A file on the disk of this host.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     /// Boots the host.
     pub(crate) fn start(&mut self) -> Result<(), String> {
-        // Nothing of an earlier life runs, and what lay in memory is gone.
+        // Nothing of an earlier run runs, and what lay in memory is gone.
         for name in ["on", "running"] {
             let _ = fs::remove_file(self.file(name));
         }
@@ -125,7 +125,7 @@ impl Host {
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--", "unshare", "--net", "--pid", "--fork"]);
         command.args(["--mount-proc", "--kill-child", "sh", "-c", &script, "sh", &address(self.number)]);
-        command.arg(this).arg(&self.program).current_dir(&self.folder);
+        command.arg(this).arg(&self.program).current_dir(&self.dir);
         command.env("RUNTIME_DIRECTORY", self.file("run")).stdin(Stdio::piped());
         let output = |name| File::create(self.file(name)).map_err(|error| format!("{name}: {error}"));
         command.stdout(output("output")?).stderr(output("errors")?);
@@ -182,7 +182,7 @@ impl Host {
 
     /// Sends a signal to all processes whose command line has one of these words behind the program; without words, to all
     /// that this host runs.
-    pub(crate) fn tell(&self, words: &[&str], signal: Signal) {
+    pub(crate) fn signal(&self, words: &[&str], signal: Signal) {
         let is_meant = |process: &u32| {
             let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
             let word = line.split(|byte| *byte == 0).nth(1).unwrap_or_default();

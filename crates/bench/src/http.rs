@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn responses_of_both_framings_follow_each_other() {
+    fn consecutive_responses_parse_in_both_framings() {
         let mut bytes = &b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nX-Consul-Index: 17\r\n\r\n\
                            a\r\n[1,2,3,4,5\r\n1\r\n]\r\n0\r\n\r\n\
                            HTTP/1.1 503 Service Unavailable\r\nContent-Length: 7\r\n\r\nnot yet\

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_told_from_records() {
+    fn responses_are_distinguished_from_records() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         let addr = listener.local_addr().expect("it is bound");
         let agent = thread::spawn(move || agent(&listener));

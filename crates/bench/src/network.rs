@@ -27,7 +27,7 @@ table inet bench {
 }";
 
 /// Network of this program and of all programs that it starts from now on.
-pub(crate) struct Network {
+pub struct Network {
     /// Reason why the network is that of the host, if it is.
     shared: Option<String>,
 }
@@ -64,7 +64,8 @@ impl Sub for Traffic {
 impl Network {
     /// Moves this program into a new network, which ends with the last process in it. Without the necessary rights the
     /// program stays in the host's network, and nothing can be counted.
-    pub(crate) fn new() -> Network {
+    #[expect(clippy::new_without_default, reason = "it changes the calling thread")]
+    pub fn new() -> Network {
         let made = unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|error| format!("cannot create a network namespace ({error}); run as root"))
             .and_then(|()| run("ip", &["link", "set", "lo", "up"], ""));
@@ -113,7 +114,7 @@ impl Network {
 
     /// Delays all packets by this time, until the returned value is dropped. A delayed packet is not dropped more often
     /// than others: it continues after the rule that held it back.
-    pub(crate) fn delay(&self, by: Duration) -> Result<Delay, String> {
+    pub fn delay(&self, by: Duration) -> Result<Delay, String> {
         self.is_own()?;
         let delay = Delay::new(by)
             .map_err(|error| format!("cannot receive packets from the kernel's queue: {error}"))?;
@@ -179,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn datagrams_are_counted_where_they_arrive() {
+    fn datagrams_are_counted_on_arrival() {
         let statistics = "Tcp: InSegs\nTcp: 9\nUdp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors\n\
                           Udp: 100 20 3 7 3\nUdpLite: InDatagrams\nUdpLite: 5\n";
         assert_eq!(received(statistics), 123.0);

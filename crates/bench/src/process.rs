@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_tells_about_this_process() {
+    fn own_process_is_measured() {
         let this = std::process::id();
         let (usage, memory) = (Usage::of(this).expect("it runs"), Memory::of(this).expect("it runs"));
         assert!(usage.cpu > 0.0);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_begins_its_line() {
+    fn status_field_matches_at_line_start() {
         let status = "nonvoluntary_ctxt_switches:\t3\nvoluntary_ctxt_switches:\t17 times\n";
         assert_eq!(field(status, "voluntary_ctxt_switches:"), 17.0);
     }

@@ -7,17 +7,19 @@ pub(crate) mod refusal;
 mod runtime;
 
 use crate::flags::AgentArgs;
-use villein_agent::internal::config::extension::NewKeys;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::setup::RawSources;
 use villein_host::internal::os_words;
 use villein_host::internal::start::start_agent;
 use villein_host::start::Console;
 
-/// Runs an agent with these flags. Returns the exit status.
-pub(crate) fn run(args: &AgentArgs, new_flags: &NewKeys) -> u8 {
+/// Runs an agent with these arguments. `flags` has the values of all flags that are settings. Returns the exit status.
+pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
     let mut console = Console::of(&args.flags);
     let started = args
         .sources()
-        .and_then(|sources| start_agent(sources, new_flags.clone(), &mut console, runtime::choose));
+        .map(|sources| RawSources { paths: sources.paths, flags: flags.clone(), ..RawSources::default() })
+        .and_then(|sources| start_agent(sources, &mut console, runtime::choose));
     match started {
         Ok((event_loop, boot)) => event_loop.run(boot).unwrap_or_else(|error| {
             console.say(&format!("Failed to start the Serf agent: {}", os_words(&error)));
@@ -25,7 +27,7 @@ pub(crate) fn run(args: &AgentArgs, new_flags: &NewKeys) -> u8 {
         }),
         Err(message) => {
             console.say(&message);
-            refusal::status(args, new_flags, &message)
+            refusal::status(args, flags, &message)
         }
     }
 }

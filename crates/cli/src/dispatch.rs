@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::internal::config::extension::NewKeys;
+use villein_agent::internal::config::raw::RawConfig;
 
 use clap::{Arg, Command};
 use villein_agent::config::decode::nearest;
@@ -135,7 +135,7 @@ fn unknown(word: Option<&OsString>) -> String {
     };
     let command = Command::new(args::PROGRAM).arg(Arg::new("version").long("version"));
     if let Some(dashed) = TypographicFlag::read(word.as_bytes()) {
-        return dashed.told(&command);
+        return dashed.message(&command);
     }
     let is_name = |word: &&str| word.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'-');
     let Some(word) = word.to_str().filter(is_name).filter(|word| word.len() <= NAME_MAX) else {
@@ -181,8 +181,8 @@ impl Shell {
     fn execute(&self, command: &str, words: &[OsString]) -> io::Result<u8> {
         let mut out = io::stdout();
         match parse(command, words) {
-            Ok((invocation, new_flags, remarks)) => {
-                for text in &remarks {
+            Ok((invocation, agent_flags, warnings)) => {
+                for text in &warnings {
                     warn(text);
                 }
                 // An explicit format, or invocation as `serf`, selects Serf's columns.
@@ -191,7 +191,7 @@ impl Shell {
                 };
                 match Shell::perform(
                     invocation,
-                    &new_flags,
+                    &agent_flags,
                     self.name == "serf" || words.iter().any(names_format),
                     &mut out,
                 ) {
@@ -224,7 +224,7 @@ impl Shell {
 
     fn perform(
         invocation: AnyInvocation,
-        new_flags: &NewKeys,
+        agent_flags: &RawConfig,
         is_classic: bool,
         out: &mut impl Write,
     ) -> Result<u8, Failure> {
@@ -238,7 +238,7 @@ impl Shell {
             }
         };
         match invocation {
-            Invocation::Agent(flags) => return Ok(agent::run(&flags, new_flags)),
+            Invocation::Agent(flags) => return Ok(agent::run(&flags, agent_flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
             Invocation::Drain(args) => commands::drain::run(&args, out),
             Invocation::Duties(args) => commands::duties::run(&args, out),
@@ -285,17 +285,17 @@ impl Shell {
 }
 
 /// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
-fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, NewKeys, Vec<String>), Fault> {
+fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, RawConfig, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
         && let Some(dashed) = words.iter().find_map(|word| TypographicFlag::read(word.as_bytes()))
     {
-        return Err(Fault::Refused(dashed.told(&definition)));
+        return Err(Fault::Refused(dashed.message(&definition)));
     }
     let words = if has_arguments { words } else { &[] };
     let mut rewritten = goflags::rewrite(&definition, words);
-    let remarks = std::mem::take(&mut rewritten.remarks);
+    let warnings = std::mem::take(&mut rewritten.warnings);
     let (mut invocation, matches) = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
@@ -323,11 +323,12 @@ fn parse(command: &str, words: &[OsString]) -> Result<(AnyInvocation, NewKeys, V
             }
         }
     }
-    let new_flags = if command == "agent" { crate::flags::new_flags(&matches) } else { NewKeys::default() };
+    let agent_flags =
+        if command == "agent" { crate::flags::settings(&matches) } else { RawConfig::default() };
     Ok((
         invocation,
-        new_flags,
-        [of_words, remarks, of_choice, extra_args::commands(command, &rewritten)].concat(),
+        agent_flags,
+        [of_words, warnings, of_choice, extra_args::commands(command, &rewritten)].concat(),
     ))
 }
 
@@ -349,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn plans() {
+    fn arguments_select_command_help_or_error() {
         let nosuch = OsString::from("nosuch");
         let cases = [
             ("", Plan::List(127)),
@@ -395,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_commands_are_told() {
+    fn unknown_command_is_reported() {
         for (word, expected) in [
             ("member", "unknown command 'member'; did you mean members?"),
             ("Members", "unknown command 'Members'; did you mean members?"),
@@ -408,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_gets_the_words_behind_its_name() {
+    fn command_gets_the_arguments_after_its_name() {
         let words = words("event deploy -- -h");
         assert_eq!(plan(&words), Plan::Run("event", &words[1..]));
     }
@@ -439,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn help_begins_with_the_name_of_the_caller() {
+    fn help_begins_with_the_invoked_name() {
         let shell = Shell { name: "serf".to_owned() };
         let begins = [
             ("event", "Usage: serf event [flags] NAME [PAYLOAD]\n\n  Send a custom event"),

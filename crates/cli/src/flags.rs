@@ -1,7 +1,7 @@
 //! The flags of `agent` (agent.md 2), derived from the table of settings.
 //!
 //! Each row with a flag becomes a clap argument, and the parsed flags become one more source of settings.
-//! [`villein_agent::config::settings`] validates them like those of files. Invariant: an absent flag changes nothing.
+//! [`villein_agent::internal::config::values`] validates them like those of files. Invariant: an absent flag changes nothing.
 
 use crate::args::{path, split_tag};
 use crate::govalue::{boolean, integer, text};
@@ -10,10 +10,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use villein_agent::config::Sources;
-use villein_agent::config::table::{File, Record, SETTINGS, Setting, Slot};
+use villein_agent::config::{File, Sources};
 use villein_agent::internal::config::entry::handler::HandlerSpec;
-use villein_agent::internal::config::extension::{NewKeys, all_settings};
+use villein_agent::internal::config::raw::{RawConfig, Record, Setting, Slot, all_settings};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::{Secret, Text};
 
@@ -55,9 +54,9 @@ impl Args for AgentArgs {
             .value_parser(path())
             .action(ArgAction::Append)
             .help("Configuration file, or directory of *.json files. May be repeated; later files override earlier ones");
-        let (mut file, mut new_keys) = (File::default(), NewKeys::default());
+        let mut file = RawConfig::default();
         let slots: BTreeMap<&str, Slot<'_>> =
-            file.slots().chain(new_keys.places()).map(|(setting, slot)| (setting.key, slot)).collect();
+            file.places().map(|(setting, slot)| (setting.key, slot)).collect();
         let flags = all_settings().into_iter().filter_map(|setting| flag(setting, &slots[setting.key]));
         // The agent ignores arguments after the flags.
         let ignored = Arg::new("ignored")
@@ -97,7 +96,8 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
     };
     let default =
         value.filter(|_| !setting.default.is_empty()).map(|_| format!(" [default: {}]", setting.default));
-    let flag = if setting.group == SETTINGS[0].group { flag } else { flag.help_heading(setting.group) };
+    let flag =
+        if setting.group == RawConfig::KEYS[0].group { flag } else { flag.help_heading(setting.group) };
     Some(flag.help(format!("{}{}", setting.help.trim_start(), default.unwrap_or_default())))
 }
 
@@ -110,23 +110,24 @@ impl FromArgMatches for AgentArgs {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         self.config_files = all(matches, FILES);
-        let error = take_all(&mut self.flags, matches);
-        self.fault = error.or_else(|| take_all(&mut NewKeys::default(), matches));
+        let mut flags = RawConfig::from(&self.flags);
+        self.fault = take_all(&mut flags, matches);
+        self.flags = File::from(&flags);
         Ok(())
     }
 }
 
-/// Values of the flags that [`AgentArgs`], which is frozen, cannot hold. It does report their errors.
-pub(crate) fn new_flags(matches: &ArgMatches) -> NewKeys {
-    let mut keys = NewKeys::default();
-    take_all(&mut keys, matches);
-    keys
+/// Values of all flags that are settings. [`AgentArgs`] is frozen and holds only some of them, but reports all errors.
+pub(crate) fn settings(matches: &ArgMatches) -> RawConfig {
+    let mut flags = RawConfig::default();
+    take_all(&mut flags, matches);
+    flags
 }
 
-/// Stores the values of all flags of a table. Returns the first error.
-fn take_all(record: &mut impl Record, matches: &ArgMatches) -> Option<String> {
+/// Stores the values of all flags. Returns the first error.
+fn take_all(flags: &mut RawConfig, matches: &ArgMatches) -> Option<String> {
     let mut first = None;
-    for (setting, slot) in record.places() {
+    for (setting, slot) in flags.places() {
         let Some((name, _)) = setting.flag() else { continue };
         first = first.or(take(setting, name, slot, matches).err());
     }
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_typed_is_nothing_said() {
+    fn absent_or_empty_flags_set_nothing() {
         assert_eq!(read(&[]), Ok(Sources::default()));
         let empty = read(&["--retry-interval=", "--reclaim-time="]);
         assert_eq!(empty, Ok(Sources::default()));
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deprecated_role_is_no_tag_yet() {
+    fn deprecated_role_flag_is_kept_apart_from_tags() {
         let flags = read(&["--role=web", "--tag=role=db"]).expect("both are right").flags;
         assert_eq!((flags.role, flags.tags.len()), (text("web"), 1));
     }

@@ -28,7 +28,7 @@ pub(crate) struct Rewritten {
     /// flags, because then the user means them as arguments.
     pub(crate) late: Vec<String>,
     /// Warnings about likely typing errors.
-    pub(crate) remarks: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Word that ends the reading of the command line.
@@ -54,7 +54,7 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
             break None;
         }
         if let Some(dashed) = TypographicFlag::read(word) {
-            break Some(Fault::Refused(dashed.told(definition)));
+            break Some(Fault::Refused(dashed.message(definition)));
         }
         if (word.len() < 2 || word[0] != b'-') && MIXED.contains(&definition.get_name()) {
             early.push(OsStr::from_bytes(word).to_owned());
@@ -74,7 +74,7 @@ pub(crate) fn rewrite(definition: &Command, words: &[OsString]) -> Rewritten {
             rest = before;
             break fault;
         }
-        match read_flag(definition, word, || rest.next(), &mut rewritten.remarks) {
+        match read_flag(definition, word, || rest.next(), &mut rewritten.warnings) {
             Ok(flag) => rewritten.words.push(flag),
             Err(fault) => break Some(fault),
         }
@@ -116,7 +116,7 @@ impl Rewritten {
         for word in &words[..plain] {
             let dashed =
                 TypographicFlag::read(word.as_bytes()).filter(|dashed| dashed.is_no_text(definition));
-            let refused = dashed.map(|dashed| dashed.told(definition));
+            let refused = dashed.map(|dashed| dashed.message(definition));
             let no_file =
                 || mistyped::no_file(word.as_bytes()).filter(|_| definition.get_name() == "validate");
             if let Some(why) = refused.or_else(no_file) {
@@ -136,12 +136,12 @@ impl Rewritten {
             }
         }
         if takes_words(definition) {
-            self.remarks.extend(mistyped::quoted("the first argument", words[0].as_bytes()));
+            self.warnings.extend(mistyped::quoted("the first argument", words[0].as_bytes()));
         }
         let last = flags
             .last()
             .and_then(|last| mistyped::separated_value(definition, last.as_bytes(), words[0].as_bytes()));
-        self.remarks.extend(last);
+        self.warnings.extend(last);
         None
     }
 }
@@ -157,7 +157,7 @@ fn read_flag<'a>(
     definition: &Command,
     word: &[u8],
     next: impl FnOnce() -> Option<&'a OsString>,
-    remarks: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> Result<OsString, Fault> {
     let (name, value) = parts(word).ok_or_else(|| {
         // The text after the first "=" may be a key.
@@ -181,7 +181,7 @@ fn read_flag<'a>(
             let next = next().ok_or_else(|| diagnostic(&[b"flag needs an argument: -", name]))?;
             let dashed =
                 TypographicFlag::read(next.as_bytes()).filter(|dashed| dashed.is_no_value(definition));
-            let refused = dashed.map(|dashed| dashed.told(definition));
+            let refused = dashed.map(|dashed| dashed.message(definition));
             let refused = refused.or_else(|| mistyped::swallowed(definition, flag, next.as_bytes()));
             refused.map_or(Ok(next), |why| Err(Fault::Refused(why)))?
         }
@@ -190,7 +190,7 @@ fn read_flag<'a>(
         return Err(Fault::Refused(why));
     }
     let whose = format!("the value of -{}", flag.get_long().unwrap_or_default());
-    remarks.extend(mistyped::quoted(&whose, value.as_bytes()));
+    warnings.extend(mistyped::quoted(&whose, value.as_bytes()));
     let mut canonical = [b"--", name, b"="].concat();
     canonical.extend_from_slice(value.as_bytes());
     Ok(OsString::from_vec(canonical))
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_behind_arguments_are_noticed() {
+    fn flags_after_arguments_are_detected() {
         let cases: [(&[&[u8]], &[&str]); 9] = [
             (&[b"x", b"-ack=false"], &["-ack"]),
             (&[b"-ack", b"x", b"y", b"--address", b"-ack", b"-addr=1"], &["-addr", "-ack"]),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_keep_the_flags_before_them() {
+    fn parse_error_keeps_the_preceding_flags() {
         let cases: [(&[&[u8]], &str); 8] = [
             (&[b"-ack", b"-nosuch", b"-addr=1"], "flag provided but not defined: -nosuch"),
             (&[b"-ack", b"--nosuch=3"], "flag provided but not defined: -nosuch"),
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_only_look_like_flags_are_refused() {
+    fn lookalike_flags_are_refused() {
         let refused = |line: &[&str]| {
             let line: Vec<OsString> = line.iter().map(OsString::from).collect();
             matches!(rewrite(&definition(), &line).fault, Some(Fault::Refused(_)))
@@ -333,17 +333,17 @@ mod tests {
     }
 
     #[test]
-    fn values_that_stand_apart_are_told() {
-        let remarks = |line: &[&str]| {
+    fn detached_flag_value_gets_a_warning() {
+        let warnings = |line: &[&str]| {
             let line: Vec<OsString> = line.iter().map(OsString::from).collect();
-            rewrite(&definition(), &line).remarks
+            rewrite(&definition(), &line).warnings
         };
         let expected = "-ack takes its value as -ack=false: false is read as a word.";
-        assert_eq!(remarks(&["-ack", "false", "x"]), [expected]);
-        assert_eq!(remarks(&["-addr=", "x"]), ["The value of -addr is empty: remove the space after =."]);
-        assert_eq!(remarks(&["-addr", "“x”"]).len(), 1);
+        assert_eq!(warnings(&["-ack", "false", "x"]), [expected]);
+        assert_eq!(warnings(&["-addr=", "x"]), ["The value of -addr is empty: remove the space after =."]);
+        assert_eq!(warnings(&["-addr", "“x”"]).len(), 1);
         for line in [&["-ack", "x"][..], &["-addr", "x", "false"], &["-addr="]] {
-            assert_eq!(remarks(line), [""; 0], "{line:?}");
+            assert_eq!(warnings(line), [""; 0], "{line:?}");
         }
     }
 }

@@ -6,7 +6,7 @@
 use clap::builder::Str;
 use clap::{Arg, Command};
 use villein_agent::config::Setting;
-use villein_agent::internal::config::extension::all_settings;
+use villein_agent::internal::config::raw::all_settings;
 
 /// Longest line, in characters.
 const WIDTH: usize = 80;
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
     use crate::args::program;
 
-    use villein_agent::config::decode::decode;
+    use villein_agent::internal::config::decoder::decode;
 
     #[test]
     fn help_fits_a_terminal_and_describes_every_flag() {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_takes_a_flag_for_a_key_is_told_the_key() {
+    fn flag_name_used_as_a_config_key_gets_a_hint() {
         let program = program();
         let agent = program.find_subcommand("agent").expect("it is a command");
         let no_setting = ["config-file", "config-dir"];
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_of_the_agent_names_every_key_of_files() {
+    fn agent_help_names_every_config_key() {
         let program = program();
         let help = of(program.find_subcommand("agent").expect("it is a command"), "villein");
         for key in all_settings().into_iter().map(|setting| setting.key) {

@@ -7,7 +7,7 @@
 //! because any value may be a key.
 
 use std::any::TypeId;
-use villein_agent::internal::config::extension::find_setting;
+use villein_agent::internal::config::raw::find_setting;
 
 use clap::{Arg, Command};
 use villein_agent::config::Setting;
@@ -39,7 +39,7 @@ const OTHER_NAMES: [(&str, &[&str]); 9] = [
 /// Word that would be a flag if it began with a plain hyphen.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TypographicFlag {
-    odd: char,
+    unexpected: char,
     name: String,
     /// Whether the name is followed by nothing, or by `=` and a value.
     is_whole: bool,
@@ -52,11 +52,11 @@ impl TypographicFlag {
         let dashes = text.trim_start_matches(is_blank);
         let name = dashes.trim_start_matches(is_dash);
         let is_flag = name.len() < dashes.len() && name.starts_with(|c: char| c.is_ascii_alphabetic());
-        let odd = text[..text.len() - name.len()].chars().find(|&character| character != '-');
+        let unexpected = text[..text.len() - name.len()].chars().find(|&character| character != '-');
         let ends = name.find(|c| !is_of_name(c) && !is_dash(c)).unwrap_or(name.len());
         let is_whole = name[ends..].chars().next().is_none_or(|c| c == '=' || plain(c) == Some('='));
         let name = name[..ends].chars().map(|c| if is_dash(c) { '-' } else { c }).collect();
-        odd.filter(|_| is_flag).map(|odd| TypographicFlag { odd, name, is_whole })
+        unexpected.filter(|_| is_flag).map(|unexpected| TypographicFlag { unexpected, name, is_whole })
     }
 
     /// Whether the whole word is a flag of this command, or asks for help, so that it cannot be meant as a text.
@@ -74,10 +74,10 @@ impl TypographicFlag {
     }
 
     /// Message that names the wrong character and the remedy.
-    pub(crate) fn told(&self, definition: &Command) -> String {
+    pub(crate) fn message(&self, definition: &Command) -> String {
         let name = shown(&self.name);
-        let remedy = if is_blank(self.odd) { "remove it" } else { "use a plain hyphen" };
-        let called = called(self.odd);
+        let remedy = if is_blank(self.unexpected) { "remove it" } else { "use a plain hyphen" };
+        let called = called(self.unexpected);
         let article = if called.starts_with(['a', 'e', 'i']) { "an" } else { "a" };
         let text = format!("The flag -{name} starts with {article} {called}: {remedy}.");
         if self.is_known(definition) || !takes_words(definition) {
@@ -114,13 +114,13 @@ pub(crate) fn undefined(definition: &Command, name: &[u8]) -> Vec<u8> {
             [begins, name].concat()
         };
     };
-    let (head, odd) = (&text[..at], text[at..].chars().next().unwrap_or_default());
+    let (head, unexpected) = (&text[..at], text[at..].chars().next().unwrap_or_default());
     let remedy = match known(definition, head.as_bytes()) {
         Some(flag) if flag.is_require_equals_set() => Some(format!("write -{head} alone")),
         Some(_) => Some(format!("write -{head}=VALUE")),
-        None => character::remedy(odd),
+        None => character::remedy(unexpected),
     };
-    let remedy = remedy.map(|remedy| format!(" followed by {}: {remedy}", named(odd)));
+    let remedy = remedy.map(|remedy| format!(" followed by {}: {remedy}", named(unexpected)));
     format!("flag provided but not defined: -{}{}", shown(head), remedy.unwrap_or_default()).into()
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn no_file(word: &[u8]) -> Option<String> {
     }
     let agent = args::definition("agent");
     if let Some(dashed) = dashed.filter(|dashed| dashed.is_no_value(&agent)) {
-        return Some(dashed.told(&agent));
+        return Some(dashed.message(&agent));
     }
     let flag = flag_named(&agent, flag?.0)?;
     Some(format!("-{flag} is a flag of 'agent', not a file."))
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn every_dash_is_known_by_its_name() {
+    fn typographic_dashes_are_named() {
         for (word, expected) in [
             ("–encrypt=KEY", "The flag -encrypt starts with an en dash (U+2013): use a plain hyphen."),
             ("—encrypt", "The flag -encrypt starts with an em dash (U+2014): use a plain hyphen."),
@@ -283,7 +283,7 @@ mod tests {
                 "The flag -encrypt starts with an en dash (U+2013): use a plain hyphen.",
             ),
         ] {
-            let told = TypographicFlag::read(word.as_bytes()).map(|dashed| dashed.told(&agent()));
+            let told = TypographicFlag::read(word.as_bytes()).map(|dashed| dashed.message(&agent()));
             assert_eq!(told.as_deref(), Some(expected), "{word}");
         }
         for word in
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_value_is_not_repeated() {
+    fn unknown_flag_error_never_echoes_a_value() {
         for (name, expected) in [
             ("nosuch", "-nosuch"),
             ("größe", "-größe"),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_agents_are_no_files() {
+    fn agent_flag_given_as_a_file_gets_a_hint() {
         let told = no_file(b"-encrypt=KEY");
         assert_eq!(told.as_deref(), Some("-encrypt is a flag of 'agent', not a file."));
         assert!(no_file("–rpc-auth=KEY".as_bytes()).is_some_and(|told| !told.contains("KEY")));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_of_typography_are_told() {
+    fn typographic_quotes_get_a_hint() {
         let expected = "The quotes are part of it: write \" instead of “ (U+201C).";
         assert_eq!(quoted("it", "“web-1”".as_bytes()).as_deref(), Some(expected));
         assert_eq!(quoted("it", "role=“web”".as_bytes()).as_deref(), Some(expected));

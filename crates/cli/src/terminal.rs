@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wide_characters_take_their_columns_and_none_controls_the_terminal() {
+    fn wide_characters_are_measured_and_control_characters_escaped() {
         let row =
             |name: &str, status: &str, colour| vec![(name.to_owned(), None), (status.to_owned(), colour)];
         let rows =

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn characters_have_names_that_can_be_seen() {
+    fn invisible_characters_have_names() {
         let cases = [
             ('x', "x"),
             ('“', "“ (U+201C)"),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_meant_is_told() {
+    fn lookalike_characters_get_a_remedy() {
         let cases = [
             ('“', Some("write \" instead of “ (U+201C)")),
             ('–', Some("write - instead of – (U+2013)")),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_lose_what_cannot_be_seen() {
+    fn invisible_characters_are_trimmed() {
         assert_eq!(trimmed("\u{feff} \t\u{3000}a b\u{200b}\r\n"), "a b");
         assert_eq!(trimmed("\u{a0}"), "");
     }

@@ -460,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_is_added_up() {
+    fn size_is_shown_as_a_sum_of_parts() {
         let parts = [("name", 1), ("payload", 482)];
         assert_eq!(Size::new(parts, 513).to_string(), "name 1 + payload 482 + encoding 30 = 513 bytes");
         assert_eq!(Size::new(parts, 483).to_string(), "name 1 + payload 482 = 483 bytes");
@@ -471,7 +471,7 @@ mod tests {
 
     /// Clients and scripts look for the words that Serf has for it (rpc.md 6).
     #[test]
-    fn refusals_begin_as_they_are_known() {
+    fn error_messages_keep_their_prefixes() {
         let size = || Size::new([("name", 1), ("payload", 2000)], 2034);
         #[rustfmt::skip]
         let rows = [
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_hides_the_keys() {
+    fn key_report_hides_the_keys() {
         let secret = "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=";
         let counts = || BTreeMap::from([(secret.to_owned(), 3)]);
         let report = KeyReport { keys: counts(), primary_keys: counts(), ..KeyReport::default() };

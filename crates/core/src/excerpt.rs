@@ -39,11 +39,11 @@ fn whole_characters(text: &[u8]) -> &[u8] {
 
 /// The beginning of an answer of `length` bytes, with a last line that says that it was cut; together at most `room`
 /// bytes. `None` if that leaves nothing of the answer.
-pub(crate) fn with_remark(text: &[u8], length: u64, room: usize) -> Option<Vec<u8>> {
-    let remark = format!("[cut: this is the beginning of {length} bytes]\n");
-    let text = beginning(text, room.checked_sub(remark.len() + 1)?);
+pub(crate) fn with_notice(text: &[u8], length: u64, room: usize) -> Option<Vec<u8>> {
+    let notice = format!("[cut: this is the beginning of {length} bytes]\n");
+    let text = beginning(text, room.checked_sub(notice.len() + 1)?);
     let end: &[u8] = if text.ends_with(b"\n") { b"" } else { b"\n" };
-    (!text.is_empty()).then(|| [text, end, remark.as_bytes()].concat())
+    (!text.is_empty()).then(|| [text, end, notice.as_bytes()].concat())
 }
 
 #[cfg(test)]
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_begins_with_a_line_and_never_in_a_character() {
+    fn tail_starts_at_a_line_and_never_inside_a_character() {
         let rows: [(&[u8], &[u8]); 6] = [
             (b"ne\ntwo\n", b"two\n"),
             (b"a long line\n2", b"a long line\n2"),
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_cut_between_lines_and_never_in_a_character() {
+    fn response_is_truncated_between_lines_and_characters() {
         let rows: [(&[u8], usize, &[u8]); 11] = [
             (b"one\ntwo\n", 8, b"one\ntwo\n"),
             (b"one\n\xe3\x81", 8, b"one\n"),
@@ -86,16 +86,16 @@ mod tests {
     }
 
     #[test]
-    fn a_remark_takes_its_room_from_the_answer() {
-        let remark = "[cut: this is the beginning of 700 bytes]\n";
+    fn truncation_notice_fits_within_the_limit() {
+        let notice = "[cut: this is the beginning of 700 bytes]\n";
         let text = "line\n".repeat(140);
         for (room, expected) in [
-            (remark.len() + 12, Some(format!("line\nline\n{remark}"))),
-            (remark.len() + 4, Some(format!("lin\n{remark}"))),
-            (remark.len() + 1, None),
+            (notice.len() + 12, Some(format!("line\nline\n{notice}"))),
+            (notice.len() + 4, Some(format!("lin\n{notice}"))),
+            (notice.len() + 1, None),
             (3, None),
         ] {
-            let answer = with_remark(text.as_bytes(), 700, room);
+            let answer = with_notice(text.as_bytes(), 700, room);
             assert!(answer.as_ref().is_none_or(|answer| answer.len() <= room));
             assert_eq!(answer, expected.map(String::into_bytes), "{room}");
         }

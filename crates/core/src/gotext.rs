@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_that_are_read() {
+    fn valid_durations_parse() {
         let cases = [
             ("1h15m", 4_500_000_000_000),
             ("1.5s", 1_500_000_000),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_that_are_none() {
+    fn invalid_durations_are_refused() {
         let cases = [
             ("", "time: invalid duration \"\""),
             ("-", "time: invalid duration \"-\""),

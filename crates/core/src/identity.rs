@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_part_comes_out_as_it_went_in() {
+    fn fields_round_trip() {
         let addrs = [&[127, 0, 0, 1][..], &[9; 16]].map(|bytes| WireAddr::from_bytes(bytes).unwrap());
         let versions = Versions::ours(4);
         let longest: (&[u8], &[u8]) = (&[b'n'; limits::NAME], &[7; limits::META]);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_ordered_by_name() {
+    fn identities_sort_by_name() {
         let named = |name: &str, port| {
             Identity::new(
                 name.as_bytes(),

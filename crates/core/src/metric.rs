@@ -248,7 +248,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn each_metric_has_a_name_and_a_place_of_its_own() {
+    fn each_metric_has_a_unique_name_and_index() {
         let names: BTreeSet<_> = Metric::ALL.iter().map(|metric| metric.name()).collect();
         assert_eq!(names.len(), METRICS);
         for (place, metric) in Metric::ALL.into_iter().enumerate() {
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_logged_while_they_are_wanted_and_as_far_as_there_is_room() {
+    fn values_are_logged_only_when_enabled_and_within_the_limit() {
         let mut metrics = Metrics::new();
         let count = |metrics: &mut Metrics, value| metrics.count(Metric::UdpSent, value, Instant::ORIGIN);
         count(&mut metrics, 1.0);

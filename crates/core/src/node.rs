@@ -324,7 +324,7 @@ impl Node {
 
     /// Hosts that have lately sent something that is encrypted with none of this node's keys.
     pub fn strangers(&self) -> impl Iterator<Item = IpAddr> + '_ {
-        self.swim.strangers(self.now)
+        self.swim.key_mismatches(self.now)
     }
 
     /// Figures for operators.

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_names_one_sequence() {
+    fn seed_determines_the_sequence() {
         let draw = |seed| {
             let mut rng = Rng::new([seed; 32]);
             (rng.u64(), rng.below(10), rng.nonce(b"", b"x"))
@@ -128,7 +128,7 @@ mod tests {
 
     /// Two machines that were restored from the same memory make these calls.
     #[test]
-    fn a_stream_that_repeats_has_other_nonces_for_other_messages() {
+    fn repeated_seed_gives_different_messages_different_nonces() {
         let saved = Rng::new([7; 32]);
         let messages: [(&[u8], &[u8]); 5] =
             [(b"", b"ab"), (b"", b"ac"), (b"a", b"b"), (b"ab", b""), (b"", b"")];

@@ -51,14 +51,14 @@ mod tests {
     }
 
     #[test]
-    fn retransmit_limits_are_the_reference_ones() {
+    fn retransmit_limits_match_serf() {
         for (n, limit) in table("retransmit_limit_mult4") {
             assert_eq!(u64::from(retransmit_limit(4, n)), limit, "n = {n}");
         }
     }
 
     #[test]
-    fn push_pull_intervals_are_the_reference_ones() {
+    fn push_pull_intervals_match_serf() {
         for (n, seconds) in table("push_pull_interval_s_base30") {
             let interval = push_pull_interval(Duration::from_secs(30), n);
             assert_eq!(interval, Duration::from_secs(seconds), "n = {n}");

@@ -498,7 +498,7 @@ mod tests {
         places.iter().map(|(name, at)| (Text::from(*name), addr(at))).collect()
     }
 
-    fn said(restored: &Restored) -> Vec<String> {
+    fn notes(restored: &Restored) -> Vec<String> {
         restored.oddities.iter().map(Note::to_string).collect()
     }
 
@@ -527,12 +527,12 @@ mod tests {
 
     /// Serf's agent reports the same for this file.
     #[test]
-    fn odd_lines_are_noted_in_the_words_of_the_reference() {
+    fn invalid_lines_are_logged_with_serfs_messages() {
         let file = b"hello\nalive: nospace\nclock: x\nevent-clock: -1\nquery-clock: 99999999999999999999\n\
             # comment\ncoordinate: {}\n\nleave now\n";
         let restored = Restored::parse(file, false);
         assert_eq!(
-            said(&restored),
+            notes(&restored),
             [
                 "Unrecognized snapshot line: hello (line 1)",
                 "Failed to parse address: alive: nospace (line 2)",
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_noted() {
+    fn implausible_records_are_logged() {
         let long = format!("alive: {} 127.0.0.1:7946\n", "x".repeat(limits::NAME + 1));
         let rows = [
             ("alive: a 127.0.0.1\n", "Failed to parse address: alive: a 127.0.0.1 (line 1)"),
@@ -572,7 +572,7 @@ mod tests {
         ];
         for (file, expected) in rows {
             let restored = Restored::parse(file.as_bytes(), false);
-            assert_eq!(said(&restored), [expected]);
+            assert_eq!(notes(&restored), [expected]);
             assert!(restored.alive.is_empty() && restored.event_clock == 0);
         }
         let Note::SnapshotLineUnknown { line, .. } = &Restored::parse(long.as_bytes(), false).oddities[0]
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leave_forgets_what_was_before_it() {
+    fn leave_record_discards_earlier_members() {
         let file =
             b"alive: a 127.0.0.1:7946\n# failed: b 127.0.0.2:7946\n# seed: c\n# drained: x\nclock: 5\nevent-clock: 4\n\
             query-clock: 3\nleave\nclock: 6\nleave\nclock: 7\n";
@@ -608,7 +608,7 @@ mod tests {
 
     /// An editor may save a whole last line without a newline, while a crash may cut the last line.
     #[test]
-    fn a_line_without_an_end_counts_as_far_as_it_is_certain() {
+    fn unterminated_line_counts_only_if_unambiguous() {
         let before = "alive: a 127.0.0.8:7946\nclock: 7\n";
         let rows: [(&str, &[(&str, &str)], u64); 9] = [
             ("alive: b 127.0.0.9:7946", &[("a", "127.0.0.8:7946"), ("b", "127.0.0.9:7946")], 7),
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn carriage_returns_at_the_ends_of_lines_are_no_part_of_them() {
+    fn trailing_carriage_returns_are_ignored() {
         let file =
             b"alive: a 127.0.0.8:7946\r\nalive: b 127.0.0.9:7946\r\nnot-alive: b\r\nevent-clock: 5\r\n";
         let restored = Restored::parse(file, false);
@@ -642,7 +642,7 @@ mod tests {
 
     /// A loss of power leaves zero bytes in place of data that was not yet written.
     #[test]
-    fn zero_bytes_take_no_line_with_them() {
+    fn zero_bytes_lose_no_line() {
         let zeros = "\0".repeat(4096);
         let (a, b) = (("a", "127.0.0.8:7946"), ("b", "127.0.0.9:7946"));
         let rows = [
@@ -664,7 +664,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_others_are_no_snapshots() {
+    fn foreign_files_are_not_snapshots() {
         let snapshots: [&[u8]; 12] = [
             b"",
             b"\n",
@@ -697,7 +697,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_odd_lines_are_a_few_notes() {
+    fn million_invalid_lines_log_only_a_few_notes() {
         let file = b"x\nleave\nalive: a b\n".repeat(1000);
         let notes = Restored::parse(&file, true).oddities;
         assert_eq!(notes.len(), 2 * limits::WARNINGS_ALIKE + 1 + 2);
@@ -724,7 +724,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_written_as_the_reference_writes_them() {
+    fn names_are_written_as_serf_writes_them() {
         let mut lines = Vec::new();
         let names: [&[u8]; 4] = [b"n 1", b"back\\slash \xff", b"a\nb\\", b"\n"];
         for name in names {
@@ -769,7 +769,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(record in any_record()) {
+        fn records_round_trip(record in any_record()) {
             let mut line = Vec::new();
             record.write(&mut line);
             prop_assert_eq!(line.pop(), Some(b'\n'));
@@ -779,7 +779,7 @@ mod tests {
 
         /// A rewritten file says the same as all the lines that it replaces.
         #[test]
-        fn a_new_file_says_the_same(records in prop::collection::vec(any_record(), 0..30)) {
+        fn compacted_file_restores_the_same_state(records in prop::collection::vec(any_record(), 0..30)) {
             let mut known = Known::default();
             for record in records {
                 let _ = known.apply(record);
@@ -792,7 +792,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_parse(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let restored = Restored::parse(&bytes, false);
             prop_assert_eq!(restored.length, bytes.len() as u64);
         }

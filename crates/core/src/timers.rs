@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn they_behave_like_a_sorted_list(steps in prop::collection::vec((0u8..6, 0u64..50, any::<bool>()), 0..80)) {
+        fn timers_behave_like_a_sorted_list(steps in prop::collection::vec((0u8..6, 0u64..50, any::<bool>()), 0..80)) {
             let mut timers = Timers::new();
             let mut list: Vec<(u64, usize, u8)> = Vec::new();
             for (step, (key, at, set)) in steps.into_iter().enumerate() {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cancelled_does_not_pile_up() {
+    fn cancelled_timers_do_not_accumulate() {
         let mut timers = Timers::new();
         timers.set(0, Instant::from_nanos(1));
         for step in 0..10_000 {

@@ -26,7 +26,7 @@ use villein_core::wire::serf::{
 
 const PEERS: u8 = 4;
 /// Last byte of an address where nobody answers.
-const NOBODY: u8 = 200;
+const UNREACHABLE: u8 = 200;
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 fn addr(peer: u8) -> SocketAddr {
@@ -262,13 +262,13 @@ fn ordinary(lab: &mut Lab) -> Vec<(&'static str, Vec<u8>)> {
         ("known join", lab.serf(&SerfMessage::Join(JoinIntent { ltime: 3, node: &peer }))),
         ("known leave", lab.serf(&SerfMessage::Leave(LeaveIntent { ltime: 3, node: &peer, prune: false }))),
         ("indirect ping to a peer", lab.datagram(&[indirect(&[10, 0, 0, 2])])),
-        ("indirect ping to nobody", lab.datagram(&[indirect(&[10, 0, 0, NOBODY])])),
+        ("indirect ping to nobody", lab.datagram(&[indirect(&[10, 0, 0, UNREACHABLE])])),
         ("ping with gossip", lab.datagram(&[ping, Message::User(&body)])),
     ]
 }
 
 #[test]
-fn time_that_passes_allocates_nothing() {
+fn idle_ticks_allocate_nothing() {
     for (wrapping, mut lab) in labs() {
         let sent = lab.sent;
         let steady = lab.run_for(Duration::from_mins(5));
@@ -282,7 +282,7 @@ fn time_that_passes_allocates_nothing() {
 }
 
 #[test]
-fn values_are_logged_where_that_is_wanted() {
+fn metric_values_are_logged_only_when_enabled() {
     for (wrapping, lab) in labs() {
         assert_eq!(lab.values > 0, wrapping.ends_with("logged"), "{wrapping}");
         assert_eq!(lab.node.metrics().dropped(), 0, "{wrapping}");
@@ -290,7 +290,7 @@ fn values_are_logged_where_that_is_wanted() {
 }
 
 #[test]
-fn packets_without_news_allocate_nothing() {
+fn redundant_packets_allocate_nothing() {
     let mut counts = Vec::new();
     for (wrapping, mut lab) in labs() {
         for (kind, bytes) in ordinary(&mut lab) {
@@ -338,7 +338,7 @@ fn a_burst_of_relayed_probes_allocates_nothing_at_the_second_time() {
 }
 
 #[test]
-fn news_allocates_a_bounded_number_of_times() {
+fn new_gossip_allocates_a_bounded_number_of_times() {
     for (wrapping, mut lab) in labs() {
         let sent = lab.sent;
         let (mut heard, mut spread) = (0, 0);

@@ -100,10 +100,10 @@ fn zsh(text: &str) -> Result<String, String> {
 /// Text that the generator writes after a boolean flag.
 const FISH_BOOLEAN: &str = " -r -f -a \"false\\t''\ntrue\\t''\"";
 /// Its text for directories, which repeats the flag in `-flag=DIRECTORY`.
-const FISH_FOLDERS: &str = " -f -a \"(__fish_complete_directories)\"";
+const FISH_DIRECTORIES: &str = " -f -a \"(__fish_complete_directories)\"";
 
 fn fish(text: &str) -> Result<String, String> {
-    let text = replaced(text, FISH_FOLDERS, " -F")?;
+    let text = replaced(text, FISH_DIRECTORIES, " -F")?;
     // A boolean takes a value only after "=", so flag and value are one word.
     let text = replaced(&text, FISH_BOOLEAN, " -f -a BOOLEAN")?;
     let mut lines = Vec::new();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generator_that_writes_otherwise_is_noticed() {
+    fn changed_generator_output_is_detected() {
         for patch in [bash, zsh, fish] {
             assert!(patch("echo\n").is_err());
         }

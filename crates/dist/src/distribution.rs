@@ -16,16 +16,23 @@ use std::process::Command;
 const GLIBC: (u32, u32) = (2, 28);
 
 /// What the package and the archive have in common.
-pub(crate) struct Contents {
-    pub(crate) version: &'static str,
-    pub(crate) platform: Platform,
-    pub(crate) binary: Vec<u8>,
-    pub(crate) completions: [(&'static str, String); 3],
-    pub(crate) pages: Vec<(String, String)>,
-    pub(crate) unit: String,
-    pub(crate) licences: String,
+pub struct Contents {
+    /// The release, such as `1.2.3`.
+    pub version: &'static str,
+    /// The architecture of the binary.
+    pub platform: Platform,
+    /// The stripped binary.
+    pub binary: Vec<u8>,
+    /// The completions of each shell, by file name.
+    pub completions: [(&'static str, String); 3],
+    /// The man pages, by file name.
+    pub pages: Vec<(String, String)>,
+    /// The agent's systemd unit.
+    pub unit: String,
+    /// The licences of third-party code.
+    pub licences: String,
     /// The manual and its pictures, by their paths in the repository.
-    pub(crate) documents: Vec<(String, Vec<u8>)>,
+    pub documents: Vec<(String, Vec<u8>)>,
 }
 
 /// Builds only the Debian package, and prints its path.
@@ -105,7 +112,7 @@ fn gather(platform: Platform, target: &Path, epoch: Epoch) -> Result<Contents, S
 }
 
 /// The Markdown and licence files in the workspace root, and everything below `docs`.
-fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
+pub fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
     let root = crate::root();
     let mut names: Vec<String> =
         tools::files_below(&root.join("docs"))?.iter().map(|name| format!("docs/{name}")).collect();
@@ -154,7 +161,8 @@ fn write(contents: &Contents, tree: &Tree) -> Result<(), String> {
     tree.put("villein.service", &contents.unit, 0o644)
 }
 
-fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
+/// Packs the `.tar.gz` archive into `file`. Its content is assembled in `dir`, whose name it contains.
+pub fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
     let tree = Tree::new(dir.to_owned())?;
     write(contents, &tree)?;
     // Not world-readable, because operators may add their encryption key.
@@ -222,148 +230,9 @@ fn verify(units: &Tree) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::{AARCH64, X86_64};
-    use std::path::PathBuf;
-
-    fn contents(platform: Platform) -> Contents {
-        let text = |name: &str| (name.to_owned(), name.to_owned());
-        Contents {
-            version: "1.2.3",
-            platform,
-            binary: b"binary".to_vec(),
-            completions: ["villein.bash", "_villein", "villein.fish"].map(|name| (name, name.to_owned())),
-            pages: vec![text("villein.1"), text("villein-agent.1")],
-            unit: "[Service]\n".to_owned(),
-            licences: "texts\n".to_owned(),
-            documents: documents().expect("they are there"),
-        }
-    }
-
-    fn scratch(name: &str) -> Tree {
-        let dir = format!("villein-dist-{}-{name}", std::process::id());
-        Tree::new(std::env::temp_dir().join(dir)).expect("the directory is writable")
-    }
-
-    /// Packs twice, asserts that the results are equal, and returns the second.
-    fn packed(name: &str, pack: impl Fn(&Path, &Path) -> Result<(), String>) -> (Tree, PathBuf) {
-        let scratch = scratch(name);
-        let files = ["first", "second"].map(|time| {
-            let file = scratch.path().join(format!("{time}.packed"));
-            // The directory's name is part of the archive, so it is the same both times.
-            pack(&scratch.path().join(time).join("content"), &file).expect("it can be packed");
-            file
-        });
-        let [first, second] = [0, 1].map(|at| fs::read(&files[at]).expect("it was packed"));
-        assert!(first == second && !first.is_empty(), "{name}: two runs differ");
-        let [_, file] = files;
-        (scratch, file)
-    }
-
-    /// Asserts that every link in the documents below `dir` points to an existing file.
-    fn follow_links(dir: &Path) {
-        let tree = tools::output(Command::new("find").arg(dir).args(["-name", "*.md"])).expect("it is there");
-        let mut links = 0;
-        for path in tree.lines().map(Path::new) {
-            let text = fs::read_to_string(path).expect("it is text");
-            let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-            for target in targets.filter(|target| !target.is_empty() && !target.contains("://")) {
-                let there = path.parent().expect("it has a parent").join(target);
-                assert!(there.exists(), "{} has a broken link to {target}", path.display());
-                links += 1;
-            }
-        }
-        assert!(links > 5, "only {links} links were found");
-    }
 
     #[test]
-    fn the_archive_holds_everything_and_is_the_same_each_time() {
-        let epoch = Epoch(1_000_000_000);
-        let (scratch, file) = packed("archive", |dir, file| archive(&contents(X86_64), dir, file, epoch));
-        let mut list = Command::new("tar");
-        list.args(["--list", "--verbose", "--numeric-owner", "--full-time", "--file"]).arg(file);
-        let list = tools::output(&mut list).expect("tar reads what it wrote");
-        for name in [
-            "villein",
-            "agent.json",
-            "hold-address",
-            "villein.logrotate",
-            "examples/duties/address.json",
-            "man/villein-agent.1",
-            "completions/_villein",
-            "docs/getting-started/install.md",
-            "docs/reference/serf-compatibility.md",
-            "docs/protocol/rpc.md",
-            "docs/web-ui.png",
-        ] {
-            assert!(list.lines().any(|line| line.ends_with(&format!(" content/{name}"))), "{name}: {list}");
-        }
-        assert!(
-            list.lines().any(|line| line.starts_with("-rw-r-----") && line.ends_with("/agent.json")),
-            "{list}"
-        );
-        follow_links(&scratch.path().join("second/content"));
-        let is_settled = |line: &str| line.contains(" 0/0 ") && line.contains(" 2001-09-09 01:46:40 ");
-        assert!(list.lines().all(is_settled), "{list}");
-        fs::remove_dir_all(scratch.path()).expect("it is ours");
-    }
-
-    #[test]
-    fn the_package_holds_everything_and_is_the_same_each_time() {
-        if tools::output(Command::new("dpkg-deb").arg("--version")).is_err() {
-            assert!(std::env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "dpkg-deb is not installed");
-            eprintln!("SKIPPED: dpkg-deb is not installed");
-            return;
-        }
-        let epoch = Epoch(1_000_000_000);
-        let (scratch, file) =
-            packed("package", |dir, file| package::build(&contents(X86_64), dir, file, epoch));
-        let list =
-            tools::output(Command::new("dpkg-deb").arg("--contents").arg(&file)).expect("dpkg-deb reads it");
-        let modes = [
-            ("-rwxr-xr-x", "usr/bin/villein"),
-            ("-rw-r-----", "etc/villein/agent.json"),
-            ("-rw-r--r--", "usr/lib/systemd/system/villein.service"),
-            ("-rw-r--r--", "usr/lib/systemd/system/villein-drain.service"),
-            ("-rwxr-xr-x", "usr/lib/villein/hold-address"),
-            ("-rwxr-xr-x", "etc/init.d/villein"),
-            ("-rw-r--r--", "etc/logrotate.d/villein"),
-            ("-rwxr-xr-x", "usr/share/villein/examples/tutorial/deploy"),
-            ("-rw-r--r--", "usr/share/villein/examples/hosts.json"),
-            ("-rw-r--r--", "usr/share/doc/villein/examples/hosts.json"),
-            ("-rw-r--r--", "usr/share/bash-completion/completions/villein"),
-            ("-rw-r--r--", "usr/share/zsh/vendor-completions/_villein"),
-            ("-rw-r--r--", "usr/share/fish/vendor_completions.d/villein.fish"),
-            ("-rw-r--r--", "usr/share/man/man1/villein-agent.1.gz"),
-            ("-rw-r--r--", "usr/share/doc/villein/copyright"),
-            ("-rw-r--r--", "usr/share/doc/villein/docs/getting-started/install.md"),
-            ("-rw-r--r--", "usr/share/doc/villein/docs/web-ui.png"),
-        ];
-        for (mode, path) in modes {
-            let is_it = |line: &str| {
-                line.starts_with(&format!("{mode} root/root ")) && line.ends_with(&format!(" ./{path}"))
-            };
-            assert!(list.lines().any(is_it), "{path}: {list}");
-        }
-        follow_links(&scratch.path().join("second/content/usr/share/doc/villein"));
-        let fields =
-            tools::output(Command::new("dpkg-deb").arg("--field").arg(&file)).expect("dpkg-deb reads it");
-        assert!(
-            fields.contains("\nVersion: 1.2.3\n") && fields.contains("\nArchitecture: amd64\n"),
-            "{fields}"
-        );
-        assert!(["VERSION", "MAINTAINER", "SIZE"].iter().all(|word| !fields.contains(word)), "{fields}");
-
-        let file = scratch.path().join("arm64.deb");
-        package::build(&contents(AARCH64), &scratch.path().join("arm64"), &file, epoch)
-            .expect("it can be packed");
-        let architecture =
-            tools::output(Command::new("dpkg-deb").arg("--field").arg(&file).arg("Architecture"));
-        assert_eq!(architecture.as_deref(), Ok("arm64\n"));
-        fs::remove_dir_all(scratch.path()).expect("it is ours");
-    }
-
-    #[test]
-    fn links_follow_a_file_that_is_installed_elsewhere() {
+    fn links_follow_relocated_file() {
         let moved = |name, text: &[u8]| relink(name, text, "CHANGELOG.md", "NEWS.md.gz");
         assert_eq!(moved("README.md", b"[CHANGELOG.md](CHANGELOG.md)"), b"[CHANGELOG.md](NEWS.md.gz)");
         assert_eq!(moved("docs/guides/dns.md", b"[a](../../CHANGELOG.md#b)"), b"[a](../../NEWS.md.gz#b)");
@@ -371,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_configuration_is_where_the_unit_looks_and_keeps_its_cluster() {
+    fn default_config_matches_unit_and_keeps_cluster() {
         let unit = snippet("villein.service").expect("it is there");
         assert!(unit.contains("\nExecStart=/usr/bin/villein agent -config-dir=/etc/villein\n"));
         assert!(unit.contains("\nStateDirectory=villein\n"));

@@ -15,7 +15,7 @@ const GLIBC: [&str; 6] =
 ///
 /// # Errors
 /// The file is not a binary that is dynamically linked against glibc.
-pub(crate) fn unmet_requirement(
+pub fn unmet_requirement(
     binary: &Path,
     platform: Platform,
     glibc: (u32, u32),
@@ -60,15 +60,7 @@ mod tests {
     use crate::platform::{AARCH64, X86_64};
 
     #[test]
-    fn a_binary_from_the_host_linker_needs_more_than_glibc() {
-        let binary = std::env::current_exe().expect("it runs");
-        let host = Platform::host().expect("the host is supported");
-        assert_eq!(unmet_requirement(&binary, host, (9, 0)), Ok(Some("libgcc_s.so.1".to_owned())));
-        assert!(unmet_requirement(Path::new("/etc/passwd"), host, (2, 28)).is_err());
-    }
-
-    #[test]
-    fn only_the_loader_of_the_platform_counts_as_glibc() {
+    fn only_platform_loader_counts_as_glibc() {
         let line = " 0x0000000000000001 (NEEDED)  Shared library: [ld-linux-aarch64.so.1]";
         assert_eq!(missing(line, AARCH64, (2, 28)), None);
         assert_eq!(missing(line, X86_64, (2, 28)), Some("ld-linux-aarch64.so.1"));

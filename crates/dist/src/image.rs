@@ -170,7 +170,7 @@ mod tests {
 
     /// Kubernetes cannot enforce `runAsNonRoot` for an image that gives its user by name.
     #[test]
-    fn images_name_their_user_by_number() {
+    fn images_use_numeric_user() {
         for file in ["Dockerfile", "crates/dist/Dockerfile"] {
             let text = fs::read_to_string(crate::root().join(file)).expect("it is there");
             let user = text.lines().filter_map(|line| line.strip_prefix("USER ")).next_back();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arm64_image_has_the_libraries_of_arm64() {
+    fn arm64_image_has_arm64_libraries() {
         let files: Vec<String> = parts(crate::platform::AARCH64)
             .into_iter()
             .flat_map(|part| part.files)

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_read_without_its_tags() {
+    fn html_tags_are_stripped() {
         let page = "<html>\n<body>\n<h1>Notices</h1>\n  <ul>\n\n<li><a href=\"x\">A &#38; B</a> &#60;a@b&#62;</li>\n";
         assert_eq!(without_tags(page), "Notices\n\nA & B <a@b>\n");
     }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_its_parts_in_order() {
+    fn page_sections_are_in_order() {
         let parts = ["\n.TH ", "\n.SH NAME", "\n.SH SYNOPSIS", "\n.SH DESCRIPTION", "\n.SH OPTIONS"];
         for (name, text) in pages() {
             let mut rest = &text[..];
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_names_other_pages_and_not_itself() {
+    fn see_also_omits_own_page() {
         for (name, text) in pages() {
             let (_, others) = text.split_once("\n.SH \"SEE ALSO\"\n").expect("each page names others");
             let page = |name: &str| format!(".BR {} (1)", name.replace('-', "\\-"));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_help_says_of_files_and_handlers_is_on_the_page_of_the_agent() {
+    fn agent_page_has_help_on_files_and_handlers() {
         let program = program();
         let agent = program.find_subcommand("agent").expect("it is a command");
         let notes = agent.get_after_help().expect("it has notes").to_string();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_flags_are_parts_of_one_section() {
+    fn flag_groups_are_subsections() {
         let section = ".SH OPTIONS\n.TP\n\\fB\\-\\-a\\fR=\\fI<B>\\fR\nIt\n.SH \"FINDING OTHERS\"\n";
         let expected = ".SH OPTIONS\n.TP\n\\fB\\-a\\fR=\\fIB\\fR\nIt\n.SS Finding others\n";
         assert_eq!(go_flags(section), expected);

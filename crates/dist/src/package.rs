@@ -13,7 +13,7 @@ use std::process::Command;
 const MAINTAINER: &str = "The Villein maintainers <maintainers@villein.invalid>";
 
 /// Stages the contents in `dir`, and packs them as `file`.
-pub(crate) fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
+pub fn build(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Result<(), String> {
     let tree = Tree::new(dir.to_owned())?;
     fill(contents, &tree, epoch)?;
     let files = tree.files()?;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 /// A processor architecture under Linux with glibc.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Platform {
+pub struct Platform {
     /// The name used by Rust and `uname -m`.
     arch: &'static str,
     /// The name used by dpkg.
@@ -15,9 +15,11 @@ pub(crate) struct Platform {
     pub(crate) loader: &'static str,
 }
 
-pub(crate) const X86_64: Platform =
+/// 64-bit x86.
+pub const X86_64: Platform =
     Platform { arch: "x86_64", debian: "amd64", loader: "lib64/ld-linux-x86-64.so.2" };
-pub(crate) const AARCH64: Platform =
+/// 64-bit Arm.
+pub const AARCH64: Platform =
     Platform { arch: "aarch64", debian: "arm64", loader: "lib/ld-linux-aarch64.so.1" };
 
 impl Platform {
@@ -25,7 +27,7 @@ impl Platform {
     ///
     /// # Errors
     /// The architecture is not supported.
-    pub(crate) fn host() -> Result<Platform, String> {
+    pub fn host() -> Result<Platform, String> {
         Platform::named(std::env::consts::ARCH)
     }
 
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loader_is_the_one_that_binaries_of_this_host_request() {
+    fn loader_matches_host_binaries() {
         let loader = format!("/{}\0", Platform::host().expect("the host is supported").loader);
         let binary = std::fs::read("/bin/sh").expect("there is a shell");
         assert!(binary.windows(loader.len()).any(|bytes| bytes == loader.as_bytes()), "{loader}");

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_flags_take_is_what_their_help_says() {
+    fn flag_values_match_help() {
         let program = program();
         let commands = || program.get_subcommands();
         for (name, known) in CHOICES {

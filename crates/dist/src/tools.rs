@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 /// The timestamp of all artefacts, in seconds since 1970.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Epoch(pub(super) u64);
+pub struct Epoch(pub u64);
 
 impl Epoch {
     /// `SOURCE_DATE_EPOCH`, or else the time of the last commit.
@@ -49,7 +49,7 @@ impl Epoch {
 ///
 /// # Errors
 /// The command fails. The message includes its standard error.
-pub(crate) fn output(command: &mut Command) -> Result<String, String> {
+pub fn output(command: &mut Command) -> Result<String, String> {
     both_outputs(command).map(|(output, _)| output)
 }
 
@@ -126,13 +126,13 @@ pub(crate) fn files_below(root: &Path) -> Result<Vec<String>, String> {
 }
 
 /// A staging directory.
-pub(crate) struct Tree {
+pub struct Tree {
     root: PathBuf,
 }
 
 impl Tree {
     /// Creates an empty directory, and removes any earlier content.
-    pub(crate) fn new(root: PathBuf) -> Result<Tree, String> {
+    pub fn new(root: PathBuf) -> Result<Tree, String> {
         match fs::remove_dir_all(&root) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(format!("cannot remove {}: {error}", root.display()));
@@ -143,7 +143,8 @@ impl Tree {
         Ok(Tree { root })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// The root of the tree.
+    pub fn path(&self) -> &Path {
         &self.root
     }
 
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_knows_its_files_and_settles_them() {
+    fn tree_lists_and_normalizes_files() {
         let tree = Tree::new(dir("tree")).expect("the directory is writable");
         for (name, mode) in [("b", 0o644), ("a/z", 0o755), ("a/b/c", 0o640)] {
             tree.put(name, name, mode).expect("the directory is writable");
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_tool_is_named_with_its_package() {
+    fn missing_tool_is_named_with_its_package() {
         assert_eq!(package_of("dpkg-deb"), ": install the package dpkg");
         let error = output(&mut Command::new("villein-no-such-tool")).expect_err("it is not there");
         assert_eq!(error, "villein-no-such-tool not found");
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_universal() {
+    fn timestamps_are_utc() {
         assert_eq!(Epoch(86_399).formatted("+%F %T"), Ok("1970-01-01 23:59:59".to_owned()));
     }
 }

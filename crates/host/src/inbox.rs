@@ -16,7 +16,7 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
-use villein_agent::internal::io::ExtInput;
+use villein_agent::internal::io::Input;
 use villein_agent::io::{
     Caller, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileId, ResolveId, SaveId, Signal, Sink,
     Socket,
@@ -114,7 +114,7 @@ pub enum Arrival {
     StoreFailed(String),
     /// Configuration files, or the message that says why there are none.
     ConfigRead(Result<Vec<ConfigFile>, String>),
-    /// Remarks about the configuration that was read last.
+    /// Warnings about the configuration that was read last.
     Remarks(Vec<String>),
     /// A port for HTTP or DNS is taken, or is open after all.
     Listening {
@@ -122,7 +122,7 @@ pub enum Arrival {
         addr: String,
         /// Whether it is open now.
         is_open: bool,
-        /// The same in words.
+        /// The same as text.
         line: String,
     },
     /// The host has the address again that it had lost.
@@ -138,11 +138,11 @@ pub enum Arrival {
     RecordingEnded(String),
     /// A host answered that nothing listens at an address to which the agent sent gossip.
     Refused(SocketAddr),
-    /// This host has lost the address that others are told.
+    /// This host has lost the advertised address.
     AddressLost {
         /// The address.
         lost: IpAddr,
-        /// Address that others should be told instead, if there is one and no setting names the lost one.
+        /// Address to advertise instead, if there is one and no setting names the lost one.
         now: Option<IpAddr>,
     },
     /// The process received a signal.
@@ -151,22 +151,24 @@ pub enum Arrival {
     OutputClosed,
 }
 
-/// Any arrival. [`Arrival`] is frozen; later inputs own their data, so they need no second form here.
-#[derive(Debug, PartialEq)]
-pub(crate) enum AnyArrival {
-    Released(Arrival),
-    Extension(ExtInput),
+/// What waits for the driver.
+#[derive(Debug)]
+pub(crate) enum Queued {
+    /// The driver lends its buffers to an input, or acts on it itself.
+    Arrival(Arrival),
+    /// An input that owns its data needs no second form.
+    Input(Input<'static>),
 }
 
-impl From<Arrival> for AnyArrival {
-    fn from(arrival: Arrival) -> AnyArrival {
-        AnyArrival::Released(arrival)
+impl From<Arrival> for Queued {
+    fn from(arrival: Arrival) -> Queued {
+        Queued::Arrival(arrival)
     }
 }
 
-impl From<ExtInput> for AnyArrival {
-    fn from(input: ExtInput) -> AnyArrival {
-        AnyArrival::Extension(input)
+impl From<Input<'static>> for Queued {
+    fn from(input: Input<'static>) -> Queued {
+        Queued::Input(input)
     }
 }
 
@@ -267,14 +269,14 @@ fn wake(mut shared: MutexGuard<'_, Shared>) {
 /// Puts arrivals into the inbox. Every reader has a sender.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    others: async_channel::Sender<AnyArrival>,
+    others: async_channel::Sender<Queued>,
     shared: Arc<Mutex<Shared>>,
 }
 
 /// Holds arrivals until the driver takes them.
 #[derive(Debug)]
 pub struct Inbox {
-    others: async_channel::Receiver<AnyArrival>,
+    others: async_channel::Receiver<Queued>,
     shared: Arc<Mutex<Shared>>,
     /// Whether the next arrival is taken from the datagrams first.
     datagram_next: bool,
@@ -321,11 +323,11 @@ impl Sender {
 
     /// Does the same as [`put`](Sender::put) on a plain thread.
     pub fn put_blocking(&self, arrival: Arrival) -> Result<(), Closed> {
-        self.put_any_blocking(arrival)
+        self.queue_blocking(arrival)
     }
 
-    /// Does the same for any arrival.
-    pub(crate) fn put_any_blocking(&self, arrival: impl Into<AnyArrival>) -> Result<(), Closed> {
+    /// Does the same for an arrival or an input.
+    pub(crate) fn queue_blocking(&self, arrival: impl Into<Queued>) -> Result<(), Closed> {
         self.others.send_blocking(arrival.into()).map_err(|_| Closed)?;
         wake(lock(&self.shared));
         Ok(())
@@ -400,19 +402,19 @@ impl Inbox {
 
     /// Takes the oldest arrival, in turn from the datagrams and from everything else.
     pub fn take(&mut self) -> Option<Arrival> {
-        // Only a driver starts the work that ends in other arrivals, and it uses `take_any`.
+        // Only a driver starts the work that ends in a queued input, and it uses `next`.
         loop {
-            if let AnyArrival::Released(arrival) = self.take_any()? {
+            if let Queued::Arrival(arrival) = self.next()? {
                 return Some(arrival);
             }
         }
     }
 
-    pub(crate) fn take_any(&mut self) -> Option<AnyArrival> {
-        let datagram = || self.take_datagram().map(AnyArrival::from);
+    pub(crate) fn next(&mut self) -> Option<Queued> {
+        let datagram = || self.take_datagram().map(Queued::from);
         let other = || self.others.try_recv().ok();
         let arrival = if self.datagram_next { datagram().or_else(other) } else { other().or_else(datagram) }?;
-        self.datagram_next = !matches!(arrival, AnyArrival::Released(Arrival::Datagram { .. }));
+        self.datagram_next = !matches!(arrival, Queued::Arrival(Arrival::Datagram { .. }));
         Some(arrival)
     }
 
@@ -486,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn both_kinds_of_arrivals_come_out_in_their_order_and_in_turn() {
+    fn arrivals_are_ordered_and_interleaved() {
         let (sender, mut inbox) = inbox();
         for bytes in [b"one", b"two"] {
             sender.datagram(Socket::Gossip, peer(), bytes);
@@ -504,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_ends_with_either_kind_and_loses_nothing() {
+    fn wait_wakes_on_either_kind_without_loss() {
         let (sender, mut inbox) = inbox();
         for _ in 0..3 {
             {
@@ -527,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_datagrams_is_counted_and_leaves_room() {
+    fn datagram_flood_is_counted_and_bounded() {
         let (sender, mut inbox) = inbox();
         for _ in 0..limits::INBOX_DATAGRAMS + 9 {
             sender.datagram(Socket::Gossip, peer(), b"x");
@@ -542,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_have_room_whatever_else_waits() {
+    fn datagrams_have_reserved_room() {
         let (sender, mut inbox) = inbox();
         for _ in 0..limits::INBOX {
             sender.put_blocking(Arrival::OutputClosed).expect("there is room for it");
@@ -555,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_waits_until_its_bytes_are_handled() {
+    fn reader_waits_until_bytes_are_handled() {
         let (sender, mut inbox) = inbox();
         let pipe = sender.pipe(Conn::Rpc(1));
         let mut reader = pin!(pipe.data(b"bytes"));
@@ -584,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_are_used_again() {
+    fn buffers_are_reused() {
         let (sender, mut inbox) = inbox();
         sender.datagram(Socket::Gossip, peer(), &[1; 1400]);
         let bytes = take_bytes(&mut inbox);
@@ -598,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv4_peer_is_shown_as_such() {
+    fn mapped_ipv4_peer_is_unmapped() {
         let (sender, mut inbox) = inbox();
         let shown: SocketAddr = "[::ffff:10.0.0.1]:9".parse().expect("an address");
         sender.datagram(Socket::Gossip, shown, b"x");

@@ -33,6 +33,10 @@ pub mod fs {
 }
 
 pub mod net {
+    pub mod peer_uid {
+        pub use crate::net::peer_uid::{Callers, UNMAPPED, listed};
+    }
+
     pub mod resolve {
         pub use crate::net::resolve::*;
     }
@@ -57,4 +61,11 @@ pub mod os {
     pub mod process {
         pub use crate::os::process::*;
     }
+}
+
+/// For the tests of the runtimes.
+#[cfg(any(test, feature = "conformance"))]
+pub mod testing {
+    pub use crate::children::program::run_to_end;
+    pub use crate::os::alone::alone;
 }

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_number() {
+    fn numbers_decode_in_every_form() {
         let cases: [(&[u8], i64); 12] = [
             (b"\x7f", 127),
             (b"\xe0", -32),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_lists_and_maps() {
+    fn strings_lists_and_maps_decode() {
         fn has<'de, T: Deserialize<'de> + Debug + PartialEq>(object: &'de [u8], expected: T) {
             assert_eq!(read(object), Ok(expected), "{object:x?}");
         }

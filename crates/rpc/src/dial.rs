@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_split_or_say_why_not() {
+    fn addresses_split_or_give_reason() {
         let good = [
             ("127.0.0.1:7373", "127.0.0.1", "7373"),
             ("localhost:http", "localhost", "http"),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_host_is_this_machine() {
+    fn empty_host_is_localhost() {
         let addrs = resolve("", 7373).expect("two literals");
         assert_eq!(
             addrs.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_use_the_words_of_the_standard_client() {
+    fn dial_errors_match_standard_client() {
         let refused = ConnectError::Dial {
             addr: "127.0.0.1:7373".to_owned(),
             error: io::Error::from_raw_os_error(111),

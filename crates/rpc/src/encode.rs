@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_take_their_shortest_form() {
+    fn integers_use_shortest_form() {
         let unsigned: [(u64, &[u8]); 8] = [
             (0, b"\x00"),
             (127, b"\x7f"),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_byte_strings_have_families_of_their_own() {
+    fn text_and_bytes_use_distinct_families() {
         let heads: [(usize, &[u8], &[u8]); 5] = [
             (0, b"\xa0", b"\xc4\x00"),
             (31, b"\xbf", b"\xc4\x1f"),

@@ -74,7 +74,7 @@ mod tests {
     use crate::response::Record;
 
     #[test]
-    fn records_come_back_as_they_were() {
+    fn exec_records_round_trip() {
         let output = |is_error| ExecRecord::Output { is_error, skipped: 7, bytes: b"a\xff".to_vec() };
         let ends = [
             ExecEnd::Exited(-1),

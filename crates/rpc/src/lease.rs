@@ -251,7 +251,7 @@ mod tests {
     use crate::response::{FromReply, Record, Reply};
 
     #[test]
-    fn records_come_back_as_they_were() {
+    fn lease_records_round_trip() {
         let farewell = vec![Parting { packet: vec![0, 255], to: "10.0.0.1:7946".into() }];
         for record in [
             LeaseRecord::Waiting("web1 holds it".into()),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_come_back_as_they_were() {
+    fn lease_requests_round_trip() {
         let resume = Resume {
             number: 9,
             life: u64::MAX,
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_release_0_2_0_says_is_understood() {
+    fn lease_messages_of_0_2_0_decode() {
         let mut bytes = Vec::new();
         record!(&mut bytes, { "Farewell" => Vec::<Parting>::new(), "Lease" => "held", "Number" => 3u64, "Stop" => 4u64, "Until" => 5u64 });
         let held = Held { number: 3, stop: 4, until: 5, ..Held::default() };
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_a_guard_says_is_a_reason() {
+    fn unknown_guard_message_is_a_reason() {
         for state in [Ability::Able, Ability::Unable, Ability::Idle, Ability::Stuck] {
             assert_eq!(Ability::from(Text::from(state.word())), state);
         }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_duties_come_back_as_they_were() {
+    fn duty_lists_round_trip() {
         let holder = Holder { node: "web1".into(), number: 9, seconds: 3 };
         let lease = |name: &str, holders: &[Holder]| Duty {
             name: name.into(),

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_found_by_name_and_alias_for_tcp_only() {
+    fn services_match_name_and_alias_for_tcp_only() {
         let services = "# comment\n\ntftp 69/udp\nhttp\t\t80/tcp\t\twww # WorldWideWeb\nbroken\nodd x/tcp\n";
         assert_eq!(service_port(services, "http"), Some(80));
         assert_eq!(service_port(services, "WWW"), Some(80));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_known_without_asking() {
+    fn literal_addresses_need_no_lookup() {
         let shown = |host| literal(host, 7).map(|addr| addr.to_string());
         for (host, expected) in [
             ("127.0.0.1", Some("127.0.0.1:7")),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn interfaces_have_numbers() {
+    fn interface_names_resolve_to_indices() {
         let table = "00000000000000000000000000000001 01 80 10 80       lo\n\
                      fe80000000000000042e5dfffe000002 1c 40 20 80    ens28\n";
         let cases = [("lo", Some(1)), ("ens28", Some(28)), ("ens2", None)];
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_those_of_the_system() {
+    fn error_texts_match_the_system() {
         let cases = [
             (io::Error::from_raw_os_error(111), "connection refused"),
             (io::Error::from_raw_os_error(98), "address already in use"),

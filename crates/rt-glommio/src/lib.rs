@@ -51,7 +51,7 @@ const UNINTERRUPTED: Duration = Duration::from_hours(24 * 365);
 pub struct Glommio(LocalExecutor);
 
 impl Glommio {
-    /// Makes the event loop. `Err` tells the operator why this machine cannot run it.
+    /// Makes the event loop. `Err` explains why this machine cannot run it.
     pub fn new() -> Result<Glommio, String> {
         machine::check(RING_DEPTH as u32)?;
         LocalExecutorBuilder::new(Placement::Unbound)
@@ -137,38 +137,5 @@ fn taken_over(socket: OwnedFd) -> Stream {
     // SAFETY: the descriptor is open, and its only owner gives it away here.
     unsafe {
         Stream::from_raw_fd(socket.into_raw_fd())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use futures_lite::future;
-    use nix::time::{ClockId, clock_gettime};
-    use std::net::UdpSocket;
-    use std::rc::Rc;
-
-    /// CPU time of this thread, so that the load of other programs does not count.
-    fn worked() -> Duration {
-        clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("every thread has it").into()
-    }
-
-    #[test]
-    fn a_task_that_is_always_busy_does_not_hold_up_the_others() {
-        const LONG: Duration = Duration::from_millis(50);
-        // If there is no io_uring, the conformance suite reports that, or fails.
-        let Ok(event_loop) = Glommio::new() else { return };
-        let socket = Rc::new(UdpSocket::bind("127.0.0.1:0").expect("a free port"));
-        socket.send_to(b"x", socket.local_addr().expect("bound")).expect("the loopback takes it");
-        let work = event_loop.block_on(async {
-            let watch = Uring::watch(socket).expect("a socket");
-            let mut other = glommio::spawn_local(async move { Uring::readable(&watch).await });
-            let before = worked();
-            while future::poll_once(&mut other).await.is_none() {
-                future::yield_now().await;
-            }
-            worked().saturating_sub(before)
-        });
-        assert!(work < LONG, "{work:?} of other work came first");
     }
 }

@@ -87,14 +87,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_low_limit_of_locked_memory_is_named_with_its_remedy() {
+    fn low_memlock_limit_is_named_with_remedy() {
         let why = locked_memory(64 << 10).expect_err("it is too low");
         assert!(why.contains("512 KiB") && why.contains("64 KiB") && why.contains("ulimit -l"), "{why}");
         assert_eq!(locked_memory(LOCKED_MEMORY), Ok(()));
     }
 
     #[test]
-    fn what_forbids_it_is_named() {
+    fn io_uring_denial_is_explained() {
         let why = refused(&nix::errno::Errno::EPERM.into());
         assert!(
             why.starts_with("io_uring: operation not permitted (blocked by the container's seccomp profile"),

@@ -110,7 +110,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn no_wake_up_from_other_threads_is_lost() {
+    fn cross_thread_wakeups_are_not_lost() {
         let (sender, receiver) = channel::bounded(1);
         for sender in vec![sender; 4] {
             thread::spawn(move || (0..2000).try_for_each(|_| sender.send_blocking(())));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_that_always_yields_lets_the_reactor_run() {
+    fn yielding_future_does_not_starve_reactor() {
         let fired = run(async || {
             let executor = smol::LocalExecutor::new();
             let timer = executor.spawn(Timer::after(Duration::from_millis(5)));
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     #[should_panic = "on purpose"]
-    fn a_panic_reaches_the_caller() {
+    fn panic_reaches_caller() {
         drop(run(async || panic!("on purpose")));
     }
 }

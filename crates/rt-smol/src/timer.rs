@@ -63,7 +63,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn no_sleep_ends_early_after_a_cancelled_one_or_beside_another() {
+    fn sleep_never_ends_early() {
         let sleep = async |milliseconds| {
             let then = Instant::now() + Duration::from_millis(milliseconds);
             sleep_until(then).await;

@@ -136,7 +136,7 @@ impl foca::Identity for Other {
     }
 }
 
-enum Happening {
+enum Scheduled {
     Packet(u32, Vec<u8>),
     Timer(u32, Timer<Other>),
 }
@@ -145,7 +145,7 @@ enum Happening {
 struct Outside<'a> {
     now: Instant,
     from: u32,
-    agenda: &'a mut Agenda<Happening>,
+    agenda: &'a mut Agenda<Scheduled>,
     network: &'a mut Network,
     hosts: &'a [HostId],
 }
@@ -156,12 +156,12 @@ impl Runtime<Other> for Outside<'_> {
     fn send_to(&mut self, to: Other, data: &[u8]) {
         let [from, host] = [self.from, to.0].map(|number| self.hosts[number as usize]);
         for arrival in self.network.send(self.now, from, host, data.len()).arrivals.into_iter().flatten() {
-            self.agenda.plan(arrival, Happening::Packet(to.0, data.to_vec()));
+            self.agenda.plan(arrival, Scheduled::Packet(to.0, data.to_vec()));
         }
     }
 
     fn submit_after(&mut self, event: Timer<Other>, after: Duration) {
-        self.agenda.plan(self.now + after, Happening::Timer(self.from, event));
+        self.agenda.plan(self.now + after, Scheduled::Timer(self.from, event));
     }
 }
 
@@ -169,7 +169,7 @@ impl Runtime<Other> for Outside<'_> {
 struct Others {
     now: Instant,
     nodes: Vec<Foca<Other, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>>,
-    agenda: Agenda<Happening>,
+    agenda: Agenda<Scheduled>,
     network: Network,
     hosts: Vec<HostId>,
 }
@@ -215,14 +215,14 @@ impl Others {
     fn run_for(&mut self, span: Duration) -> u64 {
         let end = self.now + span;
         let mut inputs = 0;
-        while let Some((at, happening)) = self.agenda.take(end) {
+        while let Some((at, scheduled)) = self.agenda.take(end) {
             self.now = at;
             inputs += 1;
-            match happening {
-                Happening::Packet(to, data) => {
+            match scheduled {
+                Scheduled::Packet(to, data) => {
                     self.with(to, |node, outside| node.handle_data(&data, outside));
                 }
-                Happening::Timer(of, timer) => {
+                Scheduled::Timer(of, timer) => {
                     self.with(of, |node, outside| node.handle_timer(timer, outside));
                 }
             }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn things_happen_in_the_order_of_time_and_then_of_planning() {
+    fn events_are_ordered_by_time_then_insertion() {
         let at = Instant::from_nanos;
         let mut agenda = Agenda::default();
         for (time, item) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (9, 'e')] {

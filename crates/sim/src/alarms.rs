@@ -76,7 +76,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hosts_are_woken_in_the_order_of_time_and_then_of_their_numbers(
+        fn hosts_wake_by_time_then_number(
             changes in prop::collection::vec((0usize..40, 0u64..50), 0..100),
         ) {
             let (mut alarms, mut list) = (Alarms::default(), std::collections::BTreeMap::new());

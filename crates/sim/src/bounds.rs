@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suspicions_are_those_of_the_specification() {
+    fn suspicion_timeouts_match_specification() {
         // (nodes, the least time in milliseconds): gossip.md 8.7, at least four probe intervals.
         for (nodes, least) in [(1, 4000), (10, 4000), (50, 6792), (100, 8000), (1000, 12_000)] {
             let least = Duration::from_millis(least);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn exchanges_become_rarer_with_each_doubling() {
+    fn push_pull_interval_grows_with_each_doubling() {
         let seconds = |nodes| push_pull_interval(Duration::from_secs(30), nodes).as_secs();
         assert_eq!([1, 32, 33, 64, 65, 128, 129].map(seconds), [30, 30, 60, 60, 90, 90, 120]);
     }

@@ -28,19 +28,19 @@ mod clocks;
 mod completeness;
 mod coordinates;
 mod dissemination;
+mod grace_period;
 mod incarnations;
 mod keys;
 mod lists;
 mod names;
 mod once;
-mod patience;
 mod queries;
 mod quiet;
 mod refutation;
 mod replay;
 mod restarts;
 mod resurrection;
-mod selfhood;
+mod self_alive;
 mod starts;
 mod succession;
 mod suspicion;
@@ -66,10 +66,10 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<succession::Succession>::default(),
         Box::<resurrection::Resurrection>::default(),
         Box::<authority::Authority>::default(),
-        Box::<selfhood::Selfhood>::default(),
+        Box::<self_alive::SelfAlive>::default(),
         Box::<refutation::Refutation>::default(),
         Box::<suspicion::Suspicions>::default(),
-        Box::<patience::Patience>::default(),
+        Box::<grace_period::GracePeriod>::default(),
         Box::<accuracy::Accuracy>::default(),
         Box::<completeness::Completeness>::default(),
         Box::<clocks::Clocks>::default(),
@@ -319,7 +319,7 @@ impl Court {
             } else {
                 before.iter().position(is_it)
             };
-            let earlier = place.map(|place| std::mem::replace(&mut before[place], View::nobody()));
+            let earlier = place.map(|place| std::mem::replace(&mut before[place], View::placeholder()));
             let view = follow(earlier, (standing.name, opinion), (world.now(), keep), &mut changes);
             after.push(view);
         }
@@ -335,7 +335,7 @@ impl Court {
 
 impl View {
     /// Placeholder where a view has been taken out. No member has an empty name.
-    fn nobody() -> View {
+    fn placeholder() -> View {
         let opinion = Opinion { state: State::Left, incarnation: 0 };
         View { about: Text::default(), opinion, since: Instant::ORIGIN }
     }

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_of_a_settled_cluster_agree_and_have_nothing_to_say() {
+    fn settled_cluster_agrees_and_is_idle() {
         let Cluster { world, hosts } = Cluster::settled(&Seed::new("peace"), 30, |_| {});
         assert!(world.now() < Instant::ORIGIN + Duration::from_secs(5), "nobody had to tell anything");
         let members = |host: &HostId| world.node(*host).map(|node| node.members().collect::<Vec<_>>());
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_settles_however_often_it_probes_and_compares() {
+    fn cluster_settles_at_any_interval() {
         for millis in [100, 350, 5000] {
             let interval = Duration::from_millis(millis);
             let Cluster { world, .. } = Cluster::settled(&Seed::new("rhythm"), 10, |config| {

@@ -18,7 +18,7 @@ mod tests {
     use std::fmt::Write as _;
 
     #[test]
-    fn text_has_the_digest_that_it_had_in_0_2_0() {
+    fn text_digest_matches_0_2_0() {
         let mut digest = Digest::default();
         digest.write_str("deploy 1.4.2").expect("a digest accepts any text");
         assert_eq!(digest.to_string(), "8413d4f6ae97e0b2");

@@ -78,7 +78,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn each_byte_and_each_boundary_counts() {
+    fn digest_covers_bytes_and_boundaries() {
         let texts: [&[&[u8]]; 7] = [
             &[b"ab"],
             &[b"a", b"b"],

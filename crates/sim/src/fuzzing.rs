@@ -69,7 +69,7 @@ fn fuzz(targets: &[&'static str], seconds: u32) -> Result<bool, String> {
     }
     println!("\nThe fuzzer found the canary's planted bug, as expected.");
     let mut outcomes = Vec::new();
-    // The result of the first is told also if another cannot be run.
+    // The result of the first is reported also if another cannot be run.
     let result = targets.iter().try_for_each(|target| {
         let corpus = corpus(target);
         let before = files(&corpus);
@@ -123,7 +123,7 @@ fn cut_down(target: &str) -> Result<(), String> {
     }
 }
 
-/// The folder of the workspace. Cargo says at each start where it is: it does not build anew what was moved.
+/// The directory of the workspace. Cargo says at each start where it is: it does not build anew what was moved.
 fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&here).ancestors().nth(2).expect("the crate lies in the workspace").to_owned()
@@ -159,9 +159,9 @@ fn seed(target: &str, corpus: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The names of the files in a folder, if it is there.
-fn files(folder: &Path) -> BTreeSet<OsString> {
-    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
+/// The names of the files in a directory, if it is there.
+fn files(dir: &Path) -> BTreeSet<OsString> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
 }
 
 /// Runs cargo-fuzz. `Some` has what libFuzzer said if it ended badly.
@@ -183,8 +183,8 @@ fn cargo_fuzz(arguments: &[&str], mut read: impl FnMut(&str)) -> Result<Option<S
             said.push(line);
         }
     }
-    let ended_well = child.wait().map_err(failed)?.success();
-    Ok((!ended_well).then(|| said.join("\n")))
+    let succeeded = child.wait().map_err(failed)?.success();
+    Ok((!succeeded).then(|| said.join("\n")))
 }
 
 #[cfg(test)]
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_of_libfuzzer_are_understood() {
+    fn libfuzzer_output_is_parsed() {
         let mut outcome = Outcome::default();
         for line in [
             "#1024\tpulse  cov: 99 ft: 300 corp: 7/90b exec/s: 512 rss: 40Mb",
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_and_their_time_can_be_chosen() {
+    fn targets_and_duration_are_selectable() {
         let wanted = |words: &str| wanted(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
         assert_eq!(wanted("rpc --seconds 5 mdns"), Ok((vec!["rpc", "mdns"], 5)));
         assert_eq!(wanted("").map(|(targets, _)| targets.len()), Ok(fuzz::targets().count()));

@@ -2,7 +2,7 @@
 
 use crate::disk::Disk;
 use crate::network::HostId;
-use crate::world::{Happening, Return};
+use crate::world::{Return, Scheduled};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_core::Node;
 use villein_core::command::CommandId;
@@ -66,7 +66,7 @@ pub struct Host {
     /// Time at which the present process started, or the last one ended.
     pub(crate) since: Instant,
     /// Agenda entries that wait until the process continues.
-    pub(crate) held: Vec<Happening>,
+    pub(crate) held: Vec<Scheduled>,
     pub(crate) held_bytes: usize,
     pub(crate) accepted: u64,
     /// Leave command of the operator; the process ends when the node has answered it.
@@ -135,15 +135,15 @@ impl Host {
 
     /// Keeps an entry for a paused process. The kernel's buffer for datagrams is bounded; when it is full, they are
     /// dropped.
-    pub(crate) fn hold(&mut self, happening: Happening) {
-        if let Happening::Datagram { bytes, .. } = &happening {
+    pub(crate) fn hold(&mut self, scheduled: Scheduled) {
+        if let Scheduled::Datagram { bytes, .. } = &scheduled {
             let cost = bytes.len() + PACKET_COST;
             if self.held_bytes + cost > RECEIVE_BUFFER {
                 return;
             }
             self.held_bytes += cost;
         }
-        self.held.push(happening);
+        self.held.push(scheduled);
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_clock_shows_its_deadline_when_it_is_due(ppm in -100_000i32..100_000, nanos in 0u64..1 << 50) {
+        fn drifting_clock_reaches_deadline_when_due(ppm in -100_000i32..100_000, nanos in 0u64..1 << 50) {
             let (drift, local) = (Drift(ppm), Instant::from_nanos(nanos));
             let world = drift.world(local);
             prop_assert!(drift.local(world) >= local);
@@ -186,7 +186,7 @@ mod tests {
         }
 
         #[test]
-        fn an_address_names_its_host(number in 0u32..(1 << 24) - 1) {
+        fn address_identifies_host(number in 0u32..(1 << 24) - 1) {
             prop_assert_eq!(at(addr(HostId(number))), Some(HostId(number)));
         }
     }

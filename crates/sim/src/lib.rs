@@ -13,6 +13,7 @@
 
 #[doc(hidden)]
 pub mod agenda;
+#[doc(hidden)]
 mod agents;
 mod alarms;
 #[doc(hidden)]

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn help_tells_of_every_flag() {
+    fn help_lists_every_flag() {
         Arguments::command().debug_assert();
         let help = help();
         for flag in [

@@ -1,6 +1,6 @@
 //! The network: when packets arrive, and which are lost.
 //!
-//! A small seeded state machine of its own. It is told of changes and of packets, and answers with their fate; it
+//! A small seeded state machine of its own. It is notified of changes and of packets, and answers with their fate; it
 //! carries no bytes. The invariant: each datagram draws the same amount of randomness, whatever the faults, so that
 //! leaving out one fault does not change the luck of other packets.
 
@@ -234,7 +234,7 @@ pub struct Network {
     cuts: BTreeMap<(HostId, HostId), Instant>,
     clogs: BTreeMap<(HostId, HostId), Instant>,
     /// Time at which the last planned fault ends, apart from the weather.
-    trouble: Instant,
+    last_fault: Instant,
     strikes: Strikes,
 }
 
@@ -258,7 +258,7 @@ impl Network {
             parts: 0,
             cuts: BTreeMap::new(),
             clogs: BTreeMap::new(),
-            trouble: Instant::ORIGIN,
+            last_fault: Instant::ORIGIN,
             strikes: Strikes::default(),
         }
     }
@@ -321,12 +321,12 @@ impl Network {
                 until
             }
         };
-        self.trouble = self.trouble.max(until);
+        self.last_fault = self.last_fault.max(until);
     }
 
     /// Whether no fault is at work.
     pub fn is_calm(&self, now: Instant) -> bool {
-        now >= self.trouble && self.weather == Weather::CALM
+        now >= self.last_fault && self.weather == Weather::CALM
     }
 
     /// Decides when a datagram of `length` bytes arrives.
@@ -406,7 +406,7 @@ impl Network {
     #[inline]
     pub fn is_open(&self, now: Instant, from: HostId, to: HostId, transport: Transport) -> bool {
         let (sender, receiver) = (&self.ports[from.index()], &self.ports[to.index()]);
-        now >= self.trouble
+        now >= self.last_fault
             || (sender.part(now) == receiver.part(now)
                 && sender.is_open(transport, now)
                 && receiver.is_open(transport, now)
@@ -439,7 +439,7 @@ impl Network {
     /// Whether one of the two hosts loses the packet, given 32 uniform bits.
     #[inline]
     fn is_lost_at_an_end(&self, now: Instant, (from, to): (HostId, HostId), bits: u64) -> bool {
-        now < self.trouble
+        now < self.last_fault
             && (self.ports[from.index()].loss(now).outgoing.happens(bits as u16)
                 || self.ports[to.index()].loss(now).incoming.happens((bits >> 16) as u16))
     }
@@ -447,7 +447,7 @@ impl Network {
     /// Time at which a packet that is sent now departs: later than now if a fault holds it back.
     #[inline]
     fn departure(&mut self, now: Instant, from: HostId, to: HostId) -> Instant {
-        if now >= self.trouble {
+        if now >= self.last_fault {
             return now;
         }
         let clogged = self.clogs.get(&(from, to)).copied().unwrap_or(now);

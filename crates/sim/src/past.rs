@@ -87,7 +87,7 @@ mod tests {
     use crate::seed::Seed;
 
     #[test]
-    fn troubles_of_network_and_processes_are_remembered() {
+    fn network_and_process_faults_are_recorded() {
         let (mut world, mut past) = (World::new(&Seed::new("past"), Latency::LAN), Past::default());
         let hosts = ["a", "b", "a"].map(|name| world.add_host(0, name, |_| {}));
         for host in hosts {

@@ -102,7 +102,7 @@ impl Report {
         self.body.push(Part::Picture(picture.into()));
     }
 
-    /// Adds a remark below everything else: what a reader should know before relying on a figure.
+    /// Adds a note below everything else: what a reader should know before relying on a figure.
     pub fn note(&mut self, text: impl Into<String>) {
         self.notes.push(text.into());
     }
@@ -138,14 +138,14 @@ impl Report {
         html::page(self)
     }
 
-    /// Writes the page `NAME.html` and its pictures `NAME-1.svg` and so on into `folder`, which is created if it does
+    /// Writes the page `NAME.html` and its pictures `NAME-1.svg` and so on into `dir`, which is created if it does
     /// not exist. Returns the path of the page. `Err` is like `write PATH: permission denied`.
-    pub fn save(&self, folder: &Path) -> Result<PathBuf, String> {
-        fs::create_dir_all(folder).map_err(|error| format!("create {}: {error}", folder.display()))?;
+    pub fn save(&self, dir: &Path) -> Result<PathBuf, String> {
+        fs::create_dir_all(dir).map_err(|error| format!("create {}: {error}", dir.display()))?;
         for (number, picture) in (1..).zip(self.pictures()) {
-            write_whole(&folder.join(format!("{}-{number}.svg", self.name)), &picture.svg())?;
+            write_whole(&dir.join(format!("{}-{number}.svg", self.name)), &picture.svg())?;
         }
-        let page = folder.join(format!("{}.html", self.name));
+        let page = dir.join(format!("{}.html", self.name));
         write_whole(&page, &self.html())?;
         Ok(page)
     }
@@ -195,16 +195,16 @@ mod tests {
     use super::*;
     use std::{env, process};
 
-    /// Path of a folder that does not exist yet. The folder is removed at the end of the test.
-    struct Folder(PathBuf);
+    /// Path of a directory that does not exist yet. The directory is removed at the end of the test.
+    struct TempDir(PathBuf);
 
-    impl Folder {
-        fn new(name: &str) -> Folder {
-            Folder(env::temp_dir().join(format!("villein-sim-{name}-{}", process::id())))
+    impl TempDir {
+        fn new(name: &str) -> TempDir {
+            TempDir(env::temp_dir().join(format!("villein-sim-{name}-{}", process::id())))
         }
     }
 
-    impl Drop for Folder {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             let _ = fs::remove_dir_all(&self.0);
         }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text() {
+    fn text_is_escaped() {
         let page = full_of("<script>\"&amp;").html();
         assert!(!page.contains("<script") && !page.contains("\"&amp;\"") && !page.contains("\"&amp;<"));
         // The text appears in every place, in the title of the window, and in the labels for readers who cannot see
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_stand_first_and_one_that_fails_is_the_verdict() {
+    fn claims_come_first_and_decide_verdict() {
         let mut report = full_of("word");
         assert!(report.holds());
         report.claim(false, "broken");
@@ -246,12 +246,12 @@ mod tests {
     }
 
     #[test]
-    fn files_are_whole_and_equal_for_equal_reports() {
-        let folder = Folder::new("save");
-        let page = full_of("word").save(&folder.0.join("new")).expect("it can be written");
+    fn files_are_complete_and_reproducible() {
+        let dir = TempDir::new("save");
+        let page = full_of("word").save(&dir.0.join("new")).expect("it can be written");
         assert_eq!(fs::read_to_string(&page).expect("the page is there"), full_of("word").html());
-        let mut names: Vec<_> = fs::read_dir(folder.0.join("new"))
-            .expect("the folder is there")
+        let mut names: Vec<_> = fs::read_dir(dir.0.join("new"))
+            .expect("the directory is there")
             .map(|entry| entry.expect("it can be read").file_name())
             .collect();
         names.sort();
@@ -259,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_named_and_leaves_nothing() {
-        let folder = Folder::new("refused");
-        let page = folder.0.join("name.html");
-        fs::create_dir_all(&page).expect("a folder can be made");
-        let refused = Report::new("name", "").save(&folder.0).expect_err("a folder is in the way");
+    fn write_failure_is_named_and_leaves_nothing() {
+        let dir = TempDir::new("refused");
+        let page = dir.0.join("name.html");
+        fs::create_dir_all(&page).expect("a directory can be made");
+        let refused = Report::new("name", "").save(&dir.0).expect_err("a folder is in the way");
         assert!(refused.starts_with(&format!("write {}: ", page.display())), "{refused}");
-        assert_eq!(fs::read_dir(&folder.0).expect("the folder is there").count(), 1);
+        assert_eq!(fs::read_dir(&dir.0).expect("the directory is there").count(), 1);
     }
 }

@@ -50,7 +50,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn each_seed_and_each_part_has_its_own_stream() {
+    fn seeds_and_parts_have_distinct_streams() {
         let hash = "da68197bb0c4e2f0a1d3c5b7e9f80a1b2c3d4e5f";
         let seeds = ["1", "2", "12", "1\u{1}", hash, &hash[..39], "", "1 "];
         let parts = ["network", "faults", ""];

@@ -3,7 +3,7 @@
 use crate::connections::{ConnId, Next, Receiver, Side};
 use crate::host;
 use crate::network::HostId;
-use crate::world::{Happening, Watcher, World};
+use crate::world::{Scheduled, Watcher, World};
 use std::net::SocketAddr;
 use villein_core::io::{Input, StreamEvent, StreamId, StreamOp};
 use villein_core::time::Duration;
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Drops all connections of a process that ends. The peers are told, unless the host has no power.
+    /// Drops all connections of a process that ends. The peers are notified, unless the host has no power.
     pub(crate) fn abandon(&mut self, host: HostId) {
         for (conn, side) in self.connections.of(host) {
             if self.hosts[host.index()].is_dark {
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// Drops the connection at one side, and tells the other side if the network lets the message through.
+    /// Drops the connection at one side, and notifies the other side if the network lets the message through.
     fn abort(&mut self, conn: ConnId, side: Side) {
         let Some((end, other)) = self.connections.ends(conn, side) else { return };
         end.forget();
@@ -62,17 +62,17 @@ impl World {
         self.break_off(conn, 1 - side, (from, to), RESET);
     }
 
-    /// Tells both sides that the connection is broken, as when a firewall has forgotten it.
+    /// Notifies both sides that the connection is broken, as when a firewall has forgotten it.
     fn reset(&mut self, conn: ConnId) {
         for side in [0, 1] {
-            self.agenda.plan(self.now, Happening::Break(conn, side, RESET));
+            self.agenda.plan(self.now, Scheduled::Break(conn, side, RESET));
         }
     }
 
     /// Sends the message that a connection is broken.
     fn break_off(&mut self, conn: ConnId, side: Side, (from, to): (HostId, HostId), words: &'static str) {
         if let Some(at) = self.network.push(self.now, from, to) {
-            self.agenda.plan(at, Happening::Break(conn, side, words));
+            self.agenda.plan(at, Scheduled::Break(conn, side, words));
         }
     }
 
@@ -87,14 +87,14 @@ impl World {
         let arrival = if target.is_dark { None } else { self.network.push(self.now, end.host, other.host) };
         if let Some(at) = arrival {
             end.stuck = None;
-            return self.agenda.plan(at, Happening::Arrival(conn, side));
+            return self.agenda.plan(at, Scheduled::Arrival(conn, side));
         }
         let since = *end.stuck.get_or_insert(self.now);
         if self.now.since(since) < PATIENCE {
-            self.agenda.plan(self.now + RETRY, Happening::Retry(conn, side));
+            self.agenda.plan(self.now + RETRY, Scheduled::Retry(conn, side));
         } else {
             end.forget();
-            self.agenda.plan(self.now, Happening::Break(conn, side, TIMED_OUT));
+            self.agenda.plan(self.now, Scheduled::Break(conn, side, TIMED_OUT));
         }
     }
 
@@ -118,7 +118,7 @@ impl World {
                 if self.hosts[to.index()].node.is_some() {
                     other.call();
                     self.push(conn, 1);
-                    self.agenda.plan(self.now, Happening::Call(conn));
+                    self.agenda.plan(self.now, Scheduled::Call(conn));
                 } else {
                     self.break_off(conn, 0, (to, from), REFUSED);
                 }
@@ -126,7 +126,7 @@ impl World {
             Next::Opening => {
                 end.take_opening();
                 let ear = other.ear;
-                self.say(to, ear, StreamEvent::Connected, watch);
+                self.deliver_event(to, ear, StreamEvent::Connected, watch);
             }
             Next::Bytes(waiting) => {
                 let Some(length) = self.network.piece(self.now, from, to, waiting) else {
@@ -138,12 +138,12 @@ impl World {
                     end.forget();
                     return self.break_off(conn, side, (to, from), RESET);
                 }
-                self.say(to, ear, StreamEvent::Data(&bytes), watch);
+                self.deliver_event(to, ear, StreamEvent::Data(&bytes), watch);
             }
             Next::End => {
                 end.take_end();
                 let ear = other.ear;
-                self.say(to, ear, StreamEvent::End, watch);
+                self.deliver_event(to, ear, StreamEvent::End, watch);
             }
         }
         self.push(conn, side);
@@ -162,19 +162,25 @@ impl World {
         let from = SocketAddr::new(caller.ip(), 32_768 + (*accepted % 28_000) as u16);
         let stream = StreamId::accepted(*accepted);
         self.connections.accept(conn, stream);
-        self.say(host, Receiver::Open(stream), StreamEvent::Accepted { from }, watch);
+        self.deliver_event(host, Receiver::Open(stream), StreamEvent::Accepted { from }, watch);
     }
 
-    /// Tells one side that the connection is broken.
+    /// Notifies one side that the connection is broken.
     pub(crate) fn on_break(&mut self, conn: ConnId, side: Side, why: &str, watch: &mut impl Watcher) {
         let Some((end, _)) = self.connections.ends(conn, side) else { return };
         end.forget();
         let (host, ear) = (end.host, end.ear);
         self.connections.close(conn, side);
-        self.say(host, ear, StreamEvent::Failed(why), watch);
+        self.deliver_event(host, ear, StreamEvent::Failed(why), watch);
     }
 
-    fn say(&mut self, host: HostId, ear: Receiver, event: StreamEvent<'_>, watch: &mut impl Watcher) {
+    fn deliver_event(
+        &mut self,
+        host: HostId,
+        ear: Receiver,
+        event: StreamEvent<'_>,
+        watch: &mut impl Watcher,
+    ) {
         if let Receiver::Open(id) = ear {
             self.give(host, Input::Stream { id, event }, watch);
         }

@@ -1,14 +1,14 @@
 //! Many worlds with faults of all kinds, and rules that must hold in all of them.
 //!
 //! Each world is drawn from its own seed: first its [options], then its [faults](Fault), each kind of which strikes
-//! half of the worlds. The [`life`] of a world has two parts. During the faults nothing forbidden may happen; after
+//! half of the worlds. The [`trial`] of a world has two parts. During the faults nothing forbidden may happen; after
 //! them the cluster must recover in time. A broken rule is printed with the command that reproduces it.
 
 mod coverage;
 mod faults;
-mod life;
 mod options;
 mod trace;
+mod trial;
 
 pub use faults::Fault;
 
@@ -17,13 +17,13 @@ use crate::seed::Seed;
 use crate::{progress, say};
 use coverage::Coverage;
 use indicatif::ProgressBar;
-use life::Outcome;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use trace::Trace;
+use trial::Outcome;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check the protocol's rules in many small clusters with injected faults";
@@ -127,7 +127,7 @@ fn summary(tally: &Tally, gaps: &[String]) -> String {
 /// Digests of ten worlds with faults, one line for each: its seed and its [`Digest`](crate::digest::Digest). They are
 /// equal on every machine and for every build profile.
 pub fn digests() -> String {
-    let line = |seed: u8| format!("{seed} {}", life::digest(&Seed::new(seed.to_string())));
+    let line = |seed: u8| format!("{seed} {}", trial::digest(&Seed::new(seed.to_string())));
     (0..10).map(line).collect::<Vec<String>>().join("\n") + "\n"
 }
 
@@ -139,8 +139,9 @@ fn again(name: &str, arguments: &Campaign) -> String {
 }
 
 fn live_safely(seed: &Seed, without: &BTreeSet<Fault>, is_traced: bool) -> Result<Outcome, String> {
-    let live =
-        || if is_traced { life::live(seed, without, &mut Trace) } else { life::live(seed, without, &mut ()) };
+    let live = || {
+        if is_traced { trial::live(seed, without, &mut Trace) } else { trial::live(seed, without, &mut ()) }
+    };
     catch_unwind(AssertUnwindSafe(live)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no panic message").to_owned()

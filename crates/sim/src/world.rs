@@ -128,7 +128,7 @@ impl<W: Watcher> Watcher for &mut W {
 
 /// Entry of the agenda: an event that is planned.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum Scheduled {
     Tick(HostId),
     Datagram {
         to: HostId,
@@ -155,7 +155,7 @@ pub(crate) enum Happening {
 #[derive(Debug)]
 pub struct World {
     pub(crate) now: Instant,
-    pub(crate) agenda: Agenda<Happening>,
+    pub(crate) agenda: Agenda<Scheduled>,
     /// Time at which each node wants its next tick.
     alarms: Alarms,
     pub(crate) network: Network,
@@ -216,7 +216,7 @@ impl World {
 
     /// Plans a deed.
     pub fn plan(&mut self, at: Instant, deed: Deed) {
-        self.agenda.plan(at.max(self.now), Happening::Deed(Box::new(deed)));
+        self.agenda.plan(at.max(self.now), Scheduled::Deed(Box::new(deed)));
     }
 
     /// Plans a deed for the present time.
@@ -241,9 +241,9 @@ impl World {
 
     /// Runs the world until `end`.
     pub fn run(&mut self, end: Instant, watch: &mut impl Watcher) {
-        while let Some((at, happening)) = self.next(end) {
+        while let Some((at, scheduled)) = self.next(end) {
             self.now = at;
-            self.happen(happening, watch);
+            self.happen(scheduled, watch);
         }
         self.now = self.now.max(end);
     }
@@ -309,51 +309,51 @@ impl World {
     }
 
     /// Takes the next entry, unless it is later than `end`. At equal times ticks come after everything else.
-    fn next(&mut self, end: Instant) -> Option<(Instant, Happening)> {
+    fn next(&mut self, end: Instant) -> Option<(Instant, Scheduled)> {
         let tick = self.alarms.next().filter(|tick| *tick <= end);
         let planned = self.agenda.take(tick.unwrap_or(end));
-        planned.or_else(|| Some((tick?, Happening::Tick(HostId(self.alarms.take() as u32)))))
+        planned.or_else(|| Some((tick?, Scheduled::Tick(HostId(self.alarms.take() as u32)))))
     }
 
-    fn happen(&mut self, happening: Happening, watch: &mut impl Watcher) {
-        if let Some(host) = self.audience(&happening)
+    fn happen(&mut self, scheduled: Scheduled, watch: &mut impl Watcher) {
+        if let Some(host) = self.audience(&scheduled)
             && self.hosts[host.index()].is_paused
         {
-            return self.hosts[host.index()].hold(happening);
+            return self.hosts[host.index()].hold(scheduled);
         }
-        match happening {
-            Happening::Tick(host) => self.give(host, Input::Tick, watch),
-            Happening::Datagram { to, from, bytes } => {
+        match scheduled {
+            Scheduled::Tick(host) => self.give(host, Input::Tick, watch),
+            Scheduled::Datagram { to, from, bytes } => {
                 if self.hosts[to.index()].node.is_none() {
                     self.refuse(to, from);
                 }
                 self.give(to, Input::Datagram { from: host::addr(from), bytes: &bytes }, watch);
                 self.buffers.push(bytes);
             }
-            Happening::Refusal { to, by } => self.give(to, Input::Refused { by: host::addr(by) }, watch),
-            Happening::Call(conn) => self.on_call(conn, watch),
-            Happening::Arrival(conn, side) => self.on_arrival(conn, side, watch),
-            Happening::Retry(conn, side) => self.retry(conn, side),
-            Happening::Break(conn, side, why) => self.on_break(conn, side, why, watch),
-            Happening::Deed(deed) => self.perform_deed(*deed, watch),
+            Scheduled::Refusal { to, by } => self.give(to, Input::Refused { by: host::addr(by) }, watch),
+            Scheduled::Call(conn) => self.on_call(conn, watch),
+            Scheduled::Arrival(conn, side) => self.on_arrival(conn, side, watch),
+            Scheduled::Retry(conn, side) => self.retry(conn, side),
+            Scheduled::Break(conn, side, why) => self.on_break(conn, side, why, watch),
+            Scheduled::Deed(deed) => self.apply(*deed, watch),
         }
     }
 
     /// Host whose process must run to handle this entry.
-    fn audience(&mut self, happening: &Happening) -> Option<HostId> {
-        match happening {
-            Happening::Tick(host)
-            | Happening::Datagram { to: host, .. }
-            | Happening::Refusal { to: host, .. } => Some(*host),
-            Happening::Call(conn) => self.connections.ends(*conn, 1).map(|(end, _)| end.host),
-            Happening::Break(conn, side, _) => self.connections.ends(*conn, *side).map(|(end, _)| end.host),
+    fn audience(&mut self, scheduled: &Scheduled) -> Option<HostId> {
+        match scheduled {
+            Scheduled::Tick(host)
+            | Scheduled::Datagram { to: host, .. }
+            | Scheduled::Refusal { to: host, .. } => Some(*host),
+            Scheduled::Call(conn) => self.connections.ends(*conn, 1).map(|(end, _)| end.host),
+            Scheduled::Break(conn, side, _) => self.connections.ends(*conn, *side).map(|(end, _)| end.host),
             // The kernel accepts connections even while the process is suspended.
-            Happening::Arrival(conn, side) => self
+            Scheduled::Arrival(conn, side) => self
                 .connections
                 .ends(*conn, *side)
                 .filter(|(end, _)| *side == 1 || end.next() != Next::Opening)
                 .map(|(_, other)| other.host),
-            Happening::Retry(..) | Happening::Deed(_) => None,
+            Scheduled::Retry(..) | Scheduled::Deed(_) => None,
         }
     }
 
@@ -392,7 +392,7 @@ impl World {
                 self.give(id, Input::StoreFailed { why: "write snap: no space left on device" }, watch);
             }
             Outcome::Announced if self.hosts[id.index()].returns.is_some_and(|(_, course)| course.leaves) => {
-                self.perform_deed(Deed::Leave(id), watch);
+                self.apply(Deed::Leave(id), watch);
             }
             Outcome::Announced | Outcome::Left | Outcome::NameLost => self.stop(id, watch),
         }
@@ -454,11 +454,11 @@ impl World {
                 let bit = place as usize % (8 * copy.len());
                 copy[bit / 8] ^= 1 << (bit % 8);
             }
-            self.agenda.plan(arrival, Happening::Datagram { to, from, bytes: copy });
+            self.agenda.plan(arrival, Scheduled::Datagram { to, from, bytes: copy });
         }
     }
 
-    /// Tells the sender of a datagram that no process listens at this host, unless the host has no power.
+    /// Notifies the sender of a datagram that no process listens at this host, unless the host has no power.
     fn refuse(&mut self, by: HostId, to: HostId) {
         if self.hosts[by.index()].is_dark {
             return;
@@ -466,11 +466,11 @@ impl World {
         let fate = self.network.send(self.now, by, to, REFUSAL);
         // Damage makes the message one that the kernel drops.
         if let (Some(at), None) = (fate.arrivals[0], fate.damage) {
-            self.agenda.plan(at, Happening::Refusal { to, by });
+            self.agenda.plan(at, Scheduled::Refusal { to, by });
         }
     }
 
-    fn perform_deed(&mut self, deed: Deed, watch: &mut impl Watcher) {
+    fn apply(&mut self, deed: Deed, watch: &mut impl Watcher) {
         if Self::is_watched(watch) {
             watch.see(self, &Sight::Deed(&deed));
         }
@@ -509,7 +509,7 @@ impl World {
     fn command(&mut self, host: HostId, id: CommandId, command: Command, watch: &mut impl Watcher) {
         if self.hosts[host.index()].is_paused {
             let deed = Box::new(Deed::Tell(host, id, command));
-            return self.hosts[host.index()].hold(Happening::Deed(deed));
+            return self.hosts[host.index()].hold(Scheduled::Deed(deed));
         }
         self.give(host, Input::Command { id, command }, watch);
     }
@@ -554,8 +554,8 @@ impl World {
             return;
         }
         host.held_bytes = 0;
-        for happening in std::mem::take(&mut host.held) {
-            self.happen(happening, watch);
+        for scheduled in std::mem::take(&mut host.held) {
+            self.happen(scheduled, watch);
         }
     }
 }

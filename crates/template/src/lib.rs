@@ -29,7 +29,7 @@ mod rewrite;
 mod run;
 
 pub use self::fault::{Cause, Fault};
-pub use self::filters::words::shell_word;
+pub use self::filters::quoting::shell_word;
 pub use self::lists::lists;
 pub use minijinja::{Value, context, value};
 

@@ -15,8 +15,8 @@ pub(crate) const FORMAT_WIDTH: usize = 60_000;
 /// Compiled expressions that one run keeps. A loop over members uses the same few again and again.
 pub(crate) const EXPRESSIONS: usize = 32;
 
-/// Different remarks of one run.
-pub(crate) const REMARKS: usize = 20;
+/// Different warnings of one run.
+pub(crate) const WARNINGS: usize = 20;
 
 /// Characters of a value or an expression in a message.
 pub(crate) const QUOTED: usize = 100;

@@ -3,7 +3,7 @@
 use crate::arguments::invalid;
 use crate::budget::Budget;
 use crate::containers::locked;
-use crate::limits::{COPY, EXPRESSIONS, REMARKS, SCAN};
+use crate::limits::{COPY, EXPRESSIONS, SCAN, WARNINGS};
 use minijinja::value::Object;
 use minijinja::{Error, State};
 use regex::{Regex, RegexBuilder};
@@ -31,9 +31,9 @@ impl Run {
         })
     }
 
-    pub(crate) fn remark(&self, text: String) {
+    pub(crate) fn warn(&self, text: String) {
         let mut remarks = locked(&self.remarks);
-        if remarks.len() < REMARKS {
+        if remarks.len() < WARNINGS {
             remarks.insert(text);
         }
     }

@@ -50,14 +50,14 @@ fn main() {
 }
 
 #[test]
-fn there_is_one_leader_at_a_time_and_always_a_next_one() {
+fn leader_is_unique_and_fails_over() {
     for seed in 0..20 {
         simulate(seed);
     }
 }
 
 #[test]
-fn a_seed_repeats_exactly() {
+fn seed_repeats_exactly() {
     assert_eq!(simulate(1), simulate(1));
     assert_ne!(simulate(1), simulate(2));
 }

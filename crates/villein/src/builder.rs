@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 use std::{fmt, io, thread};
-use villein_agent::config::File;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::io::Signal;
 use villein_host::inbox::{Arrival, Sender};
 use villein_host::internal::start::{EmbedError, embed};
@@ -36,19 +36,19 @@ const EXIT_TIME: Duration = Duration::from_secs(5);
 #[must_use = "call `start`"]
 pub struct Builder {
     pub(crate) name: String,
-    pub(crate) settings: File,
+    pub(crate) settings: RawConfig,
 }
 
 impl Builder {
     /// A builder for the member with this name, which must be unique in the cluster.
     pub fn new(name: impl Into<String>) -> Builder {
         let name = name.into();
-        let settings = File {
+        let settings = RawConfig {
             node_name: Some(name.as_str().into()),
             log_format: Some("json".into()),
             retry_interval_ns: Some(nanos(JOIN_RETRY)),
             rejoin_after_leave: Some(true),
-            ..File::default()
+            ..RawConfig::default()
         };
         Builder { name, settings }
     }
@@ -144,17 +144,19 @@ impl Transport for Embedded {
     fn open(&mut self) -> Result<Socket, Error> {
         let Builder { name, settings } = *self.builder.take().ok_or(Error::Closed)?;
         let (sender, receiver) = mpsc::channel();
-        let run =
-            move || match embed(File { log_level: Some(Log::level().into()), ..settings }, Log::new(&name)) {
-                Ok((boot, stream)) => {
-                    let _ = sender.send(Ok((stream.into(), boot.inbox.clone())));
-                    if let Err(error) = villein_rt_smol::run(boot) {
-                        tracing::error!("the agent has failed: {error}");
-                    }
+        let run = move || match embed(
+            RawConfig { log_level: Some(Log::level().into()), ..settings },
+            Log::new(&name),
+        ) {
+            Ok((boot, stream)) => {
+                let _ = sender.send(Ok((stream.into(), boot.inbox.clone())));
+                if let Err(error) = villein_rt_smol::run(boot) {
+                    tracing::error!("the agent has failed: {error}");
                 }
-                Err(EmbedError::Settings(why)) => drop(sender.send(Err(Error::InvalidConfig(why)))),
-                Err(EmbedError::Machine(why)) => drop(sender.send(Err(Error::Start(why)))),
-            };
+            }
+            Err(EmbedError::Settings(why)) => drop(sender.send(Err(Error::InvalidConfig(why)))),
+            Err(EmbedError::Machine(why)) => drop(sender.send(Err(Error::Start(why)))),
+        };
         thread::Builder::new()
             .name("villein-agent".to_owned())
             .spawn(run)

@@ -247,14 +247,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_in_use_is_avoided() {
+    fn port_in_use_is_avoided() {
         let first = Ports::find().expect("some ports are free");
         let _taken = UdpSocket::bind((address(2), first.dns)).expect("the port is free");
         assert_ne!(Ports::find().expect("other ports are free").dns, first.dns);
     }
 
     #[test]
-    fn a_path_is_quoted_only_if_necessary() {
+    fn path_is_quoted_only_if_necessary() {
         assert_eq!(quoted(Path::new("/tmp/villein-demo-1")), "/tmp/villein-demo-1");
         assert_eq!(quoted(Path::new("/tmp/it's $here")), r"'/tmp/it'\''s $here'");
     }

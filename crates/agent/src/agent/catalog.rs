@@ -32,12 +32,12 @@ pub(super) struct Link {
 impl Agent {
     /// Whether no instance is missing because this agent has just started.
     pub(super) fn knows_instances(&self) -> bool {
-        !self.settings.has_catalog || self.catalog.is_complete() && self.catalog_watch.is_read()
+        !self.capabilities.catalog || self.catalog.is_complete() && self.ops.catalog_watch.is_read()
     }
 
     /// Gives the catalog an input, after the members if they have changed.
     pub(super) fn drive_catalog(&mut self, input: Input<'_>, out: &mut Outbox) {
-        if !self.settings.has_catalog {
+        if !self.capabilities.catalog {
             return;
         }
         let (now, mut actions) = (self.clock.now, Vec::new());
@@ -45,10 +45,10 @@ impl Agent {
         if std::mem::replace(&mut self.link.members, members) != members {
             (self.link.next_glance, self.link.knows_all) = (now + CATALOG_GLANCE, false);
             self.catalog.handle(now, Input::Members(Peer::all(&self.node)), &mut actions);
-            self.catalog_watch.on_members(self.catalog.lists());
+            self.ops.catalog_watch.on_members(self.catalog.lists());
         }
         self.catalog.handle(now, input, &mut actions);
-        self.catalog_watch.on_changed(self.catalog.take_changed());
+        self.ops.catalog_watch.on_changed(self.catalog.take_changed());
         with_cx!(self, out, |cx| for action in actions {
             match action {
                 Action::Send { to, bytes } => {
@@ -67,18 +67,18 @@ impl Agent {
     }
 
     pub(super) fn catalog_deadline(&self) -> Option<Instant> {
-        if !self.settings.has_catalog || !self.has_started {
+        if !self.capabilities.catalog || !self.has_started {
             return None;
         }
         // An agent that has just joined must not wait for its first comparison.
         let pause = if self.catalog.is_syncing() { self.clock.now } else { self.link.next_glance };
         let glance = (self.link.members != Some(membership(&self.node))).then_some(pause);
-        let watch = self.catalog_watch.deadline(self.knows_instances());
-        let all_known = self.must_say_complete().then_some(self.clock.now);
+        let watch = self.ops.catalog_watch.deadline(self.knows_instances());
+        let all_known = self.must_announce_complete().then_some(self.clock.now);
         earliest([glance, all_known, watch, self.catalog.deadline()])
     }
 
-    fn must_say_complete(&self) -> bool {
+    fn must_announce_complete(&self) -> bool {
         self.catalog.is_syncing() && !self.link.knows_all && self.features.cluster.report().is_complete
     }
 
@@ -87,12 +87,12 @@ impl Agent {
             return;
         }
         self.drive_catalog(Input::Tick, out);
-        if self.must_say_complete() {
+        if self.must_announce_complete() {
             self.drive_catalog(Input::MembersComplete, out);
             self.link.knows_all = true;
         }
         if self.knows_instances() {
-            let changes = with_cx!(self, out, |cx| self.catalog_watch.on_tick(&mut self.history, cx));
+            let changes = with_cx!(self, out, |cx| self.ops.catalog_watch.on_tick(&mut self.ops.history, cx));
             self.report_services(&changes, true, out);
         }
     }
@@ -101,7 +101,7 @@ impl Agent {
     pub(super) fn on_catalog_call(&mut self, call: StreamId, news: &CallNews, out: &mut Outbox) {
         let CallNews::Heard { body, .. } = news else { return };
         let response = match PeerMessage::decode(body) {
-            Some(PeerMessage::Catalog(request)) if self.settings.has_catalog => self.catalog.answer(request),
+            Some(PeerMessage::Catalog(request)) if self.capabilities.catalog => self.catalog.answer(request),
             _ => None,
         };
         with_cx!(self, out, |cx| {

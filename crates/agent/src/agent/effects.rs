@@ -7,6 +7,7 @@ use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::features::{cluster, dns, duties, exec, handlers, health, instances};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
+use crate::ops;
 use villein_core::command::{Command, CommandId};
 use villein_core::internal::catalog;
 use villein_core::io as node_io;
@@ -108,11 +109,8 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
-            self.catch_up.close(cx);
-            self.catalog_watch.flush(cx);
-            self.history_file.flush(&self.history, &self.journal, cx);
+            self.ops.handle(ops::Input::Exit, &mut self.features, cx);
             self.http.close_all(cx);
-            self.discovery.sweep(cx);
             self.consul.close_all(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);

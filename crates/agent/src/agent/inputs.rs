@@ -3,10 +3,12 @@
 use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, handlers, health, instances};
-use crate::io::extension::ExtInput;
-use crate::io::{Conn, ConnEvent, Input, Outbox, Printed, Signal, Socket};
+use crate::io::inner::Input;
+use crate::io::{Conn, ConnEvent, Outbox, Printed, Signal, Socket};
+use crate::ops;
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::io::{self as node_io, StreamEvent, StreamId};
@@ -40,7 +42,7 @@ impl Agent {
                 self.settings.process_env = environment;
                 self.send(health::Input::BootKnown, out);
             }
-            Input::Remarks(lines) => with_cx!(self, out, |cx| self.doctor.settings.take(lines, cx)),
+            Input::Remarks(lines) => with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx)),
             Input::Boottime { ahead } => self.send(duties::Input::Boottime(ahead), out),
             Input::EventsRead(file) => self.send(handlers::Input::EventsFile(file), out),
             Input::KeepFailed { why } => self.send(handlers::Input::EventsFileFailed(why), out),
@@ -65,33 +67,34 @@ impl Agent {
             Input::RecordingEnded(why) => {
                 self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
             }
+            Input::Enable => self.enable_all_actions(),
+            Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
+            Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
+            Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
     }
 
-    pub(super) fn on_extension(&mut self, input: ExtInput, out: &mut Outbox) {
-        match input {
-            ExtInput::Enable => (self.has_extensions, out.has_extensions) = (true, true),
-            ExtInput::UnixData(id, bytes) => self.send(instances::Input::DockerData(id, &bytes.0), out),
-            ExtInput::UnixEnd(id, error) => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
-            ExtInput::Unwritable(files) => self.local.on_unwritable(files, self.clock.now),
-        }
+    fn enable_all_actions(&mut self) {
+        self.capabilities.all_actions = true;
+        self.capabilities.configure(&mut self.settings);
     }
 
     fn start(&mut self, out: &mut Outbox) {
         self.telemetry.begin_interval(self.clock);
         self.counters.started_at = self.clock.unix_seconds;
 
-        self.history.on_started(self.node.name(), self.clock.now);
+        self.ops.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
         self.send(duties::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
-        with_cx!(self, out, |cx| self.catch_up.start(cx));
-        with_cx!(self, out, |cx| self.catalog_watch.start(cx));
-        self.send(instances::Input::ProcessStarted, out);
-        with_cx!(self, out, |cx| self.history_file.start(cx));
-        with_cx!(self, out, |cx| self.discovery.start(cx));
-        with_cx!(self, out, |cx| self.local.check_writable(cx));
+        self.send_to_ops(ops::Input::Restore, out);
+        if self.capabilities.catalog {
+            self.send(instances::Input::ProcessStarted, out);
+        } else {
+            self.effects.push_back(Effect::Discovered(Vec::new()));
+        }
+        self.send_to_ops(ops::Input::Start, out);
         self.send(cluster::Input::NodeStarted, out);
     }
 
@@ -101,7 +104,7 @@ impl Agent {
                 self.drive_node(node_io::Input::Datagram { from, bytes }, out);
                 // Only a packet that the node has understood is a sign of life.
                 if self.node.last_heard() == Some(self.clock.now) {
-                    self.journal.hear(from, self.clock.now);
+                    self.ops.journal.hear(from, self.clock.now);
                 }
             }
             Socket::Mdns(via) => {
@@ -140,7 +143,7 @@ impl Agent {
     }
 
     fn on_gossip_stream(&mut self, id: StreamId, event: ConnEvent<'_>, out: &mut Outbox) {
-        self.doctor.on_dialed(id);
+        self.ops.doctor.on_dialed(id);
         let event = match event {
             ConnEvent::Accepted { from } => StreamEvent::Accepted { from },
             ConnEvent::Connected => StreamEvent::Connected,
@@ -156,9 +159,9 @@ impl Agent {
         let level = if is_open { Level::Info } else { Level::Warn };
         self.log(level, "agent", &escape::line(line.as_bytes()), out);
         if is_open {
-            self.local.bind_errors.remove(&addr);
+            self.ops.local.bind_errors.remove(&addr);
         } else {
-            self.local.bind_errors.insert(addr, line);
+            self.ops.local.bind_errors.insert(addr, line);
         }
     }
 

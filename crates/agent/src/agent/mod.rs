@@ -3,14 +3,15 @@
 //! It decides nothing itself. Each input goes to its owner (`inputs`, `routing`, `requests`), the resulting effects are
 //! applied in order until none is left (`effects`), and then whoever is due gets a tick (`ticks`).
 
+use self::capabilities::Capabilities;
 use self::observer::{Heard, Observer};
 use self::sd_notify::Notifier;
 use self::ticks::Shared;
 use crate::api::consul::Consul;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
-use crate::config::extension::SourcesExtension;
 use crate::config::reload::Reloader;
+use crate::config::setup::Setup;
 use crate::config::{Config, Settings};
 use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -23,21 +24,11 @@ use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, LifecycleState};
 use crate::features::{self, Features, Seeds};
-use crate::io::extension::AnyInput;
-use crate::io::{Clock, Input, Outbox};
+use crate::io::inner::Input;
+use crate::io::{Clock, Outbox};
 use crate::model::records;
 use crate::model::service::changes::Changes;
-use crate::ops::catalog_watch::CatalogWatch;
-use crate::ops::catch_up::CatchUp;
-use crate::ops::discovery::Discovery;
-use crate::ops::doctor::Doctor;
-use crate::ops::drain::DrainBarrier;
-use crate::ops::history_file::HistoryFile;
-use crate::ops::status::history::History;
-use crate::ops::status::services::Departures;
-use crate::ops::status::{LocalState, StatusCollector};
-use crate::ops::why::Why;
-use crate::ops::why::journal::Journal;
+use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
 use villein_core::command::CommandId;
@@ -52,8 +43,8 @@ use villein_core::time::Instant;
 
 /// One agent as a deterministic state machine.
 ///
-/// The contract is that of [`Node`]. Inputs come one at a time, [`Input::Started`] first; only the process environment and
-/// the clocks may come before. The actions in the [`Outbox`] are performed in order before the next input. [`Input::Tick`]
+/// The contract is that of [`Node`]. Inputs come one at a time, [`Input::Started`](crate::io::Input::Started) first; only the process environment and
+/// the clocks may come before. The actions in the [`Outbox`] are performed in order before the next input. [`Input::Tick`](crate::io::Input::Tick)
 /// comes at or after [`deadline`](Agent::deadline). Equal arguments and equal inputs make equal actions.
 #[derive(Debug)]
 pub struct Agent {
@@ -71,18 +62,7 @@ pub struct Agent {
     effects: VecDeque<Effect>,
 
     features: Features,
-
-    // Operations.
-    status: StatusCollector,
-    local: LocalState,
-    departures: Departures,
-    doctor: Doctor,
-    why: Why,
-    journal: Journal,
-    history: History,
-    history_file: HistoryFile,
-    drain: DrainBarrier,
-    discovery: Discovery,
+    ops: Ops,
 
     // Client protocols.
     rpc: Rpc,
@@ -98,8 +78,6 @@ pub struct Agent {
     fan_outs: FanOuts,
     shared: Shared,
     service_changes: Changes,
-    catch_up: CatchUp,
-    catalog_watch: CatalogWatch,
     link: catalog::Link,
     reloader: Reloader,
     overflow: Throttle,
@@ -107,8 +85,7 @@ pub struct Agent {
     /// Set only in a replay.
     observer: Option<Observer>,
     has_started: bool,
-    /// Whether the driver performs actions that the released interface does not have.
-    has_extensions: bool,
+    pub(crate) capabilities: Capabilities,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
 }
@@ -140,24 +117,19 @@ macro_rules! with_cx {
 /// The [`View`](crate::ops::View) of an agent.
 macro_rules! view {
     ($agent:ident) => {
-        crate::ops::View {
-            features: &$agent.features,
-            history: &$agent.history,
-            journal: &$agent.journal,
-            local: &$agent.local,
-            departures: &$agent.departures,
-        }
+        crate::ops::view_of!($agent.ops, &$agent.features)
     };
 }
 
 /// What the Consul API of an agent serves from.
 macro_rules! sources {
     ($agent:ident) => {
-        &mut crate::api::consul::Sources { view: view!($agent), discovery: &mut $agent.discovery }
+        &mut crate::api::consul::Sources { view: view!($agent), discovery: &mut $agent.ops.discovery }
     };
 }
 
 // They use the macros above.
+pub(crate) mod capabilities;
 pub(crate) mod catalog;
 mod claim;
 mod effects;
@@ -175,31 +147,30 @@ impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
     pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        Agent::create(config, None, false, seed, restored.into(), now)
+        Agent::create(Setup::restricted(config), Capabilities::FROZEN, seed, restored.into(), now)
     }
 
     pub(crate) fn create(
-        config: Config,
-        extension: Option<SourcesExtension>,
-        has_catalog: bool,
+        setup: Setup,
+        capabilities: Capabilities,
         seed: [u8; 32],
         mut snapshot: Snapshot,
         now: Instant,
     ) -> Agent {
-        let notifier = config.service_manager.map(Notifier::new);
-        let reloader = Reloader::new(config.sources.clone(), extension.clone());
-        let SourcesExtension { merged, machine_id, .. } = extension.unwrap_or_default();
-        let mut settings = Settings { has_catalog, ..Settings::parse(config, &merged) };
+        let Setup { mut settings, sources, machine_id, is_restricted } = setup;
+        let notifier = settings.service_manager.map(Notifier::new);
+        let reloader = Reloader::new(sources, is_restricted);
+        capabilities.configure(&mut settings);
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
         }
         let mut rng = Rng::new(seed);
         // Recordings depend on this order: a new seed goes at the end.
-        let [node_seed, discovery, healing, events, doctor_seed, leases, why_seed, catalog_seed, index_seed] =
+        let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index] =
             std::array::from_fn(|_| rng.seed());
         let seeds = Seeds { discovery, healing, events, leases };
         let features = Features::new(&mut settings, &snapshot.restored, &seeds, now);
-        let new_node = if has_catalog { new_node_with_catalog } else { new_node };
+        let new_node = if capabilities.catalog { new_node_with_catalog } else { new_node };
         let mut node = new_node(settings.node.clone(), node_seed, snapshot, now);
         collect_unmerged_events(&mut node);
         Agent {
@@ -214,14 +185,7 @@ impl Agent {
             telemetry: Telemetry::new(&settings),
             effects: VecDeque::new(),
             features,
-            status: StatusCollector::default(),
-            local: LocalState::default(),
-            departures: Departures::default(),
-            doctor: Doctor::new(doctor_seed),
-            why: Why::new(why_seed),
-            journal: Journal::new(settings.node.name.clone()),
-            drain: DrainBarrier::default(),
-            discovery: Discovery::new(index_seed),
+            ops: Ops::new(&settings, &ops::Seeds { doctor, why, index }),
             rpc: Rpc::default(),
             http: Http::default(),
             consul: Consul::default(),
@@ -232,50 +196,30 @@ impl Agent {
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
             service_changes: Changes::default(),
-            catch_up: CatchUp::default(),
-            catalog_watch: CatalogWatch::default(),
             link: catalog::Link::default(),
-            history: History::default(),
-            history_file: HistoryFile::default(),
             reloader,
             overflow: Throttle::default(),
             notifier,
             observer: None,
             has_started: false,
-            has_extensions: false,
+            capabilities,
             is_tick: false,
             settings,
         }
     }
 
-    /// Handles one input and appends the resulting actions in order. After the agent has asked to exit, inputs have no
-    /// effect.
-    pub fn handle(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
-        self.begin(clock, input, out);
-        self.finish(out);
-    }
-
-    /// Does the first part of [`handle`](Agent::handle), which includes the response to a client's request, so that the
-    /// client does not wait for gossip. [`finish`](Agent::finish) must follow.
-    pub fn begin(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
-        self.begin_any(clock, input.into(), out);
-    }
-
-    fn begin_any(&mut self, clock: Clock, input: AnyInput<'_>, out: &mut Outbox) {
-        out.has_extensions = self.has_extensions;
+    fn begin_input(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
         self.clock = Clock { now: self.clock.now.max(clock.now), ..clock };
-        self.has_started |= matches!(input, AnyInput::Released(Input::Started));
+        self.has_started |= matches!(input, Input::Started);
         if self.is_done() {
             return;
         }
         self.trim_log(out);
         self.begin_interval();
-        self.is_tick = matches!(input, AnyInput::Released(Input::Tick));
-        match input {
-            AnyInput::Released(input) => self.on_input(input, out),
-            AnyInput::Extension(input) => self.on_extension(input, out),
-        }
+        self.is_tick = matches!(input, Input::Tick);
+        self.on_input(input, out);
         self.apply_effects(out);
+        self.capabilities.filter(out);
     }
 
     /// Does the rest of [`handle`](Agent::handle).
@@ -283,13 +227,13 @@ impl Agent {
         if self.is_done() || !self.has_started {
             return;
         }
-        out.has_extensions = self.has_extensions;
         out.begin_part();
         self.deliver_events(out);
         self.report_members(out);
         self.report_missed(out);
         self.tick_parts(out);
         self.apply_effects(out);
+        self.capabilities.filter(out);
         if self.is_done() {
             return;
         }
@@ -305,7 +249,7 @@ impl Agent {
         }
     }
 
-    /// Time at which [`Input::Tick`] is wanted next.
+    /// Time at which [`Input::Tick`](crate::io::Input::Tick) is wanted next.
     pub fn deadline(&self) -> Option<Instant> {
         if self.is_done() {
             return None;
@@ -352,6 +296,11 @@ impl Agent {
         with_cx!(self, out, |cx| self.features.handle(input, cx));
     }
 
+    /// Gives all operations an input.
+    fn send_to_ops(&mut self, input: ops::Input, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.ops.handle(input, &mut self.features, cx));
+    }
+
     fn log(&mut self, level: Level, component: &'static str, text: &str, out: &mut Outbox) {
         with_cx!(self, out, |cx| cx.log(level, component, text));
     }
@@ -379,8 +328,8 @@ impl Agent {
 }
 
 /// Does what [`Agent::begin`] does, for any input.
-pub fn begin(agent: &mut Agent, clock: Clock, input: AnyInput<'_>, out: &mut Outbox) {
-    agent.begin_any(clock, input, out);
+pub fn begin(agent: &mut Agent, clock: Clock, input: Input<'_>, out: &mut Outbox) {
+    agent.begin_input(clock, input, out);
 }
 
 /// The instances that the tags of an agent's members do not carry.
@@ -393,15 +342,9 @@ pub fn knows_instances(agent: &Agent) -> bool {
     agent.knows_instances()
 }
 
-/// Does what [`Agent::new`] does, for an agent that supports the configuration keys that [`Config`] does not have.
-pub fn new_extended(
-    config: Config,
-    extension: SourcesExtension,
-    seed: [u8; 32],
-    snapshot: Snapshot,
-    now: Instant,
-) -> Agent {
-    Agent::create(config, Some(extension), true, seed, snapshot, now)
+/// Creates an agent as the binary does: with all settings, and with a catalog.
+pub fn new_extended(setup: Setup, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Agent {
+    Agent::create(setup, Capabilities::ALL, seed, snapshot, now)
 }
 
 #[cfg(test)]

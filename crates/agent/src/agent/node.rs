@@ -55,16 +55,16 @@ impl Agent {
         let conn = Conn::Gossip(id);
         match op {
             StreamOp::Connect { to } => {
-                self.doctor.on_dial(id, to, self.clock.now);
+                self.ops.doctor.on_dial(id, to, self.clock.now);
                 out.on(conn, ConnOp::Connect { to });
             }
             StreamOp::Write(bytes) => out.write(conn, bytes),
             StreamOp::Close => {
-                self.doctor.on_dialed(id);
+                self.ops.doctor.on_dialed(id);
                 out.on(conn, ConnOp::Close);
             }
             StreamOp::Abort => {
-                self.doctor.on_dialed(id);
+                self.ops.doctor.on_dialed(id);
                 out.on(conn, ConnOp::Abort);
             }
         }
@@ -95,14 +95,14 @@ impl Agent {
             Event::Told { from, body } => return self.on_peer_datagram(*from, body, out),
             Event::KeyringChanged { token, keys } => {
                 self.send(cluster::Input::KeyringChanged { token: *token, keys }, out);
-                return with_cx!(self, out, |cx| self.local.on_keyring_changed(cx));
+                return with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
             }
             Event::QueryAck { .. }
             | Event::QueryResponse { .. }
             | Event::QueryFailed { .. }
             | Event::QueryDone { .. } => None,
         };
-        with_cx!(self, out, |cx| self.history.on_event(event, cx));
+        with_cx!(self, out, |cx| self.ops.history.on_event(event, cx));
         if let Event::Members { kind, members } = event {
             self.send(duties::Input::Members(*kind, members), out);
         }
@@ -125,13 +125,13 @@ impl Agent {
         if let Event::Members { kind, members } = event
             && !self.is_done()
         {
-            self.catch_up.on_reported(*kind, members);
+            self.ops.catch_up.on_reported(*kind, members);
         }
     }
 
     /// Reports the services in the tags of members that have changed, without waiting for Serf's coalescing.
     pub(super) fn report_members(&mut self, out: &mut Outbox) {
-        if self.catch_up.defers_reports() || !has_unmerged_events(&self.node) {
+        if self.ops.catch_up.defers_reports() || !has_unmerged_events(&self.node) {
             return;
         }
         // Listeners need only the last state of each member.
@@ -147,7 +147,7 @@ impl Agent {
             }
             with_cx!(self, out, |cx| self.rpc.watch_member(kind, &member, cx));
             let found = self.service_changes.on_members(kind, slice::from_ref(&member));
-            self.catch_up.on_changed(kind, member, !found.is_empty());
+            self.ops.catch_up.on_changed(kind, member, !found.is_empty());
             changes.extend(found);
         }
         self.report_tagged(changes, true, out);
@@ -155,7 +155,7 @@ impl Agent {
 
     /// Reports changes of the services in tags, except those that the catalog speaks for.
     fn report_tagged(&mut self, mut changes: Vec<Instance>, is_for_handlers: bool, out: &mut Outbox) {
-        changes.retain(|change| !self.catalog_watch.covers(change));
+        changes.retain(|change| !self.ops.catalog_watch.covers(change));
         self.report_services(&changes, is_for_handlers, out);
     }
 
@@ -163,7 +163,7 @@ impl Agent {
         if changes.is_empty() {
             return;
         }
-        self.departures.on_changes(changes, self.clock.now);
+        self.ops.departures.on_changes(changes, self.clock.now);
         with_cx!(self, out, |cx| self.rpc.watch_services(changes, cx));
         if is_for_handlers {
             self.send(handlers::Input::Services(changes), out);
@@ -173,7 +173,7 @@ impl Agent {
 
     /// Reports what listeners have missed while no agent was running.
     pub(super) fn report_missed(&mut self, out: &mut Outbox) {
-        for missed in with_cx!(self, out, |cx| self.catch_up.on_tick(&mut self.service_changes, cx)) {
+        for missed in with_cx!(self, out, |cx| self.ops.catch_up.on_tick(&mut self.service_changes, cx)) {
             for event in &missed.members {
                 if missed.is_for_handlers {
                     self.send(handlers::Input::Event(event), out);

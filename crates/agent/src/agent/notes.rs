@@ -23,8 +23,8 @@ impl Agent {
             Component::Memberlist => "memberlist",
             Component::Serf => "serf",
         };
-        self.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
-        with_cx!(self, out, |cx| self.doctor.on_note(note, cx));
+        self.ops.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
+        with_cx!(self, out, |cx| self.ops.doctor.on_note(note, cx));
         match note {
             Note::SnapshotFailed { why } => {
                 self.faults.record(Fault::WriteFailed(StateFile::Snapshot, why.clone()), self.clock.now);
@@ -52,7 +52,7 @@ impl Agent {
         match note {
             Note::MemberFailed { name, .. } => self.log_failure(name, out),
             Note::MemberRestarted { name } => {
-                self.history.on_restarted(name, self.clock.now);
+                self.ops.history.on_restarted(name, self.clock.now);
                 self.send(duties::Input::MemberRestarted(name), out);
             }
             _ => {}
@@ -67,9 +67,11 @@ impl Agent {
             let why = match (cx.stale, cx.node.absence(name)) {
                 (Some(stale), _) => format!("but {stale}"),
                 (None, Some(absence)) => format!("it {}", absence::describe(absence).1),
-                (None, None) => {
-                    self.journal.describe(name, SocketAddr::new(member.addr.ip(), member.port), cx.clock.now)
-                }
+                (None, None) => self.ops.journal.describe(
+                    name,
+                    SocketAddr::new(member.addr.ip(), member.port),
+                    cx.clock.now,
+                ),
             };
             let text = format!("{name} has failed: {why}");
             cx.log_sparingly("failures", (Level::Warn, "agent"), &escape::line(text.as_bytes()));

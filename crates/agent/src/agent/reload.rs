@@ -4,6 +4,7 @@ use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::features::cluster;
 use crate::io::{ConfigFile, Outbox};
+use crate::ops;
 use crate::text::escape;
 use villein_core::note::Level;
 
@@ -13,8 +14,8 @@ impl Agent {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
         let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));
-        self.doctor.settings.on_reload(plan.is_ok());
-        self.local.on_reload(plan.is_ok(), self.clock.now);
+        self.ops.doctor.settings.on_reload(plan.is_ok());
+        self.ops.local.on_reload(plan.is_ok(), self.clock.now);
         let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
@@ -35,7 +36,7 @@ impl Agent {
                 cx.announce(notice);
             }
             self.features.reload(cx);
-            self.local.check_writable(cx);
+            self.ops.handle(ops::Input::Reload, &mut self.features, cx);
             if let Some(tags) = plan.configured_tags {
                 self.features.handle(cluster::Input::ConfiguredTags(tags), cx);
             }

@@ -39,8 +39,8 @@ impl Agent {
                 self.send(instances::Input::Request(id, InstanceChange::Deregister(body.id)), out);
             }
             Body::Retire => self.send(health::Input::HostShutsDown(id), out),
-            Body::Heed(body) => self.drain.begin(id, &body, false, self.clock.now),
-            Body::AwaitDrain(body) => self.drain.begin(id, &body, true, self.clock.now),
+            Body::Heed(body) => self.ops.drain.begin(id, &body, false, self.clock.now),
+            Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(body) => self.send(exec::Input::Request(id, body), out),
             Body::Lock(body) => self.send(duties::Input::Lock(id, body), out),
             Body::LockState(body) => self.send(duties::Input::GuardState(id, body), out),
@@ -52,17 +52,23 @@ impl Agent {
                 self.send(duties::Input::Release(stopped), out);
             }
             Body::Status(body) => {
-                with_cx!(self, out, |cx| self.status.on_status(id, &body, &mut self.why, view!(self), cx));
+                with_cx!(self, out, |cx| self.ops.status.on_status(
+                    id,
+                    &body,
+                    &mut self.ops.why,
+                    view!(self),
+                    cx
+                ));
             }
             Body::Doctor(body) => with_cx!(self, out, |cx| {
                 let request = Examination { client: id, names: body.nodes, may_change };
-                self.status.on_doctor(request, &mut self.doctor, view!(self), cx);
+                self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);
             }),
-            Body::Why(body) => with_cx!(self, out, |cx| self.why.begin(id, &body.node, view!(self), cx)),
+            Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
             Body::Stats => {
                 let mut stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
                 if self.settings.answers_consul {
-                    stats.insert("consul".into(), self.consul.stats(&self.discovery, self.clock.now));
+                    stats.insert("consul".into(), self.consul.stats(&self.ops.discovery, self.clock.now));
                 }
                 self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
             }
@@ -82,7 +88,7 @@ impl Agent {
     }
 
     pub(super) fn on_disconnected(&mut self, conn: Conn, out: &mut Outbox) {
-        self.drain.on_disconnected(conn);
+        self.ops.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);
     }

@@ -52,14 +52,14 @@ impl Agent {
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
-                for (owner, version, list) in self.catalog_watch.on_file(id, &result) {
+                for (owner, version, list) in self.ops.catalog_watch.on_file(id, &result) {
                     self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
                 }
             }
-            FileOwner::Readers => self.discovery.on_file(id, &result, self.clock.now),
-            FileOwner::CatchUp => self.catch_up.on_file(id, &result),
+            FileOwner::Readers => self.ops.discovery.on_file(id, &result, self.clock.now),
+            FileOwner::CatchUp => self.ops.catch_up.on_file(id, &result),
             FileOwner::History => with_cx!(self, out, |cx| {
-                self.history_file.on_file(id, &result, &mut self.history, &mut self.journal, cx);
+                self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
@@ -79,8 +79,8 @@ impl Agent {
             CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
             CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
             CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
-            CallOwner::Doctor => self.doctor.on_call(call, news, cx),
-            CallOwner::Drain => self.drain.on_call(call, news, cx),
+            CallOwner::Doctor => self.ops.doctor.on_call(call, news, cx),
+            CallOwner::Drain => self.ops.drain.on_call(call, news, cx),
             CallOwner::Status => StatusCollector::on_call(call, news, view!(self), cx),
             CallOwner::Why => Why::on_call(call, news, view!(self), cx),
         });
@@ -94,7 +94,7 @@ impl Agent {
         if let Some(message) = body.strip_prefix(&CATALOG_MARK) {
             return self.drive_catalog(catalog::Input::Datagram(from, message), out);
         }
-        with_cx!(self, out, |cx| self.doctor.on_datagram(from, body, cx));
+        with_cx!(self, out, |cx| self.ops.doctor.on_datagram(from, body, cx));
     }
 
     pub(super) fn on_fan_out_ended(&mut self, fan_out: &FanOut, out: &mut Outbox) {
@@ -106,8 +106,8 @@ impl Agent {
             FanOutOwner::Catalog => {}
             FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
             FanOutOwner::Status =>
-                self.status.on_answers(*number, answers, &mut self.doctor, view!(self), cx),
-            FanOutOwner::Why => self.why.on_answers(*number, answers, view!(self), cx),
+                self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
+            FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
         });
     }
 
@@ -141,12 +141,12 @@ impl Agent {
             }
             ReplyTo::Exec(client) => self.send(exec::Input::Calling(client, reply), out),
             ReplyTo::Farewell(want) => self.send(duties::Input::Sealed(want, reply), out),
-            ReplyTo::Doctor(purpose) => self.doctor.on_calling(purpose, reply),
+            ReplyTo::Doctor(purpose) => self.ops.doctor.on_calling(purpose, reply),
             ReplyTo::FanOut(number, name) => {
                 with_cx!(self, out, |cx| self.fan_outs.on_calling(number, name, reply, cx));
             }
             ReplyTo::Drain { service, member } => {
-                with_cx!(self, out, |cx| self.drain.on_calling(&service, &member, reply, cx));
+                with_cx!(self, out, |cx| self.ops.drain.on_calling(&service, &member, reply, cx));
             }
         }
     }

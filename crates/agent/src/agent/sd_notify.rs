@@ -31,7 +31,7 @@ pub(crate) struct Notifier {
     /// Number of reloads that have not finished.
     reloads: u32,
     /// Numbers of live and failed members in the last report.
-    told: (usize, usize),
+    reported: (usize, usize),
     /// Earliest time of the next report about members.
     quiet_until: Instant,
     /// Whether the numbers have changed since the last report.
@@ -50,7 +50,7 @@ impl Notifier {
         Notifier {
             stage: Stage::Starting,
             reloads: 0,
-            told: (0, 0),
+            reported: (0, 0),
             quiet_until: Instant::ORIGIN,
             is_behind: false,
             watchdog_interval,
@@ -154,12 +154,12 @@ impl Notifier {
     fn members(&mut self, node: &Node, now: Instant) -> Option<ServiceState> {
         let stats = node.stats();
         let (alive, failed) = (stats.members.saturating_sub(stats.failed + stats.left), stats.failed);
-        let is_new = (alive, failed) != self.told;
+        let is_new = (alive, failed) != self.reported;
         self.is_behind = is_new && now < self.quiet_until;
         if !is_new || self.is_behind {
             return None;
         }
-        self.told = (alive, failed);
+        self.reported = (alive, failed);
         self.quiet_until = now + STATUS_INTERVAL;
         Some(ServiceState::Members { alive, failed })
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     /// Returns the reports that a tick causes.
-    fn said(notifier: &mut Notifier, now: Instant, node: &Node) -> Vec<ServiceState> {
+    fn notifications(notifier: &mut Notifier, now: Instant, node: &Node) -> Vec<ServiceState> {
         let mut out = Outbox::new();
         notifier.poll(now, true, LifecycleState::Starting, node, &mut out);
         let states = out.actions().map(|action| match action {
@@ -201,29 +201,32 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_do_what_is_due_starves_the_watchdog() {
+    fn stalled_node_starves_the_watchdog() {
         let mut node = node();
         let mut notifier = Notifier::new(ServiceManager { watchdog: Some(Duration::from_secs(2)) });
         notifier.watchdog_at = Some(at(1_000));
         let late = at(100_000);
         assert!(node.deadline().is_some_and(|deadline| deadline < late));
-        assert_eq!(said(&mut notifier, late, &node), []);
+        assert_eq!(notifications(&mut notifier, late, &node), []);
         node.handle(late, node_io::Input::Tick, &mut node_io::Outbox::new());
-        assert_eq!(said(&mut notifier, late, &node), [ServiceState::Watchdog]);
+        assert_eq!(notifications(&mut notifier, late, &node), [ServiceState::Watchdog]);
     }
 
     #[test]
-    fn numbers_that_come_too_soon_are_told_when_their_time_comes() {
+    fn member_counts_are_rate_limited_then_reported() {
         let mut node = node();
         node.handle(at(0), node_io::Input::Tick, &mut node_io::Outbox::new());
         let mut notifier = Notifier::new(ServiceManager { watchdog: None });
         notifier.stage = Stage::Ready;
-        notifier.told = (5, 0);
+        notifier.reported = (5, 0);
         notifier.quiet_until = at(1_000);
         assert_eq!(notifier.deadline(), None);
-        assert_eq!(said(&mut notifier, at(500), &node), []);
+        assert_eq!(notifications(&mut notifier, at(500), &node), []);
         assert_eq!(notifier.deadline(), Some(at(1_000)));
-        assert_eq!(said(&mut notifier, at(1_000), &node), [ServiceState::Members { alive: 1, failed: 0 }]);
+        assert_eq!(
+            notifications(&mut notifier, at(1_000), &node),
+            [ServiceState::Members { alive: 1, failed: 0 }]
+        );
         assert_eq!(notifier.deadline(), None);
     }
 }

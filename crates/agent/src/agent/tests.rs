@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::Machine;
 use crate::io::Action;
-use crate::io::{Clock, Conn, ConnEvent};
+use crate::io::{Clock, Conn, ConnEvent, Input};
 use crate::limits::RPC_HANDSHAKE;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::command::Reply;
@@ -22,7 +22,7 @@ fn config() -> Config {
 }
 
 #[test]
-fn who_has_shaken_hands_leaves_nothing_to_wait_for() {
+fn rpc_connection_after_handshake_leaves_no_deadline() {
     let mut agent = Agent::new(config(), [1; 32], Restored::default(), Instant::ORIGIN);
     let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
     let from = "127.0.0.1:40000".parse().expect("the address is valid");
@@ -41,7 +41,7 @@ fn who_has_shaken_hands_leaves_nothing_to_wait_for() {
 }
 
 #[test]
-fn an_attempt_that_found_no_room_here_does_not_count() {
+fn retry_join_refused_locally_does_not_count() {
     let config = Config { retry_join: vec!["127.0.0.2".to_owned()], retry_max: 1, ..config() };
     let mut agent = Agent::new(config, [1; 32], Restored::default(), Instant::ORIGIN);
     let mut clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
@@ -67,7 +67,7 @@ fn an_attempt_that_found_no_room_here_does_not_count() {
 
 /// The node itself holds the vote; this test covers what an operator sees of its outcome.
 #[test]
-fn a_lost_name_ends_the_process_as_a_failure() {
+fn lost_name_conflict_exits_with_failure() {
     let mut agent = Agent::new(config(), [1; 32], Restored::default(), Instant::ORIGIN);
     let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
     agent.handle(clock, Input::Started, &mut Outbox::new());

@@ -7,7 +7,7 @@ use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
-use crate::ops::drain::Parts;
+use crate::ops;
 use villein_core::internal::{earliest, has_unmerged_events};
 use villein_core::time::{Duration, Instant};
 
@@ -35,22 +35,18 @@ impl Agent {
             .then_some(self.clock.now),
             (self.has_started && has_unmerged_events(&self.node)).then_some(self.clock.now),
             self.drain_expiry(),
-            self.doctor.deadline(),
-            self.local.deadline(),
+            self.ops.deadline(),
             self.fan_outs.deadline(),
-            self.drain.deadline(),
-            self.history_file.deadline(&self.history),
             self.http.deadline(),
-            self.consul.deadline(&self.discovery, [self.node.changes(), self.catalog.lists().changes()]),
+            self.consul.deadline(&self.ops.discovery, [self.node.changes(), self.catalog.lists().changes()]),
             self.rpc.deadline(),
         ])
     }
 
-    /// Features get a tick when they need one. Operations wait for the state of several features, so they get one after
-    /// every input; idle, they return at once.
+    /// Features get a tick when they need one, and all other parts after every input.
     pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
         let now = self.clock.now;
-        with_cx!(self, out, |cx| self.doctor.on_tick(view!(self), cx));
+        self.send_to_ops(ops::Input::BeforeTicks, out);
         if self.drain_expiry().is_some_and(|due| due <= now) {
             self.features.wake(Feature::Health);
         }
@@ -68,11 +64,8 @@ impl Agent {
 
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
-            self.local.on_tick(cx);
             self.consul.on_tick(sources!(self), cx);
-            self.drain
-                .on_tick(&mut Parts { features: &mut self.features, discovery: &mut self.discovery }, cx);
-            self.history_file.on_tick(&self.history, &self.journal, cx);
+            self.ops.handle(ops::Input::Tick, &mut self.features, cx);
             self.http.on_tick(cx);
             self.rpc.on_tick(cx);
         });
@@ -94,7 +87,7 @@ impl Agent {
             knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
             stale_for_files: cluster.stale_for_files,
-            is_awaited: self.drain.awaits_service(),
+            is_awaited: self.ops.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
         };
         let before = std::mem::replace(&mut self.shared, now);

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_gets_what_the_agent_has() {
+    fn instance_lists_survive_the_rpc_round_trip() {
         let own = endpoint::tests::lists(&[("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"), ("b", "?web:x:4")]);
         let all =
             |lists: &Lists| lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect::<Vec<_>>();

@@ -1,11 +1,10 @@
 //! Errors and warnings about the configuration.
 
-use super::decode::Problem;
+use super::decoder::Problem;
 use super::entry::handler::Handler;
 use super::entry::{check, duty, entries, file, service};
-use super::extension::Extension;
-use super::settings::allowed;
-use super::table::{File, Record};
+use super::raw::{RawConfig, Record};
+use super::values::allowed;
 
 /// Consequence of a [`Diagnostic`], the most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,19 +81,17 @@ impl From<Diagnostic> for Problem {
 }
 
 /// Finds all errors of single keys, whatever the machine and the other sources are.
-pub fn key_errors(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+pub fn key_errors(file: &RawConfig) -> Vec<Diagnostic> {
     let handlers = file.event_handlers.iter().enumerate().filter_map(|(index, spec)| {
         let error = Handler::from_spec(spec).err()?;
         Some(Diagnostic::fatal(format!("event_handlers[{index}]"), error.to_string()))
     });
     let mut errors: Vec<Diagnostic> = handlers.collect();
-    errors.extend(
-        file.refusals().chain(extension.keys.refusals()).map(|(key, reason)| Diagnostic::fatal(key, reason)),
-    );
-    errors.extend(entries(&file.files, extension, file::parse).errors);
-    errors.extend(entries(&file.checks, extension, check::parse).errors);
-    errors.extend(duty::validate(file, extension).errors);
-    errors.extend(entries(&file.services, extension, service::parse).errors);
+    errors.extend(file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason)));
+    errors.extend(entries(&file.files, file::parse).errors);
+    errors.extend(entries(&file.checks, check::parse).errors);
+    errors.extend(duty::validate(file).errors);
+    errors.extend(entries(&file.services, service::parse).errors);
     errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
     errors
 }

@@ -2,7 +2,7 @@
 //!
 //! An error has Serf's message first, then the location and the remedy. Invariant: no message contains any part of a key.
 
-use super::decode::{Problem, not_utf8, with_advice};
+use super::decoder::{Problem, not_utf8, with_advice};
 use super::lint::suspicious::lint_tag;
 use crate::text::gojson;
 use crate::text::json::{self, Fault, Json};
@@ -174,7 +174,7 @@ pub(crate) fn keys_text(keys: &[Key]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::settings::keyring_text;
+    use crate::config::values::keyring_text;
 
     const FIRST: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 

@@ -4,14 +4,45 @@
 //! is false, because the operator typed it. Invariant: an empty text, a zero or a false in a file does not undo an
 //! earlier value, unless zero has a meaning of its own.
 
-use super::table::{File, Record, Slot};
-use std::collections::BTreeSet;
+use super::decoder::decode;
+use super::lint::suspicious::lint_source;
+use super::origins::Origins;
+use super::raw::{RawConfig, Record, Slot};
+use crate::io::ConfigFile;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::text::Text;
 
-impl File {
+/// Settings of all sources combined.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MergedSources {
+    /// The settings.
+    pub file: RawConfig,
+    /// Problems that do not prevent the start, each as a line for the log.
+    pub warnings: Vec<String>,
+    /// For each entry of a list, such as `services[2]`, the index of the file that defines it.
+    pub entry_files: BTreeMap<String, usize>,
+}
+
+/// Decodes files in their order, and then applies the flags. `Err` is the message for the operator.
+pub fn merge(files: &[ConfigFile], flags: &RawConfig) -> Result<MergedSources, String> {
+    let (mut decoded, mut warnings) = (Vec::new(), Vec::new());
+    for ConfigFile { path, bytes } in files {
+        let read = decode(bytes).map_err(|why| why.in_file(path))?;
+        warnings.extend(read.mistakes.iter().chain(&read.warnings).map(|warning| warning.in_file(path)));
+        decoded.push((path.clone(), read));
+    }
+    warnings.extend(lint_source(flags).iter().map(|warning| warning.in_file("command line")));
+    let origins = Origins::new(decoded, flags);
+    match origins.copies().into_iter().next() {
+        Some(copy) => Err(origins.told(copy)),
+        None => Ok(MergedSources { file: origins.merged(), warnings, entry_files: origins.entry_files() }),
+    }
+}
+
+impl RawConfig {
     /// Merges these files, and then these flags.
-    pub fn merged(files: impl IntoIterator<Item = File>, flags: &File) -> File {
-        let mut merged = File::default();
+    pub fn merged(files: impl IntoIterator<Item = RawConfig>, flags: &RawConfig) -> RawConfig {
+        let mut merged = RawConfig::default();
         for file in files {
             merged.add(file, false);
         }
@@ -22,11 +53,15 @@ impl File {
     }
 
     /// Keys whose values differ in `other` and take effect only after a restart.
-    pub fn keys_for_a_restart(&self, other: &File) -> Vec<&'static str> {
-        changed_static_keys(self, other)
+    pub fn keys_for_a_restart(&self, other: &RawConfig) -> Vec<&'static str> {
+        let (mut before, mut after) = (self.clone(), other.clone());
+        let pairs = before.places().zip(after.places());
+        let changed =
+            pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting);
+        changed.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
     }
 
-    fn add(&mut self, mut later: File, typed: bool) {
+    fn add(&mut self, mut later: RawConfig, typed: bool) {
         // Each file with duties may name the voters that they need.
         if same_names(&self.lease_voters, &later.lease_voters) {
             later.lease_voters.clear();
@@ -37,7 +72,7 @@ impl File {
 }
 
 /// Merges each value of `later` by the rule of its kind. `typed` says that the values come from flags.
-pub(super) fn merge_slots<R: Record>(merged: &mut R, later: &mut R, typed: bool) {
+fn merge_slots(merged: &mut RawConfig, later: &mut RawConfig, typed: bool) {
     for ((_, place), (_, value)) in merged.places().zip(later.places()) {
         match (place, value) {
             (Slot::Text(place), Slot::Text(value)) => {
@@ -69,14 +104,6 @@ pub(super) fn merge_slots<R: Record>(merged: &mut R, later: &mut R, typed: bool)
             (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
         }
     }
-}
-
-/// Keys whose values differ, and that a reload does not apply.
-pub(super) fn changed_static_keys<R: Record>(before: &R, after: &R) -> Vec<&'static str> {
-    let (mut before, mut after) = (before.clone(), after.clone());
-    let pairs = before.places().zip(after.places());
-    let changed = pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting);
-    changed.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
 }
 
 /// Whether two lists have the same names, in any order.
@@ -111,7 +138,7 @@ mod tests {
 
     #[test]
     fn later_files_add_to_earlier_ones() {
-        let first = File {
+        let first = RawConfig {
             node_name: text("a"),
             rpc_auth: Some(Secret::from("t")),
             tags_file: Some("t.json".into()),
@@ -123,9 +150,9 @@ mod tests {
             enable_compression: Some(false),
             event_handlers: vec![line("a.sh")],
             start_join: vec![Text::from("one")],
-            ..File::default()
+            ..RawConfig::default()
         };
-        let nothing = File {
+        let nothing = RawConfig {
             node_name: text(""),
             rpc_auth: Some(Secret::from("")),
             tags_file: Some("".into()),
@@ -133,10 +160,10 @@ mod tests {
             retry_max_attempts: Some(0),
             retry_interval_ns: Some(0),
             replay_on_join: Some(false),
-            ..File::default()
+            ..RawConfig::default()
         };
-        assert_eq!(File::merged([first.clone(), nothing.clone()], &File::default()), first);
-        let second = File {
+        assert_eq!(RawConfig::merged([first.clone(), nothing.clone()], &RawConfig::default()), first);
+        let second = RawConfig {
             node_name: text("b"),
             rpc_auth: Some(Secret::from("u")),
             tags_file: Some("u.json".into()),
@@ -148,24 +175,26 @@ mod tests {
             enable_compression: Some(true),
             event_handlers: vec![line("b.sh")],
             start_join: vec![Text::from("two")],
-            ..File::default()
+            ..RawConfig::default()
         };
-        let expected = File {
+        let expected = RawConfig {
             tags: tags(&[("x", "a"), ("z", ""), ("x", "b"), ("y", "b")]),
             replay_on_join: Some(true),
             event_handlers: vec![line("a.sh"), line("b.sh")],
             start_join: vec![Text::from("one"), Text::from("two")],
             ..second.clone()
         };
-        assert_eq!(File::merged([first, second], &File::default()), expected);
+        assert_eq!(RawConfig::merged([first, second], &RawConfig::default()), expected);
     }
 
     #[test]
     fn a_boolean_that_was_typed_counts_also_when_it_is_false() {
-        let file = File { replay_on_join: Some(true), enable_syslog: Some(true), ..File::default() };
-        let flags = File { replay_on_join: Some(false), enable_compression: Some(true), ..File::default() };
-        let packed = File { enable_compression: Some(false), ..File::default() };
-        let merged = File::merged([file, packed], &flags);
+        let file =
+            RawConfig { replay_on_join: Some(true), enable_syslog: Some(true), ..RawConfig::default() };
+        let flags =
+            RawConfig { replay_on_join: Some(false), enable_compression: Some(true), ..RawConfig::default() };
+        let packed = RawConfig { enable_compression: Some(false), ..RawConfig::default() };
+        let merged = RawConfig::merged([file, packed], &flags);
         assert_eq!(merged.replay_on_join, Some(false));
         assert_eq!(merged.enable_syslog, Some(true));
         assert_eq!(merged.enable_compression, Some(true));
@@ -173,15 +202,15 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_switched_off_by_the_null_device() {
-        let of = |path: &str| File { snapshot_path: Some(path.into()), ..File::default() };
-        assert_eq!(File::merged([of("s")], &of("/dev/null")).snapshot_path, None);
-        assert_eq!(File::merged([of("/dev/null")], &of("s")).snapshot_path, Some("s".into()));
+        let of = |path: &str| RawConfig { snapshot_path: Some(path.into()), ..RawConfig::default() };
+        assert_eq!(RawConfig::merged([of("s")], &of("/dev/null")).snapshot_path, None);
+        assert_eq!(RawConfig::merged([of("/dev/null")], &of("s")).snapshot_path, Some("s".into()));
     }
 
     #[test]
     fn some_keys_need_a_restart() {
-        let before = File { bind: text("a"), mdns_disable_ipv6: Some(true), ..File::default() };
-        let after = File {
+        let before = RawConfig { bind: text("a"), mdns_disable_ipv6: Some(true), ..RawConfig::default() };
+        let after = RawConfig {
             bind: text("b"),
             log_level: text("debug"),
             tags: tags(&[("x", "y")]),
@@ -190,7 +219,7 @@ mod tests {
             leave_on_terminate: Some(true),
             skip_leave_on_interrupt: Some(true),
             label: text("blue"),
-            ..File::default()
+            ..RawConfig::default()
         };
         assert_eq!(before.keys_for_a_restart(&after), ["bind", "mdns.disable_ipv6", "label"]);
         assert!(after.keys_for_a_restart(&after).is_empty());

@@ -4,6 +4,7 @@
 //! any other in [`Settings`]. Invariant: nothing in here needs further parsing or validation.
 
 use super::entry::check::{self, CheckRule};
+use super::entry::consul;
 use super::entry::docker::DockerRule;
 use super::entry::duty::{self, DutyRule, LeaseScope};
 use super::entry::entries;
@@ -11,30 +12,39 @@ use super::entry::exec::Allowed;
 use super::entry::file::{self, FileRule};
 use super::entry::handler::Handler;
 use super::entry::service::{self, ServiceRule};
-use super::extension::Extension;
-use super::extension::find_setting;
-use super::table::Record;
-use super::{Changes, Config, DNS_DOMAIN, Discover, Facility, File, LogFormat, Machine, settings};
+use super::raw::RawConfig;
+use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
 use crate::io::{ProcessEnv, Sink};
 use crate::model::domain::Domain;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Key;
+use villein_core::internal::catalog::Size;
 use villein_core::note::Level;
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 
-/// The settings of a running agent. Fields without a comment are documented in [`Config`] or [`File`].
+/// How checks find out which ports of this host are listening.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PortQuery {
+    /// One query covers all ports.
+    Shared,
+    PerPort,
+}
+
+/// The settings of a running agent. Fields without a comment are documented in [`RawConfig`] or [`HostFacts`].
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) dynamic: Dynamic,
     pub(crate) node: NodeConfig,
-    /// Whether this agent has a catalog. One that was made through the released interface has only its tag.
-    pub(crate) has_catalog: bool,
+    /// Room for the instances of this host in the catalog.
+    pub(crate) catalog_room: Size,
+    pub(crate) port_query: PortQuery,
     pub(crate) machine: Machine,
     pub(crate) host_name: String,
     pub(crate) process_env: ProcessEnv,
+    pub(crate) service_manager: Option<ServiceManager>,
     pub(crate) runtime_name: String,
     pub(crate) profile_name: String,
     pub(crate) start_lines: Vec<(Level, String)>,
@@ -105,71 +115,74 @@ impl Settings {
         Some(snapshot.with_added_extension(extension))
     }
 
-    /// Parses a configuration. An embedder may have built it by hand, so invalid entries are skipped, not refused.
-    pub(crate) fn parse(config: Config, extension: &Extension) -> Settings {
-        let merged = config.sources.merged;
-        let scope = LeaseScope {
-            node_name: &config.node.name,
-            time: config.lease_time,
-            voters: &config.lease_voters,
+    /// Parses merged settings for a start. `Err` is the message for the operator.
+    pub(crate) fn parse(file: &RawConfig, facts: HostFacts) -> Result<Settings, String> {
+        // The order of the checks decides which error is reported.
+        values::check_first(file)?;
+        let name = file.node_name.clone().unwrap_or_else(|| Text::from(facts.host_name.as_str()));
+        let node = NodeConfig::new(name, facts.addr, facts.port);
+        let node = values::node(file, NodeConfig { tags: facts.tags, keyring: facts.keyring, ..node })?;
+        values::log_level(file)?;
+        let lease_time = values::lease_time(file);
+        let scope = LeaseScope { node_name: &node.name, time: lease_time, voters: &file.lease_voters };
+        let discover = |cluster: &Text| Discover {
+            cluster: cluster.to_string(),
+            host_name: facts.host_name.clone(),
+            families: facts.families,
         };
-        let dynamic = Dynamic {
-            log_level: config.log_level,
-            handlers: config.handlers,
-            files: entries(&config.files, extension, file::parse).parsed,
-            checks: entries(&config.checks, extension, check::parse).parsed,
-            services: entries(&config.services, extension, service::parse).parsed,
-            docker: DockerRule::of(&extension.keys),
-            duties: duty::rules(&config.duties, extension, scope),
-            exec: config.exec,
-            rpc_changes: config.rpc_changes,
-            configured_key: configured_key(&merged),
-            away_time: config.away_time,
-            leave_on_terminate: config.leave_on_terminate,
-            skip_leave_on_interrupt: config.skip_leave_on_interrupt,
-        };
-        Settings {
-            dynamic,
-            node: config.node,
-            has_catalog: false,
-            machine: config.machine,
-            host_name: config.host_name,
-            process_env: config.surroundings,
-            runtime_name: config.runtime_name,
-            profile_name: config.profile_name,
-            start_lines: config.start_lines,
-            bind_text: config.bind_text,
-            bind_port: config.bind_port,
-            binds_private: merged.bind.is_some_and(|bind| bind.starts_with(b"private")),
-            advertise_text: config.advertise_text,
-            rpc_text: config.rpc_text,
-            rpc_socket: merged.rpc_socket,
-            rpc_auth: config.rpc_auth,
-            answers_http: config.answers_http,
-            http_read_token: config.http_read_token,
-            http_register_token: extension.keys.http_register_token.clone().unwrap_or_default(),
-            http_hosts: config.http_hosts,
-            answers_consul: !extension.keys.consul_addr.is_empty(),
-            consul_datacenter: super::entry::consul::datacenter(&extension.keys).unwrap_or_default(),
-            dns_zone: config.dns_domain.and_then(|domain| Domain::parse(&domain).ok()),
-            dns_domain: merged.dns_domain.as_ref().map_or(DNS_DOMAIN.to_owned(), Text::to_string),
-            start_join: config.start_join,
-            retry_join: config.retry_join,
-            retry_interval: config.retry_interval,
-            retry_max: config.retry_max,
-            replay_on_join: config.replay_on_join,
-            discover: config.discover,
-            lease_voters: config.lease_voters,
-            lease_time: config.lease_time,
-            snapshot_path: merged.snapshot_path,
+        Ok(Settings {
+            log_format: values::log_format(file)?,
+            syslog: values::syslog(file)?,
+            dynamic: Dynamic::parse(file, scope, None)?,
+            discover: file.discover.as_ref().map(discover),
+            node,
+            catalog_room: Size::HOST,
+            port_query: PortQuery::Shared,
+            machine: facts.machine,
+            host_name: facts.host_name,
+            process_env: ProcessEnv::default(),
+            service_manager: facts.service_manager,
+            runtime_name: facts.runtime_name,
+            profile_name: values::profile_name(file),
+            start_lines: facts.start_lines,
+            bind_text: facts.bind_text,
+            bind_port: facts.bind_port,
+            binds_private: values::binds_private(file),
+            advertise_text: facts.advertise_text,
+            rpc_text: facts.rpc_text,
+            rpc_socket: file.rpc_socket.clone(),
+            rpc_auth: file.rpc_auth.clone().unwrap_or_default(),
+            answers_http: !file.http_addr.is_empty(),
+            http_read_token: file.http_read_token.clone().unwrap_or_default(),
+            http_register_token: file.http_register_token.clone().unwrap_or_default(),
+            http_hosts: values::strings(&file.http_hosts),
+            answers_consul: !file.consul_addr.is_empty(),
+            consul_datacenter: consul::datacenter(file)?,
+            // The host refuses an invalid domain before it opens the socket.
+            dns_zone: values::dns_domain(file).unwrap_or_default().and_then(|zone| Domain::parse(&zone).ok()),
+            dns_domain: values::cluster_domain(file),
+            start_join: values::strings(&file.start_join),
+            retry_join: values::strings(&file.retry_join),
+            retry_interval: values::retry_interval(file),
+            retry_max: values::retry_max(file),
+            replay_on_join: values::on(file.replay_on_join),
+            lease_voters: file.lease_voters.clone(),
+            lease_time,
+            snapshot_path: file.snapshot_path.clone(),
             is_state_copied: false,
-            tags_file: config.tags_file,
-            keyring_file: config.keyring_file,
-            log_format: config.log_format,
-            journal: config.journal,
-            syslog: config.syslog,
-            metric_sinks: config.metric_sinks,
-        }
+            tags_file: file.tags_file.clone(),
+            keyring_file: file.keyring_file.clone(),
+            journal: facts.journal,
+            metric_sinks: values::metric_sinks(file),
+        })
+    }
+
+    /// Parses merged settings for a reload of the agent that runs with these. `Err` is the message for the operator.
+    pub(super) fn reloaded(&self, file: &RawConfig) -> Result<Dynamic, String> {
+        // Only a restart changes the name and the terms of leases.
+        let scope =
+            LeaseScope { node_name: &self.node.name, time: self.lease_time, voters: &self.lease_voters };
+        Dynamic::parse(file, scope, Some(&self.dynamic))
     }
 
     /// Gossip address that this node advertises.
@@ -179,35 +192,34 @@ impl Settings {
 }
 
 impl Dynamic {
-    /// Parses reloaded settings for an agent that runs with `current`. An invalid log level keeps the current one; any
-    /// other error is returned as the message for the operator.
-    pub(super) fn parse(merged: &File, extension: &Extension, current: &Settings) -> Result<Dynamic, String> {
-        let is_dynamic = |key| find_setting(key).is_some_and(|setting| setting.reload);
-        if let Some((_, reason)) = extension.keys.refusals().find(|(key, _)| is_dynamic(*key)) {
-            return Err(reason);
-        }
-        // Only a restart changes the name and the terms of leases.
-        let scope = LeaseScope {
-            node_name: &current.node.name,
-            time: current.lease_time,
-            voters: &current.lease_voters,
+    /// Parses the settings at a start, or at a reload that replaces `current`. There an invalid log level keeps the current
+    /// one. `Err` is the message for the operator.
+    fn parse(file: &RawConfig, scope: LeaseScope<'_>, current: Option<&Dynamic>) -> Result<Dynamic, String> {
+        // The order of the checks decides which error is reported.
+        let docker = DockerRule::parse(file)?;
+        let handlers = values::handlers(file)?;
+        let files = entries(&file.files, file::parse).strict()?;
+        let checks = entries(&file.checks, check::parse).strict()?;
+        // A reload reports an error in `services` here, and a start last.
+        let services = match entries(&file.services, service::parse).strict() {
+            Err(why) if current.is_some() => return Err(why),
+            services => services,
         };
-        // The order of the fields decides which error is reported.
         Ok(Dynamic {
-            log_level: settings::log_level(merged).unwrap_or(current.dynamic.log_level),
-            handlers: settings::handlers(merged)?,
-            files: entries(&merged.files, extension, file::parse).strict()?,
-            checks: entries(&merged.checks, extension, check::parse).strict()?,
-            services: entries(&merged.services, extension, service::parse).strict()?,
-            docker: DockerRule::of(&extension.keys),
-            exec: settings::exec(merged)?,
-            rpc_changes: settings::rpc_changes(merged)?,
-            duties: duty::validate_merged(merged, extension)
-                .map(|()| duty::rules(&merged.duties, extension, scope))?,
-            configured_key: configured_key(merged),
-            away_time: settings::away_time(merged),
-            leave_on_terminate: merged.leave_on_terminate == Some(true),
-            skip_leave_on_interrupt: merged.skip_leave_on_interrupt == Some(true),
+            log_level: values::log_level(file)
+                .or_else(|why| current.map(|kept| kept.log_level).ok_or(why))?,
+            docker,
+            handlers,
+            files,
+            checks,
+            exec: values::exec(file)?,
+            rpc_changes: values::rpc_changes(file)?,
+            duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
+            services: services?,
+            configured_key: values::configured_key(file),
+            away_time: values::away_time(file),
+            leave_on_terminate: values::on(file.leave_on_terminate),
+            skip_leave_on_interrupt: values::on(file.skip_leave_on_interrupt),
         })
     }
 
@@ -215,8 +227,4 @@ impl Dynamic {
     pub(crate) fn duty_names(&self) -> impl Iterator<Item = &Text> {
         self.duties.iter().map(|duty| &duty.name).filter(|name| !name.is_empty())
     }
-}
-
-fn configured_key(merged: &File) -> Option<Key> {
-    settings::key(merged).ok()??.ok()
 }

@@ -5,11 +5,11 @@
 //! dynamic setting changes nothing, except that an invalid log level is refused alone.
 
 use crate::config::diagnostic::{Diagnostic, Severity};
-use crate::config::extension::{self, Extension, SourcesExtension, find_setting};
+use crate::config::merge::{MergedSources, merge};
 use crate::config::parsed::{Dynamic, Settings};
-use crate::config::settings::{self, Merged};
-use crate::config::table::Record;
-use crate::config::{File, Sources};
+use crate::config::raw::{RawConfig, Record, find_setting};
+use crate::config::setup::RawSources;
+use crate::config::{compat, values};
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
 use std::collections::BTreeSet;
@@ -20,9 +20,9 @@ use villein_core::text::Text;
 /// What a reload needs to know about the start and about earlier reloads.
 #[derive(Debug)]
 pub(crate) struct Reloader {
-    sources: Sources,
-    /// `None` for an agent that was created through the released interface: new keys keep their defaults.
-    extension: Option<SourcesExtension>,
+    sources: RawSources,
+    /// As in [`Setup`](crate::config::setup::Setup).
+    is_restricted: bool,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
     mentioned: BTreeSet<Text>,
 }
@@ -42,11 +42,11 @@ pub(crate) struct Plan {
 }
 
 impl Reloader {
-    pub(crate) fn new(sources: Sources, extension: Option<SourcesExtension>) -> Reloader {
-        let tags = settings::tags(&sources.merged).unwrap_or_default();
+    pub(crate) fn new(sources: RawSources, is_restricted: bool) -> Reloader {
+        let tags = values::tags(&sources.merged).unwrap_or_default();
         Reloader {
             sources,
-            extension,
+            is_restricted,
             mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect(),
         }
     }
@@ -64,32 +64,32 @@ impl Reloader {
         current: &Settings,
         tags: &Tags,
     ) -> Result<Plan, String> {
-        let (Merged { file, mut warnings }, extension) = match &self.extension {
-            Some(start) => extension::merge(files, &self.sources.flags, &start.flags)?,
-            None => (settings::merge(files, &self.sources.flags)?, Extension::default()),
-        };
-        let dynamic = Dynamic::parse(&file, &extension, current)?;
-        settings::discovery(&file)?;
-        warnings.extend(restart_errors(&file, &extension));
-        let mut waiting = self.sources.merged.keys_for_a_restart(&file);
-        waiting.extend(self.extension.iter().flat_map(|start| start.merged.changed_static_keys(&extension)));
+        let mut merged = merge(files, &self.sources.flags)?;
+        if self.is_restricted {
+            compat::restrict(&mut merged);
+        }
+        let MergedSources { file, mut warnings, .. } = merged;
+        let dynamic = current.reloaded(&file)?;
+        values::discovery(&file)?;
+        warnings.extend(restart_errors(&file));
+        let waiting = self.sources.merged.keys_for_a_restart(&file);
         if !waiting.is_empty() {
             warnings.push(format!("restart the agent to apply these settings: {}", waiting.join(", ")));
         }
-        let notices = settings::notices(&file).into_iter().map(|(_, text)| text);
+        let notices = values::notices(&file).into_iter().map(|(_, text)| text);
         Ok(Plan {
-            notices: notices.chain(settings::log_level(&file).err()).collect(),
+            notices: notices.chain(values::log_level(&file).err()).collect(),
             dynamic,
             tags: self.change_of_tags(&file, tags),
-            configured_tags: settings::tags(&file).ok(),
+            configured_tags: values::tags(&file).ok(),
             warnings,
         })
     }
 
     /// Plans the change of tags. Fails if the settings have tags besides a tags file, because only commands change that
     /// file.
-    fn change_of_tags(&mut self, file: &File, current: &Tags) -> Result<Option<TagChange>, String> {
-        let mut set = settings::tags(file)?;
+    fn change_of_tags(&mut self, file: &RawConfig, current: &Tags) -> Result<Option<TagChange>, String> {
+        let mut set = values::tags(file)?;
         set.retain(|name, _| !is_reserved(name));
         let gone = |name: &&Text| !set.contains_key(*name);
         let delete: Vec<Text> = self.mentioned.iter().filter(gone).cloned().collect();
@@ -102,13 +102,12 @@ impl Reloader {
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because
 /// their errors were already reported.
-fn restart_errors(file: &File, extension: &Extension) -> impl Iterator<Item = String> + use<> {
-    let needs_no_facility = settings::syslog(file).is_ok();
+fn restart_errors(file: &RawConfig) -> impl Iterator<Item = String> + use<> {
+    let needs_no_facility = values::syslog(file).is_ok();
     // Lists of entries are dynamic, so their errors have already ended the reload.
-    let refusals =
-        file.refusals().chain(extension.keys.refusals()).map(|(key, reason)| Diagnostic::fatal(key, reason));
+    let refusals = file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason));
     let conflicts =
-        settings::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
+        values::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
     let problems = refusals.chain(conflicts).collect::<Vec<_>>().into_iter();
     let problems = problems.filter(move |problem| match problem.key.as_str() {
         "tags_file" => false,

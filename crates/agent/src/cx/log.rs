@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_local_and_civil() {
+    fn timestamps_are_in_local_time() {
         for (seconds, offset, text) in [
             (0, 0, "1970/01/01 00:00:00"),
             (-1, 0, "1969/12/31 23:59:59"),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn the_console_shows_what_was_collected_when_it_opens() {
+    fn console_prints_the_backlog_when_it_opens() {
         let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
         log.write(clock(0, 0), (Level::Info, "agent"), "one", None, &mut out);
         log.write(clock(0, 0), (Level::Debug, "agent"), "hidden", None, &mut out);
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_said_before_the_console_opened_is_shown_or_missed() {
+    fn early_lines_are_printed_or_counted_as_dropped() {
         let line = "x".repeat(LOG_LINE_BYTES);
         for (count, missing) in [(LOG_BACKLOG / LOG_LINE_BYTES, false), (2 * LOG_LINES, true)] {
             let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_can_be_objects() {
+    fn json_format_writes_one_object_per_line() {
         let config = Config { log_format: LogFormat::Json, ..config(Level::Info) };
         let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
         log.open_console(&mut out);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_learns_the_level_of_each_line() {
+    fn journald_lines_carry_their_level() {
         let config = Config { journal: true, ..config(Level::Trace) };
         let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
         log.write(clock(0, 0), (Level::Warn, "agent"), "early", None, &mut out);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_the_same_in_the_journal() {
+    fn json_lines_are_unchanged_for_journald() {
         let texts = [false, true].map(|journal| {
             let config = Config { log_format: LogFormat::Json, journal, ..config(Level::Info) };
             let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_tells_what_was_held_back() {
+    fn shutdown_reports_suppressed_lines() {
         let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
         log.open_console(&mut out);
         let speaker = (Level::Info, "agent");

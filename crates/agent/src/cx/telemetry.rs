@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_told_when_they_change_and_in_each_interval() {
+    fn member_gauges_are_sent_on_change_and_every_interval() {
         let mut telemetry = telemetry(vec![Sink::Statsd]);
         let stats = Stats { members: 9, failed: 2, left: 1, ..Stats::default() };
         let text = |[alive, failed, left]: [u32; 3]| {
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_bounded() {
+    fn metric_names_are_bounded() {
         let mut telemetry = telemetry(Vec::new());
         for number in 0..METRIC_NAMES + 9 {
             telemetry.count(&format!("serf.events.{number}"), clock(1));

@@ -9,7 +9,9 @@ use super::log::Log;
 use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
 use super::telemetry::Telemetry;
-use crate::config::extension::Extension;
+use crate::config::decoder::decode;
+use crate::config::entry::{check, entries, service};
+use crate::config::setup::Setup;
 use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
 use std::collections::VecDeque;
@@ -123,8 +125,18 @@ impl TestCx {
 }
 
 impl Settings {
-    /// Parses a configuration that sets no new key.
+    /// The settings of a configuration that was built by hand.
     pub(crate) fn new(config: Config) -> Settings {
-        Settings::parse(config, &Extension::default())
+        Setup::from_config(config).settings
+    }
+
+    /// The settings of [`config`], with the services, the checks and the keys of this file that [`Config`] does not have.
+    pub(crate) fn of_json(json: &str) -> Settings {
+        let mut file = decode(json.as_bytes()).expect("the configuration is valid").file;
+        let (services, checks) = (std::mem::take(&mut file.services), std::mem::take(&mut file.checks));
+        let mut settings = Setup::from_config_and(config(), &file).expect("the values are valid").settings;
+        settings.dynamic.services = entries(&services, service::parse).parsed;
+        settings.dynamic.checks = entries(&checks, check::parse).parsed;
+        settings
     }
 }

@@ -15,7 +15,7 @@ use villein_core::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     total: u64,
-    said_at: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl Throttle {
@@ -27,10 +27,10 @@ impl Throttle {
     /// The same with at most one log line in this time.
     pub(crate) fn add_within(&mut self, interval: Duration, now: Instant, count: u64) -> Option<u64> {
         self.total = self.total.saturating_add(count);
-        if self.said_at.is_some_and(|said_at| now < said_at + interval) {
+        if self.logged_at.is_some_and(|logged_at| now < logged_at + interval) {
             return None;
         }
-        self.said_at = Some(now);
+        self.logged_at = Some(now);
         Some(self.total)
     }
 
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_repeats_is_folded_within_an_interval() {
+    fn repeats_within_an_interval_are_folded() {
         let mut repeats = Repeats::default();
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
         let (speaker, other) = ((Level::Info, "agent"), (Level::Warn, "agent"));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_repeats_slowly_is_always_written() {
+    fn slow_repeats_are_always_logged() {
         let mut repeats = Repeats::default();
         let at = |interval: u32| Instant::ORIGIN + LOSS_INTERVAL * interval;
         for interval in 0..100 {
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn one_line_per_interval_tells_the_total() {
+    fn one_line_per_interval_reports_the_total() {
         let mut throttle = Throttle::default();
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
         assert_eq!(throttle.add(at(0), 1), Some(1));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_lines_are_counted_until_none_comes() {
+    fn routine_lines_are_counted_until_a_quiet_interval() {
         let mut bursts = Bursts::default();
         let speaker = (Level::Info, "x");
         let at = |interval: u32| Instant::ORIGIN + ORDINARY_INTERVAL * interval;
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_cut_and_its_rest_counted() {
+    fn burst_is_truncated_and_the_rest_counted() {
         let mut bursts = Bursts::default();
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
         let speaker = (Level::Err, "x");

@@ -129,7 +129,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn an_endless_response_ends() {
+    fn endless_response_is_bounded() {
         for (head, endless, expected) in [
             ("HTTP/1.1 200 OK\r\n\r\n", "data", Ok(b"HTTP/1.1 200 OK".to_vec())),
             ("", "HTTP/1.1 102 Processing\r\n\r\n", Err("the headers of the response are too long")),

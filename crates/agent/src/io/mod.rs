@@ -5,18 +5,20 @@
 //! is enough to replay it.
 
 pub(crate) mod conn;
-pub(crate) mod extension;
 mod file;
 pub(crate) mod http_response;
+pub(crate) mod inner;
 pub(crate) mod outbox;
 mod probe;
 mod process_env;
 mod program;
+mod table;
 
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
 #[doc(hidden)] // Its name in release 0.2.0.
 pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
+pub use self::inner::frozen::{Action, Input};
 pub use self::outbox::Outbox;
 pub use self::probe::{PROBE_ANSWER, Probe};
 #[doc(hidden)] // Its name in release 0.3.0.
@@ -25,16 +27,13 @@ pub use self::process_env::{ProcessEnv, Service, ServiceState};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
 
 use serde::{Deserialize, Serialize, Serializer};
-use std::borrow::Cow;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 pub use villein_core::io::{StoreOp, StreamId};
 use villein_core::limits::ANSWER;
 use villein_core::mdns::Via;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::Instant;
 
 /// Readings of the clocks; the driver passes them with every input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,183 +148,6 @@ pub enum Signal {
     User1,
 }
 
-/// Event that the driver reports to the agent.
-// Frozen: new inputs go into `extension.rs`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Input<'a> {
-    /// The sockets are bound and the driver runs. Only [`ProcessEnv`](Input::Surroundings) comes before.
-    Started,
-    /// The deadline has come, or may have come.
-    Tick,
-    /// A datagram arrived.
-    Datagram {
-        /// Socket that received it.
-        socket: Socket,
-        /// Address of the sender.
-        from: SocketAddr,
-        /// The whole datagram.
-        #[serde(serialize_with = "raw")]
-        bytes: &'a [u8],
-    },
-    /// A datagram could not be sent.
-    SendFailed {
-        /// Socket that should have sent it.
-        socket: Socket,
-        /// Destination.
-        to: SocketAddr,
-        /// The operating system's error text.
-        why: &'a str,
-    },
-    /// Something happened to a connection.
-    Conn {
-        /// The connection.
-        conn: Conn,
-        /// The event.
-        event: ConnEvent<'a>,
-    },
-    /// A name was resolved, or could not be.
-    Resolved {
-        /// The request that this answers.
-        id: ResolveId,
-        /// All addresses of the name, never an empty list; or the reason why there is none.
-        #[serde(borrow)]
-        result: Result<Cow<'a, [SocketAddr]>, &'a str>,
-    },
-    /// A child ended, or could not start. Comes exactly once per child.
-    ChildExited {
-        /// The child.
-        id: ChildId,
-        /// How it ended.
-        status: ChildStatus,
-        /// The last bytes that the child wrote to stdout and stderr, at most [`CHILD_OUTPUT`] of them.
-        #[serde(serialize_with = "raw")]
-        output: &'a [u8],
-        /// Number of all bytes that the child wrote.
-        output_total: u64,
-    },
-    /// A signal arrived.
-    Signal(Signal),
-    /// A file was saved, or could not be. Comes exactly once per [`Action::Save`].
-    Saved {
-        /// The request that this answers.
-        id: SaveId,
-        /// The operating system's error text with the path, as in `open PATH: permission denied`.
-        #[serde(borrow)]
-        result: Result<(), &'a str>,
-    },
-    /// The snapshot could not be written: an [`Action::Store`] failed.
-    StoreFailed {
-        /// The operating system's error text.
-        why: &'a str,
-    },
-    /// The configuration files were read again, or could not be; then a message for the operator says why. Comes
-    /// exactly once per [`Action::ReadConfig`].
-    ConfigRead(#[serde(borrow)] Result<Cow<'a, [ConfigFile]>, &'a str>),
-    /// A report did not reach its sink.
-    SinkFailed {
-        /// The sink.
-        sink: Sink,
-        /// The operating system's error text.
-        why: &'a str,
-    },
-    /// The recording of these inputs stopped while the agent still runs. The text says why, and how much was recorded.
-    /// No recording contains this input.
-    RecordingEnded(&'a str),
-    /// Datagrams were dropped because they arrived faster than the agent handled them.
-    Overflow {
-        /// Number of datagrams dropped since the last such input.
-        datagrams: u64,
-    },
-    /// A child has started before the agent heard that the child before it has ended. Only recordings of release 0.1.0
-    /// have this input. It has no effect, because the agent starts the same child when it hears of that end. It cannot
-    /// be removed: recordings identify inputs by their position in this enum.
-    ChildStarted {
-        /// The child.
-        id: ChildId,
-    },
-    /// A connection could not be accepted.
-    AcceptFailed {
-        /// Whether it came from a client, not from another node.
-        is_client: bool,
-        /// The operating system's error text.
-        why: &'a str,
-    },
-    /// The first output of a child whose output is longer than [`ChildExited`](Input::ChildExited) can hold. That input
-    /// follows with the last output.
-    ChildOutput {
-        /// The child.
-        id: ChildId,
-        /// The first bytes, at most [`CHILD_BEGINNING`] of them.
-        #[serde(serialize_with = "raw")]
-        beginning: &'a [u8],
-    },
-    /// An operation on a file is done, or could not be. Comes exactly once per [`Action::File`].
-    File {
-        /// The request that this answers.
-        id: FileId,
-        /// Contents of a file that was read, if it exists, or that was not replaced because somebody else has changed it;
-        /// or the operating system's error text with the path.
-        #[serde(borrow)]
-        result: Result<Option<FileContents>, &'a str>,
-    },
-    /// A program ended, or could not start. Comes exactly once per [`Action::Run`].
-    ProgramEnded {
-        /// The program.
-        id: ChildId,
-        /// How it ended.
-        status: ChildStatus,
-        /// Its standard output.
-        #[serde(borrow)]
-        output: Printed<'a>,
-        /// Its standard error.
-        #[serde(borrow)]
-        errors: Printed<'a>,
-    },
-    /// Contents of the events file, in which the agent before this one has kept events for handlers. Comes right after
-    /// [`Started`](Input::Started), and only if this agent can keep events too.
-    EventsRead(#[serde(serialize_with = "raw")] &'a [u8]),
-    /// The events file could not be written and is empty now: an [`Action::Keep`] failed. Comes once until the next
-    /// [`KeepOp::Replace`] fails too.
-    KeepFailed {
-        /// The operating system's error text with the path.
-        why: &'a str,
-    },
-    /// A host answered that nothing listens at an address to which the agent sent gossip (ICMP port unreachable).
-    Refused {
-        /// The address.
-        by: SocketAddr,
-    },
-    /// Time by which `CLOCK_BOOTTIME` is ahead of [`Clock::now`]. Comes after the start, and again whenever the machine has
-    /// slept, before any other input.
-    Boottime {
-        /// The difference.
-        ahead: Duration,
-    },
-    /// The host has lost its advertised address. Comes again each minute while there is no other one.
-    AddressLost {
-        /// The address.
-        lost: IpAddr,
-        /// Address to advertise instead, if there is one and no setting names the lost one.
-        now: Option<IpAddr>,
-    },
-    /// Process environment. This is the only input that comes before [`Started`](Input::Started).
-    Surroundings(ProcessEnv),
-    /// [Warnings](crate::config::lint) about the settings, a line each. If there are any, they follow
-    /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
-    Remarks(Vec<String>),
-    /// A port for HTTP or DNS is taken, or the agent has got it after all.
-    Listening {
-        /// The address, as the settings name it.
-        addr: String,
-        /// Whether the agent listens there now.
-        is_open: bool,
-        /// The log line about it.
-        line: String,
-    },
-    /// The host has the address again that it had [lost](Input::AddressLost).
-    AddressBack,
-}
-
 /// Number of the last bytes of a child's output that are kept, for the log (agent.md 7).
 pub const CHILD_OUTPUT: usize = 8192;
 
@@ -382,131 +204,9 @@ pub enum KeepOp<'a> {
     Replace(Contents<'a>),
 }
 
-/// Action that the driver performs for the agent.
-// Frozen: new actions go into `extension.rs`.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub enum Action<'a> {
-    /// Send a datagram.
-    Send {
-        /// Socket to send from.
-        socket: Socket,
-        /// Destination.
-        to: SocketAddr,
-        /// The whole datagram.
-        #[serde(serialize_with = "raw")]
-        bytes: &'a [u8],
-    },
-    /// Perform an operation on a connection.
-    Conn {
-        /// The connection.
-        conn: Conn,
-        /// The operation.
-        op: ConnOp<'a>,
-    },
-    /// Resolve a host name or address text; the answer is [`Input::Resolved`].
-    Resolve {
-        /// Identifies the request in the answer.
-        id: ResolveId,
-        /// Name or address, without brackets.
-        host: &'a str,
-        /// Port for the addresses in the answer. For a service, it is used for hosts whose record has port 0.
-        port: u16,
-        /// Kind of lookup.
-        lookup: Lookup,
-    },
-    /// Start a child; the answer is [`Input::ChildExited`].
-    Spawn {
-        /// Identifies the child in the answer.
-        id: ChildId,
-        /// Command, environment and input of the child.
-        spawn: &'a Spawn,
-    },
-    /// Send a signal to the process group of a child. Nothing happens if the child has already ended or has no group of
-    /// its own.
-    Kill {
-        /// The child.
-        id: ChildId,
-        /// The signal.
-        how: Kill,
-    },
-    /// Replace a file with these contents, atomically and durably. A new file is readable and writable only by its
-    /// owner (0600). The answer is [`Input::Saved`].
-    Save {
-        /// Identifies the request in the answer.
-        id: SaveId,
-        /// Path of the file.
-        #[serde(serialize_with = "raw_path")]
-        path: &'a Path,
-        /// The whole contents.
-        bytes: Contents<'a>,
-    },
-    /// Perform an operation on the snapshot file. A failure comes back as [`Input::StoreFailed`].
-    Store(StoreOp<'a>),
-    /// Read these configuration files, and the files in these directories; the answer is [`Input::ConfigRead`].
-    ReadConfig(#[serde(serialize_with = "raw_paths")] &'a [PathBuf]),
-    /// Send these bytes to a sink: one packet, or a piece of its stream.
-    Report {
-        /// The sink.
-        sink: Sink,
-        /// The bytes.
-        #[serde(serialize_with = "raw")]
-        bytes: &'a [u8],
-    },
-    /// Send all these states to the service manager in one message.
-    Notify(&'a [ServiceState]),
-    /// Write these bytes to standard output.
-    Print(#[serde(serialize_with = "raw")] &'a [u8]),
-    /// Write these bytes to standard error.
-    PrintError(#[serde(serialize_with = "raw")] &'a [u8]),
-    /// End the process with this status, after all earlier actions.
-    Exit(u8),
-    /// Do something with a file that other programs read; the answer is [`Input::File`].
-    File {
-        /// Identifies the request in the answer.
-        id: FileId,
-        /// Path of the file.
-        #[serde(serialize_with = "raw_path")]
-        path: &'a Path,
-        /// The operation.
-        op: FileOp<'a>,
-    },
-    /// Start a program; the answer is [`Input::ProgramEnded`].
-    Run {
-        /// Identifies the program in the answer.
-        id: ChildId,
-        /// The program.
-        program: &'a Program,
-    },
-    /// Change the events file. A failure comes back as [`Input::KeepFailed`].
-    Keep(KeepOp<'a>),
-    /// Wait for a process that an earlier agent has started, and read its output; the answer is [`Input::ChildExited`].
-    Adopt {
-        /// Identifies the process in the answer, and in [`Action::Kill`].
-        id: ChildId,
-        /// The process.
-        process: &'a Process,
-    },
-    /// Probe a service; the answer is [`Input::ChildExited`].
-    Probe {
-        /// Identifies the probe in the answer.
-        id: ChildId,
-        /// The probe.
-        probe: &'a Probe,
-    },
-}
-
 /// Serializes bytes as one block; serde would otherwise write a slice as a list of numbers.
 pub(crate) fn raw<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
-}
-
-/// Serializes a path as bytes, because it need not be UTF-8.
-fn raw_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
-    raw(path.as_os_str().as_encoded_bytes(), serializer)
-}
-
-fn raw_paths<S: Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(paths.iter().map(|path| path.as_os_str().as_encoded_bytes()))
 }
 
 #[cfg(test)]
@@ -514,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contents_of_files_are_not_shown() {
+    fn debug_output_hides_file_contents() {
         let mut out = Outbox::new();
         out.save(SaveId(1), "keys.json".into(), b"sekret");
         let file = ConfigFile { path: "c.json".to_owned(), bytes: b"sekret".to_vec() };

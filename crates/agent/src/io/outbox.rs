@@ -1,14 +1,15 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
-use super::extension::{AnyAction, ExtAction};
+use super::inner::Action;
 use super::{
-    Action, ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe,
-    Process, Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
+    ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
+    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
 };
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
+use villein_core::time::Duration;
 
 /// List of actions, with the buffer for their bytes.
 #[derive(Default)]
@@ -17,8 +18,6 @@ pub struct Outbox {
     entries: Vec<Entry>,
     /// Number of complete entries, to which no further write is added.
     complete: usize,
-    /// Whether the driver performs [`ExtAction`]s. The agent sets it for each input.
-    pub(crate) has_extensions: bool,
 }
 
 #[derive(Debug)]
@@ -45,7 +44,9 @@ enum Entry {
     KeepOnly(Range<usize>),
     Adopt(ChildId, Process),
     Probe(ChildId, Probe),
-    Extension(ExtAction),
+    ListListeners(ChildId, Vec<u16>),
+    CheckWritable(Vec<Vec<u8>>),
+    UnixRequest(u64, Vec<u8>, String),
 }
 
 impl Outbox {
@@ -54,17 +55,8 @@ impl Outbox {
         Outbox::default()
     }
 
-    /// The actions, in order.
-    pub fn actions(&self) -> impl Iterator<Item = Action<'_>> {
-        all_actions(self).filter_map(|action| match action {
-            AnyAction::Released(action) => Some(action),
-            AnyAction::Extension(_) => None,
-        })
-    }
-
-    fn action<'a>(&'a self, entry: &'a Entry) -> AnyAction<'a> {
-        AnyAction::Released(match entry {
-            Entry::Extension(action) => return AnyAction::Extension(action),
+    fn action<'a>(&'a self, entry: &'a Entry) -> Action<'a> {
+        match entry {
             Entry::Plain(action) => *action,
             Entry::Send(socket, to, range) => {
                 Action::Send { socket: *socket, to: *to, bytes: self.at(range) }
@@ -94,7 +86,10 @@ impl Outbox {
             Entry::KeepOnly(range) => Action::Keep(KeepOp::Replace(Contents(self.at(range)))),
             Entry::Probe(id, probe) => Action::Probe { id: *id, probe },
             Entry::Adopt(id, process) => Action::Adopt { id: *id, process },
-        })
+            Entry::ListListeners(id, ports) => Action::ListListeners { id: *id, ports },
+            Entry::CheckWritable(paths) => Action::CheckWritable(paths),
+            Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
+        }
     }
 
     /// Whether there are no actions.
@@ -220,14 +215,33 @@ impl Outbox {
         self.entries.push(Entry::Plain(Action::Exit(status)));
     }
 
-    /// Appends an action that not every driver performs. `Err` returns it if this driver does not: nothing will answer it.
-    /// A feature checks `has_extensions` beforehand to warn of a setting that needs such an action.
-    pub(crate) fn extension(&mut self, action: ExtAction) -> Result<(), ExtAction> {
-        if !self.has_extensions {
-            return Err(action);
+    pub(crate) fn list_listeners(&mut self, id: ChildId, ports: Vec<u16>) {
+        self.entries.push(Entry::ListListeners(id, ports));
+    }
+
+    pub(crate) fn check_writable(&mut self, paths: Vec<Vec<u8>>) {
+        self.entries.push(Entry::CheckWritable(paths));
+    }
+
+    pub(crate) fn probe_accepts(&mut self, id: ChildId, addr: SocketAddr, longest: Duration) {
+        self.entries.push(Entry::Plain(Action::ProbeAccepts { id, addr, longest }));
+    }
+
+    pub(crate) fn unix_request(&mut self, id: u64, socket: Vec<u8>, request: String) {
+        self.entries.push(Entry::UnixRequest(id, socket, request));
+    }
+
+    pub(crate) fn unix_close(&mut self, id: u64) {
+        self.entries.push(Entry::Plain(Action::UnixClose(id)));
+    }
+
+    /// Removes the actions of the present part that `is_kept` rejects.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(Action<'_>) -> bool) {
+        for entry in self.entries.split_off(self.complete) {
+            if is_kept(self.action(&entry)) {
+                self.entries.push(entry);
+            }
         }
-        self.entries.extend([action].map(Entry::Extension));
-        Ok(())
     }
 
     fn at(&self, range: &Range<usize>) -> &[u8] {
@@ -241,8 +255,8 @@ impl Outbox {
     }
 }
 
-/// The actions in order, including those that [`Outbox::actions`] cannot express.
-pub fn all_actions(outbox: &Outbox) -> impl Iterator<Item = AnyAction<'_>> {
+/// The actions, in order.
+pub fn all_actions(outbox: &Outbox) -> impl Iterator<Item = Action<'_>> {
     outbox.entries.iter().map(|entry| outbox.action(entry))
 }
 
@@ -258,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_in_a_row_to_one_connection_are_one() {
+    fn consecutive_writes_to_one_connection_are_merged() {
         let (one, other) = (Conn::Rpc(1), Conn::Rpc(2));
         let mut out = Outbox::new();
         for (conn, bytes) in [(one, "a"), (one, "b"), (other, "c"), (one, "d")] {
@@ -268,8 +282,7 @@ mod tests {
         out.write(one, b"e");
         out.begin_part();
         out.write(one, b"f");
-        let writes: Vec<_> = out
-            .actions()
+        let writes: Vec<_> = all_actions(&out)
             .filter_map(|action| match action {
                 Action::Conn { conn, op: ConnOp::Write(bytes) } => Some((conn, bytes.to_vec())),
                 _ => None,

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_be_a_domain() {
+    fn domain_syntax_is_validated() {
         for (text, labels) in [
             ("cluster.internal", Some(2)),
             (" Cluster.Internal. ", Some(2)),

@@ -64,7 +64,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_drain_is_written_for_people() {
+    fn drain_is_formatted_for_display() {
         let until = Drain { until: Some(1_798_761_599) };
         assert_eq!(until.to_string(), "drained until 2026-12-31 23:59:59 UTC");
         assert_eq!(Drain::read("drained; check web fails"), Some(Drain { until: None }));
@@ -81,7 +81,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(until in 0_i64..250_000_000_000) {
+        fn drain_round_trips(until in 0_i64..250_000_000_000) {
             let drained = Drain { until: Some(until) };
             prop_assert_eq!(Drain::read(&drained.to_string()), Some(drained));
         }

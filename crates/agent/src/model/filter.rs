@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_said() {
+    fn invalid_regex_is_reported() {
         for expr in ["[", "a)(b", "(", "a{100000}{100000}"] {
             let error = Filter::new(&request(expr, "", &[])).expect_err("this is no expression");
             assert!(error.starts_with("Failed to compile regex: "), "{error}");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_filter_costs_is_bounded() {
+    fn regex_cost_is_bounded() {
         let tags: Vec<String> = (0..EXPRESSIONS).map(|number| number.to_string()).collect();
         let tags: Vec<(&str, &str)> = tags.iter().map(|tag| (tag.as_str(), "a|")).collect();
         let filter = Filter::new(&request("", "", &tags)).expect("so many are allowed");

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_distance_stays_until_it_is_wrong() {
+    fn distance_changes_only_beyond_the_hysteresis() {
         let mut distances = Distances::default();
         for (measured, shown) in [
             (None, None),

@@ -27,14 +27,14 @@ pub(crate) mod kind {
     pub(crate) const CLOCK: &str = "clock";
     pub(crate) const FAILED: &str = "failed";
     pub(crate) const FLAPPING: &str = "flapping";
-    pub(crate) const NOBODY: &str = "nobody";
+    pub(crate) const NO_HOLDER: &str = "nobody";
     pub(crate) const QUORUM: &str = "quorum";
     pub(crate) const SILENT: &str = "silent";
     pub(crate) const STANDBY: &str = "standby";
     pub(crate) const UNAVAILABLE: &str = "unavailable";
 
     /// Problems of a service, a duty or the voters as a whole, which belong to no host.
-    pub(crate) const OF_CLUSTER: [&str; 4] = [UNAVAILABLE, QUORUM, NOBODY, STANDBY];
+    pub(crate) const OF_CLUSTER: [&str; 4] = [UNAVAILABLE, QUORUM, NO_HOLDER, STANDBY];
     pub(crate) const VOTER: &str = "voter";
 }
 
@@ -143,7 +143,7 @@ impl Problem {
     pub(crate) fn sentence(&self) -> String {
         match &*self.kind {
             _ if self.subject.is_empty() => self.text(),
-            kind::NOBODY | kind::STANDBY => format!("duty {} has {}", self.subject, self.text()),
+            kind::NO_HOLDER | kind::STANDBY => format!("duty {} has {}", self.subject, self.text()),
             kind::UNAVAILABLE => format!("service {} has {}", self.subject, self.text()),
             kind::STUCK => format!("{} is {}", self.subject, self.text()),
             kind::FILE | kind::WRITE => format!("{}: {}", self.subject, self.text()),

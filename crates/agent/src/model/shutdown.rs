@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn systemd_knows_what_it_is_about_to_do() {
+    fn systemd_jobs_distinguish_restart_from_stop() {
         let cases = [
             ("KillMode=process\n154 villein.service restart running\n", Ending::Restart, true),
             ("KillMode=process\n349 villein.service stop running\n", Ending::Stop, true),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn other_supervisors_say_it_with_the_signal() {
+    fn signal_distinguishes_restart_from_stop_without_systemd() {
         let alone = ProcessEnv::default();
         let first = ProcessEnv { is_first: true, ..ProcessEnv::default() };
         let cases = [

@@ -14,9 +14,10 @@ use crate::model::records;
 use crate::model::service::endpoint::Endpoint;
 use crate::model::service::instance::{self, Instance, state};
 use crate::model::service::{State, changes};
+use crate::ops::Input;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use villein_core::internal::catalog::{List, Lists};
+use villein_core::internal::catalog::{List, Lists, Size};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
@@ -65,9 +66,19 @@ impl Seen {
 }
 
 impl CatalogWatch {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        match input {
+            Input::Restore => self.start(cx),
+            Input::Exit => self.flush(cx),
+            _ => {}
+        }
+    }
+
     /// Begins to read the file. One that was copied from another host is removed instead.
-    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
-        let Some(path) = cx.settings.state_file("catalog").filter(|_| cx.settings.has_catalog) else {
+    fn start(&mut self, cx: &mut Cx<'_>) {
+        let has_room = cx.settings.catalog_room != Size::default();
+        let Some(path) = cx.settings.state_file("catalog").filter(|_| has_room) else {
             return;
         };
         let id = cx.ids.new_file(FileOwner::Catalog);
@@ -199,7 +210,7 @@ impl CatalogWatch {
     }
 
     /// Writes the file if it lacks a change.
-    pub(crate) fn flush(&mut self, cx: &mut Cx<'_>) {
+    fn flush(&mut self, cx: &mut Cx<'_>) {
         let is_outdated = self.due.take().is_some();
         let Some(path) = cx.settings.state_file("catalog").filter(|_| is_outdated) else { return };
         // The version must be that of these very instances.

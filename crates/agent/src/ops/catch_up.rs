@@ -12,6 +12,7 @@ use crate::model::records;
 use crate::model::service::SERVICES;
 use crate::model::service::changes::{self, Changes};
 use crate::model::service::instance::{self, Instance};
+use crate::ops::Input;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -75,8 +76,17 @@ struct Stored {
 }
 
 impl CatchUp {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        match input {
+            Input::Restore => self.start(cx),
+            Input::Exit => self.close(cx),
+            _ => {}
+        }
+    }
+
     /// Begins to read the file. The node has restored the members of its snapshot.
-    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
+    fn start(&mut self, cx: &mut Cx<'_>) {
         self.is_starting = true;
         let Some(path) = cx.settings.state_file("members") else { return };
         if cx.settings.answers_http {
@@ -164,7 +174,7 @@ impl CatchUp {
     }
 
     /// Writes the file before the process exits.
-    pub(crate) fn close(&mut self, cx: &mut Cx<'_>) {
+    fn close(&mut self, cx: &mut Cx<'_>) {
         if !holds_member_events(cx.node) {
             self.unreported.clear();
         }

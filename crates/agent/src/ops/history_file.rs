@@ -11,6 +11,7 @@ use crate::cx::ids::FileOwner;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::limits::HISTORY_WRITE_PAUSE;
 use crate::model::moment::Moment;
+use crate::ops::Input;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use villein_core::member::Status;
@@ -40,8 +41,18 @@ struct Saved {
 }
 
 impl HistoryFile {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => self.start(cx),
+            Input::Tick if self.next_write <= cx.clock.now => self.flush(history, journal, cx),
+            Input::Exit => self.flush(history, journal, cx),
+            _ => {}
+        }
+    }
+
     /// Begins to read the file. One that was copied from another host is removed instead.
-    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
+    fn start(&mut self, cx: &mut Cx<'_>) {
         self.path = cx.settings.state_file("history").filter(|_| cx.settings.answers_http);
         let Some(path) = self.path.clone() else { return };
         let id = cx.ids.new_file(FileOwner::History);
@@ -73,14 +84,8 @@ impl HistoryFile {
         is_outdated.then_some(self.next_write)
     }
 
-    pub(crate) fn on_tick(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
-        if self.next_write <= cx.clock.now {
-            self.flush(history, journal, cx);
-        }
-    }
-
     /// Writes the file now, if it lacks a change.
-    pub(crate) fn flush(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
+    fn flush(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
         let Some(path) = self.deadline(history).and_then(|_| self.path.clone()) else { return };
         let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
         let id = cx.ids.new_file(FileOwner::History);

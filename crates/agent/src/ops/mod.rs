@@ -1,6 +1,8 @@
-//! Operations that span features: `status`, `doctor`, `why`, and the barrier of `drain`.
+//! Operations that span features: `status`, `doctor`, `why`, the barrier of `drain`, and the records that they read.
 //!
-//! They read the reports of features and make the sentences for people. No feature knows of them.
+//! They read the reports of features and make the sentences for people. No feature knows of them. As with features, there is
+//! one list ([`Ops`]), and each part that has timers or a file has `handle(input, cx)` and `deadline()`. The agent routes
+//! requests and answers to their owners itself.
 
 pub(crate) mod catalog_watch;
 pub(crate) mod catch_up;
@@ -11,11 +13,66 @@ pub(crate) mod history_file;
 pub(crate) mod status;
 pub(crate) mod why;
 
-use self::status::LocalState;
+use self::catalog_watch::CatalogWatch;
+use self::catch_up::CatchUp;
+use self::discovery::Discovery;
+use self::doctor::Doctor;
+use self::drain::{DrainBarrier, Parts};
+use self::history_file::HistoryFile;
 use self::status::history::History;
 use self::status::services::Departures;
+use self::status::{LocalState, StatusCollector};
+use self::why::Why;
 use self::why::journal::Journal;
+use crate::config::Settings;
+use crate::cx::Cx;
 use crate::features::Features;
+use villein_core::internal::earliest;
+use villein_core::time::Instant;
+
+/// Inputs that reach every operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Input {
+    /// The process has started, and this host has not announced its instances yet.
+    Restore,
+    /// The rest of the start.
+    Start,
+    /// The context has new settings.
+    Reload,
+    /// An input of the agent has been handled, and the features have not had their ticks yet.
+    BeforeTicks,
+    /// Ends every input of the agent, because operations wait for the state of several features. An idle one returns at once.
+    Tick,
+    /// The process is about to exit.
+    Exit,
+}
+
+/// All operations.
+#[derive(Debug)]
+pub(crate) struct Ops {
+    pub(crate) catch_up: CatchUp,
+    pub(crate) catalog_watch: CatalogWatch,
+    pub(crate) doctor: Doctor,
+    pub(crate) history_file: HistoryFile,
+    pub(crate) discovery: Discovery,
+    pub(crate) local: LocalState,
+    pub(crate) drain: DrainBarrier,
+
+    // These only answer requests, or record what they are given.
+    pub(crate) status: StatusCollector,
+    pub(crate) why: Why,
+    pub(crate) history: History,
+    pub(crate) journal: Journal,
+    pub(crate) departures: Departures,
+}
+
+/// Seeds for the operations that need randomness.
+#[derive(Debug)]
+pub(crate) struct Seeds {
+    pub(crate) doctor: [u8; 32],
+    pub(crate) why: [u8; 32],
+    pub(crate) index: [u8; 32],
+}
 
 /// Read-only state of the agent, for those who describe it.
 #[derive(Clone, Copy, Debug)]
@@ -27,4 +84,61 @@ pub(crate) struct View<'a> {
     pub(crate) journal: &'a Journal,
     pub(crate) local: &'a LocalState,
     pub(crate) departures: &'a Departures,
+}
+
+/// Makes the [`View`]. A method cannot, because its user borrows another operation at the same time.
+macro_rules! view_of {
+    ($ops:expr, $features:expr) => {
+        crate::ops::View {
+            features: $features,
+            history: &$ops.history,
+            journal: &$ops.journal,
+            local: &$ops.local,
+            departures: &$ops.departures,
+        }
+    };
+}
+
+pub(crate) use view_of;
+
+impl Ops {
+    pub(crate) fn new(settings: &Settings, seeds: &Seeds) -> Ops {
+        Ops {
+            catch_up: CatchUp::default(),
+            catalog_watch: CatalogWatch::default(),
+            doctor: Doctor::new(seeds.doctor),
+            history_file: HistoryFile::default(),
+            discovery: Discovery::new(seeds.index),
+            local: LocalState::default(),
+            drain: DrainBarrier::default(),
+            status: StatusCollector::default(),
+            why: Why::new(seeds.why),
+            history: History::default(),
+            journal: Journal::new(settings.node.name.clone()),
+            departures: Departures::default(),
+        }
+    }
+
+    /// Gives all operations an input, each with the other parts that it works on.
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, features: &mut Features, cx: &mut Cx<'_>) {
+        self.catch_up.handle(input, cx);
+        self.catalog_watch.handle(input, cx);
+        self.doctor.handle(input, view_of!(self, features), cx);
+        self.history_file.handle(input, &self.history, &self.journal, cx);
+        self.discovery.handle(input, cx);
+        self.local.handle(input, cx);
+        self.drain.handle(input, &mut Parts { features, discovery: &mut self.discovery }, cx);
+    }
+
+    /// When the first operation needs a tick at the latest.
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.doctor.deadline(),
+            self.history_file.deadline(&self.history),
+            self.local.deadline(),
+            self.drain.deadline(),
+        ])
+    }
 }

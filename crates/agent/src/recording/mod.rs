@@ -10,12 +10,11 @@
 //! reading older files; any other change of the recorded types needs a new number in [`MAGIC`]. Invariant: whatever the
 //! bytes are, reading them ends with an [`Ending`].
 
-pub(crate) mod extension;
 pub mod replay;
+pub(crate) mod stored;
 
-use self::extension::{AnyEntry, next_entry};
-use crate::config::recorded::RecordedConfig;
-use crate::io::extension::AnyInput;
+use self::stored::{AnyEntry, next_entry, put_action};
+use crate::config::RecordedConfig;
 use crate::io::outbox::all_actions;
 use crate::io::{Clock, Input, Outbox, raw};
 use crc32fast::Hasher;
@@ -128,7 +127,7 @@ impl Scribe {
         }
         self.actions.clear();
         for action in all_actions(outbox) {
-            append(&action, &mut self.actions);
+            put_action(action, &mut self.actions);
         }
         let mut hasher = Hasher::new_with_initial(self.digest);
         hasher.update(&self.actions);
@@ -197,7 +196,8 @@ impl<'a> Reader<'a> {
     /// [`Input`] cannot express are skipped.
     pub fn entry(&mut self) -> Result<Entry<'a>, (Option<u32>, Ending)> {
         loop {
-            if let AnyEntry { digest, clock, input: AnyInput::Released(input) } = next_entry(self)? {
+            let AnyEntry { digest, clock, input } = next_entry(self)?;
+            if let Ok(input) = input.split() {
                 return Ok(Entry { digest, clock, event: Event::Input(input) });
             }
         }

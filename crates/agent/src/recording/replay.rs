@@ -2,11 +2,13 @@
 //!
 //! Does not decide what is shown. Invariant: the agent is made like the recorded one and gets exactly the same inputs.
 
+use crate::agent::capabilities::Capabilities;
 use crate::agent::{self, Agent};
+use crate::config::setup::Setup;
 use crate::cx::ids::FileOwner;
-use crate::io::extension::AnyInput;
-use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Input, Outbox};
-use crate::recording::extension::{AnyEntry, AnyStep, next_entry};
+use crate::io::inner::{Input, frozen};
+use crate::io::{Caller, Clock, Conn, ConnEvent, FileId, Outbox};
+use crate::recording::stored::{AnyEntry, AnyStep, next_entry};
 use crate::recording::{Ending, Header, Reader, Scribe};
 use villein_core::internal::Snapshot;
 
@@ -33,7 +35,7 @@ pub struct Step<'a> {
     /// Time of the input.
     pub clock: Clock,
     /// The input.
-    pub input: Input<'a>,
+    pub input: frozen::Input<'a>,
     /// Whether the actions differ from those of the recorded agent.
     pub diverges: bool,
 }
@@ -41,17 +43,17 @@ pub struct Step<'a> {
 impl<'a> Replay<'a> {
     /// Starts a replay. `Err` says why this build cannot do it.
     pub fn new(header: Header<'a>, mut reader: Reader<'a>) -> Result<Replay<'a>, String> {
-        let (mut config, extension) = header.recipe.into_parts()?;
+        let mut setup = Setup::from_recorded(header.recipe)?;
         // The recorded peers were talking to an agent of that release.
-        config.node.takes_calls = !header.build.version.starts_with("0.1.");
-        let snapshot = Snapshot::parse(header.snapshot, config.node.rejoin_after_leave);
+        setup.settings.node.takes_calls = !header.build.version.starts_with("0.1.");
+        let snapshot = Snapshot::parse(header.snapshot, setup.settings.node.rejoin_after_leave);
         let next = next_entry(&mut reader);
-        // A program that drives `Agent::new` by itself has no catalog, and gives no extension input.
+        // A program that drives `Agent::new` by itself has no catalog, and gives no added input.
         let has_catalog =
             !["0.1.", "0.2.", "0.3."].iter().any(|release| header.build.version.starts_with(release))
-                && matches!(next, Ok(AnyEntry { input: AnyInput::Extension(_), .. }));
-        let agent =
-            Agent::create(config, Some(extension), has_catalog, header.seed, snapshot, header.clock.now);
+                && matches!(next, Ok(AnyEntry { input: Input::Enable, .. }));
+        let capabilities = if has_catalog { Capabilities::ALL } else { Capabilities::FROZEN };
+        let agent = Agent::create(setup, capabilities, header.seed, snapshot, header.clock.now);
         Ok(Replay {
             agent,
             outbox: Outbox::new(),
@@ -63,11 +65,12 @@ impl<'a> Replay<'a> {
         })
     }
 
-    /// Gives the agent its next input. `Err` is the end of the recording. Inputs that [`Input`] cannot express are
+    /// Gives the agent its next input. `Err` is the end of the recording. Inputs that [`Input`](frozen::Input) cannot express are
     /// replayed on the way, but neither returned nor counted.
     pub fn step(&mut self) -> Result<Step<'a>, Ending> {
         loop {
-            if let AnyStep { clock, input: AnyInput::Released(input), diverges, .. } = self.step_any()? {
+            let AnyStep { clock, input, diverges, .. } = self.step_any()?;
+            if let Ok(input) = input.split() {
                 self.steps += 1;
                 return Ok(Step { number: self.steps, clock, input, diverges });
             }
@@ -78,11 +81,7 @@ impl<'a> Replay<'a> {
         let AnyEntry { clock, input, .. } = self.next.clone().map_err(|(_, ending)| ending)?;
         self.next = next_entry(&mut self.reader);
         self.outbox.clear();
-        let current = match input.clone() {
-            AnyInput::Released(input) => of_today(input).into(),
-            input @ AnyInput::Extension(_) => input,
-        };
-        agent::begin(&mut self.agent, clock, current, &mut self.outbox);
+        agent::begin(&mut self.agent, clock, of_today(input.clone()), &mut self.outbox);
         self.agent.finish(&mut self.outbox);
         self.scribe.on_actions(&self.outbox);
         self.number += 1;

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_a_name_that_means_something_else() {
+    fn reserved_foreign_and_invalid_names_are_omitted() {
         for (name, domain, wanted) in [
             ("web1", None, Some("web1")),
             ("localhost", None, None),
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_is_gone_keeps_its_name_until_another_one_needs_it_or_the_address() {
+    fn departed_host_keeps_its_entry_until_name_or_address_is_reused() {
         let gone = |name: &str, ip: &str, status: &str| {
             let mut host = host(name, ip, &[]);
             host.member.status = status.into();
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_block_is_left_to_people() {
+    fn damaged_block_is_refused() {
         for (file, why) in [
             ("# BEGIN villein\n1.1.1.1 a\n", "'# BEGIN villein' has no '# END villein' after it"),
             ("a\n# END villein\n", "'# END villein' has no '# BEGIN villein' before it"),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_at_another_address_gets_a_remark() {
+    fn conflicting_entry_gets_a_warning() {
         for (file, is_odd) in [
             ("10.0.0.9 web1\n", true),
             ("10.0.0.9\tx WEB1.lan\r\n", true),
@@ -349,7 +349,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn case_spaces_and_line_ends_of_the_marks_mean_nothing(
+        fn markers_ignore_case_spaces_and_line_endings(
             bom in "\u{feff}?",
             begin in "[ \t]?#[ \t]{0,2}(BEGIN|Begin|begin)[ \t]{1,2}(villein|Villein|VILLEIN) ?(: [a-z]{0,5})?\r?\n",
             end in "[ \t]?#[ \t]{0,2}(END|End|end)[ \t]{1,2}(villein|Villein|VILLEIN) ?(\r?\n)?",
@@ -361,7 +361,7 @@ mod tests {
 
         /// No name of a member changes anything outside the block.
         #[test]
-        fn all_else_stays(name in ".{0,20}", before in "([ -~]{0,12}\n){0,3}", after in "([ -~]{0,12}\n){0,3}") {
+        fn text_outside_the_block_is_preserved(name in ".{0,20}", before in "([ -~]{0,12}\n){0,3}", after in "([ -~]{0,12}\n){0,3}") {
             prop_assume!(!before.contains("villein") && !after.contains("villein"));
             let file = format!("{before}# BEGIN villein\nold\n# END villein\n{after}");
             let (text, _) = written(&[host(&name, "10.0.0.1", &[])], None, &file);

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn only_instances_that_nobody_took_out_are_kept() {
+    fn failing_instances_are_kept_but_drained_ones_are_not() {
         let (healthy, failing, drained) = (("alive", '+', ""), ("alive", '!', ""), ("alive", '-', ""));
         for (members, expected) in [
             (&[healthy, failing][..], "0"),

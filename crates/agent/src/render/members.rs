@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses() {
+    fn addresses_are_formatted() {
         let mapped = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 1];
         let v6 = [0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
         let cases: [(&[u8], &str); 4] = [
@@ -101,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn no_member_is_null() {
+    fn empty_member_list_is_json_null() {
         assert_eq!(json(&[]), "{\n  \"members\": null\n}");
     }
 
     #[test]
-    fn the_address_stands_alone_too() {
+    fn json_has_the_ip_without_the_port() {
         let members =
             [member("a", &[0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]), member("b", &[1])];
         let json = json(&members);

@@ -78,7 +78,7 @@ mod tests {
     use crate::render::tests::host;
 
     #[test]
-    fn a_member_is_a_group() {
+    fn each_member_is_a_target_group() {
         let members = [
             host("a", "10.0.0.1", &[("role", "web"), ("change", "7"), ("my-zone", "é\n")]),
             host("b", "fe80::1", &[("__address__", "evil:1"), ("job", "x"), ("9", "y"), ("name", "z")]),

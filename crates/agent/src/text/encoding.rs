@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_nothing_of_its_encoding_stays_as_it_is() {
+    fn text_without_a_byte_order_mark_is_unchanged() {
         for bytes in [&b""[..], b"{}", b"\xef\xbb", b"{\"a\":\"\x93\x8c\"}", "東京".as_bytes(), b"\0", b"{\0"]
         {
             assert_eq!(utf8(bytes), bytes);

@@ -72,18 +72,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_reverses_the_rest_of_its_line() {
+    fn bidi_overrides_are_escaped() {
         assert_eq!(line("web\u{202e}1".as_bytes()), "web\\u202e1");
     }
 
     #[test]
-    fn control_characters_do_not_pass() {
+    fn control_characters_are_escaped() {
         assert_eq!(line(b"a\nb\x1b[31m\xffc\tz\xc2\x85"), "a\\nb\\x1b[31m\u{fffd}c\\tz\\u0085");
         assert_eq!(block(b"a\n\tb\x1b"), "a\n\tb\\x1b");
     }
 
     #[test]
-    fn no_more_is_escaped_than_a_line_holds() {
+    fn escaping_stops_at_the_line_limit() {
         let endless = vec![0; 100 * LOG_LINE_BYTES];
         assert_eq!(line(&endless).len(), 4 * LOG_LINE_BYTES);
         assert_eq!(quoted(&endless).len(), 4 * LOG_LINE_BYTES + 2);

@@ -34,11 +34,11 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no catalog.");
         return Ok(());
     }
-    let (hosts, folder) =
+    let (hosts, dir) =
         (run.pick(1000, 20), env::temp_dir().join(format!("villein-catalog-{}", std::process::id())));
     let with = |count, labels| {
-        let measured = measure(run, (hosts, count, labels), &folder).map_err(|error| error.to_string());
-        let _ = fs::remove_dir_all(&folder);
+        let measured = measure(run, (hosts, count, labels), &dir).map_err(|error| error.to_string());
+        let _ = fs::remove_dir_all(&dir);
         measured
     };
     let without = with(0, Labels::Shared)?;
@@ -63,10 +63,10 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
 fn measure(
     run: &Run<'_>,
     (hosts, count, labels): (usize, usize, Labels),
-    folder: &Path,
+    dir: &Path,
 ) -> io::Result<Vec<(Memory, f64)>> {
-    fs::create_dir_all(folder)?;
-    let snapshot = format!("-snapshot={}", folder.join("snapshot").display());
+    fs::create_dir_all(dir)?;
+    let snapshot = format!("-snapshot={}", dir.join("snapshot").display());
     let flags = ["-http-addr={host}:7380", "-dns-addr={host}:8600", &snapshot];
     let mut cluster = Cluster::start(run.program, 1, &flags).map_err(io::Error::other)?;
     let mut crowd =

@@ -1,7 +1,7 @@
-//! An agent is killed, cut off or frozen, and started again. When do the logs of the others report its failure, and when
+//! An agent is killed, partitioned or frozen, and started again. When do the logs of the others report its failure, and when
 //! its return?
 //!
-//! Logs tell it at once. Streams of events hold it back for a second, to report several failures together.
+//! Logs show it at once. Streams of events hold it back for a second, to report several failures together.
 
 use super::Run;
 use crate::cluster::{Cluster, host, name};
@@ -60,14 +60,14 @@ fn reports(
     witnesses: usize,
     begin: Instant,
 ) -> Result<(f64, f64), String> {
-    let said = format!("{event}: {} ", name(victim));
+    let prefix = format!("{event}: {} ", name(victim));
     let mut times = Vec::new();
     while times.len() < witnesses {
         let Some((line, at, record)) = cluster.record(begin + PATIENCE)? else {
             return Err(format!("{} of {witnesses} agents report {event} of {victim}", times.len()));
         };
         if let Record::Log(text) = record
-            && text.to_string().contains(&said)
+            && text.to_string().contains(&prefix)
             && line < witnesses
         {
             times.push((at - begin).as_secs_f64());

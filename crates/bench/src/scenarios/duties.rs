@@ -5,7 +5,7 @@
 //! Serf know no duties. If keepalived is installed, three more hosts share another address with it, under the same faults.
 
 use super::Run;
-use crate::beat::{self, Spell, spells};
+use crate::beat::{self, Interval, intervals};
 use crate::figures::{Figures, Target, Unit};
 use crate::hosts::{self, Host, Kind, PORT};
 use crate::network::Network;
@@ -82,7 +82,7 @@ pub(super) struct Group {
 /// A fault that has struck.
 struct Struck {
     name: &'static str,
-    time: Spell,
+    time: Interval,
     /// Duties that its victims had.
     duties: Vec<&'static str>,
 }
@@ -91,16 +91,16 @@ struct Struck {
 struct Seen {
     struck: Vec<Struck>,
     /// Each connection of the client, and whether it was answered.
-    answers: Vec<(Spell, bool)>,
+    answers: Vec<(Interval, bool)>,
     /// Each look at the hosts, and whether several had the address.
-    doubles: Vec<(Spell, bool)>,
+    doubles: Vec<(Interval, bool)>,
 }
 
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let settings =
         Settings { duties: &DUTIES, lease_time: Duration::from_secs(5), hold_options: String::new() };
     let faults = run.pick(20, 1) * FAULTS.len();
-    compare(run, figures, &settings, |group| group.watch(faults), Group::judge)
+    compare(run, figures, &settings, |group| group.watch(faults), Group::summarize)
 }
 
 /// Observes a group with Villein and one with keepalived at the same time, and then judges them in this order.
@@ -109,7 +109,7 @@ pub(super) fn compare<T: Send>(
     figures: &mut Figures,
     settings: &Settings,
     observe: impl Fn(&Group) -> Result<T, String> + Sync,
-    mut judge: impl FnMut(&Group, &T, &mut Figures),
+    mut summarize: impl FnMut(&Group, &T, &mut Figures),
 ) -> Result<(), String> {
     if run.program.name == "serf" {
         figures.note("duties are not supported");
@@ -117,27 +117,27 @@ pub(super) fn compare<T: Send>(
     }
     let _network = Network::new();
     hosts::bridge("10.77.0.254/24")?;
-    let folder = env::temp_dir().join(format!("villein-duties-{}", std::process::id()));
-    let mut groups = vec![Group::new(&folder, Kind::Villein, &run.program.path, settings)?];
-    let folders = env::var_os("PATH").unwrap_or_default();
-    match env::split_paths(&folders).map(|folder| folder.join("keepalived")).find(|path| path.is_file()) {
-        Some(path) => groups.push(Group::new(&folder, Kind::Keepalived, &path, settings)?),
+    let dir = env::temp_dir().join(format!("villein-duties-{}", std::process::id()));
+    let mut groups = vec![Group::new(&dir, Kind::Villein, &run.program.path, settings)?];
+    let dirs = env::var_os("PATH").unwrap_or_default();
+    match env::split_paths(&dirs).map(|dir| dir.join("keepalived")).find(|path| path.is_file()) {
+        Some(path) => groups.push(Group::new(&dir, Kind::Keepalived, &path, settings)?),
         None => figures.note("keepalived is not installed"),
     }
     thread::scope(|scope| {
         let runs: Vec<_> = groups.iter().map(|group| (group, scope.spawn(|| observe(group)))).collect();
         runs.into_iter().try_for_each(|(group, run)| {
-            run.join().expect("no thread panics").map(|seen| judge(group, &seen, figures))
+            run.join().expect("no thread panics").map(|seen| summarize(group, &seen, figures))
         })
     })
-    .map_err(|why| format!("{why}; see {}", folder.display()))?;
+    .map_err(|why| format!("{why}; see {}", dir.display()))?;
     drop(groups);
-    let _ = fs::remove_dir_all(&folder);
+    let _ = fs::remove_dir_all(&dir);
     Ok(())
 }
 
 impl Group {
-    fn new(folder: &Path, kind: Kind, program: &Path, settings: &Settings) -> Result<Group, String> {
+    fn new(dir: &Path, kind: Kind, program: &Path, settings: &Settings) -> Result<Group, String> {
         let (first, address, duties) = match kind {
             Kind::Villein => (0, "10.77.0.100", settings.duties),
             Kind::Keepalived => (HOSTS, "10.77.0.101", &DUTIES[..1]),
@@ -146,7 +146,7 @@ impl Group {
         for number in first..first + HOSTS {
             let text =
                 if kind == Kind::Villein { configuration(number, address, settings)? } else { vrrp(address) };
-            hosts.push(Host::new(folder, (kind, program), number, &text)?);
+            hosts.push(Host::new(dir, (kind, program), number, &text)?);
         }
         hosts.iter_mut().try_for_each(Host::start)?;
         Ok(Group { kind, address, duties, hosts: RwLock::new(hosts) })
@@ -160,7 +160,7 @@ impl Group {
     pub(super) fn holder(&self, duty: &str) -> Option<usize> {
         self.hosts().iter().position(|host| match duty {
             "address" => host.has(self.address),
-            _ => spells(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2),
+            _ => intervals(&host.file(duty)).last().is_some_and(|last| beat::now() - last.until < 0.2),
         })
     }
 
@@ -213,21 +213,21 @@ impl Group {
             thread::sleep(lasts);
             self.apply(fault, victim, false)?;
             thread::sleep(CALM);
-            struck.push(Struck { name, time: Spell { from, until: beat::now() }, duties });
+            struck.push(Struck { name, time: Interval { from, until: beat::now() }, duties });
         }
         Ok(struck)
     }
 
     /// Begins a fault, or ends it.
     pub(super) fn apply(&self, fault: Fault, victim: usize, begins: bool) -> Result<(), String> {
-        let tell = |host: usize, words: &[&str], signal| {
+        let send = |host: usize, words: &[&str], signal| {
             // keepalived has no guards: both of its processes stand for any part of Villein.
             let is_other = self.kind == Kind::Keepalived && !words.is_empty();
-            self.hosts()[host].tell(if is_other { &["--dont-fork"] } else { words }, signal);
+            self.hosts()[host].signal(if is_other { &["--dont-fork"] } else { words }, signal);
         };
-        let restart = |host| tell(host, &["agent"], Signal::SIGTERM);
+        let restart = |host| send(host, &["agent"], Signal::SIGTERM);
         match fault {
-            Fault::Signal(words, signal) if begins => tell(victim, words, signal),
+            Fault::Signal(words, signal) if begins => send(victim, words, signal),
             Fault::All if begins => (0..HOSTS).for_each(restart),
             Fault::Loop if begins => {
                 for turn in 0..3 * HOSTS {
@@ -237,7 +237,7 @@ impl Group {
             }
             Fault::Signal(..) | Fault::All | Fault::Loop => {}
             Fault::Freeze(words) => {
-                tell(victim, words, if begins { Signal::SIGSTOP } else { Signal::SIGCONT });
+                send(victim, words, if begins { Signal::SIGSTOP } else { Signal::SIGCONT });
             }
             Fault::Cable => self.hosts()[victim].cable(!begins)?,
             Fault::Power if begins => self.hosts.write().expect("no thread panics")[victim].unplug(),
@@ -260,11 +260,11 @@ impl Group {
     }
 
     /// Sums up what each kind of fault did to each duty.
-    fn judge(&self, seen: &Seen, figures: &mut Figures) {
+    fn summarize(&self, seen: &Seen, figures: &mut Figures) {
         let of = if self.kind == Kind::Villein { "" } else { "keepalived, " };
         for (fault, _) in FAULTS {
             let struck = || seen.struck.iter().filter(|struck| struck.name == fault);
-            let during = |samples: &[(Spell, bool)], wanted: bool| -> Vec<Spell> {
+            let during = |samples: &[(Interval, bool)], wanted: bool| -> Vec<Interval> {
                 let found = samples.iter().filter(|(_, is_so)| *is_so == wanted).map(|(at, _)| *at);
                 found
                     .filter(|at| struck().any(|one| (one.time.from..one.time.until).contains(&at.from)))
@@ -278,7 +278,7 @@ impl Group {
                         doubles.iter().fold(0.0, |sum, at| sum + at.until - at.from),
                     )
                 } else {
-                    let works: Vec<_> = self.hosts().iter().map(|host| spells(&host.file(duty))).collect();
+                    let works: Vec<_> = self.hosts().iter().map(|host| intervals(&host.file(duty))).collect();
                     (works.concat(), struck().map(|one| together(&works, one.time)).sum())
                 };
                 let hit = struck().filter(|one| one.duties.contains(duty));
@@ -343,32 +343,32 @@ pub(super) fn is_answered(address: &str, timeout: Duration) -> bool {
 }
 
 /// Asks at a steady pace until the campaign is over. Each answer stands for the time until the next question.
-pub(super) fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Spell, bool)> {
+pub(super) fn sample(is_over: &AtomicBool, is_so: impl Fn() -> bool) -> Vec<(Interval, bool)> {
     let mut samples = Vec::new();
     while !is_over.load(Ordering::Relaxed) {
         let (from, next) = (beat::now(), Instant::now() + PACE);
         let answer = is_so();
         thread::sleep(next.saturating_duration_since(Instant::now()));
-        samples.push((Spell { from, until: beat::now() }, answer));
+        samples.push((Interval { from, until: beat::now() }, answer));
     }
     samples
 }
 
 /// Longest time within `time` in which nobody worked.
-fn longest_gap(spells: impl Iterator<Item = Spell>, time: Spell) -> f64 {
-    let mut spells: Vec<Spell> =
-        spells.filter(|spell| spell.until >= time.from && spell.from <= time.until).collect();
-    spells.sort_by(|one, other| one.from.total_cmp(&other.from));
+fn longest_gap(intervals: impl Iterator<Item = Interval>, time: Interval) -> f64 {
+    let mut intervals: Vec<Interval> =
+        intervals.filter(|interval| interval.until >= time.from && interval.from <= time.until).collect();
+    intervals.sort_by(|one, other| one.from.total_cmp(&other.from));
     let (mut last, mut longest) = (time.from, 0.0_f64);
-    for spell in spells {
-        longest = longest.max(spell.from - last);
-        last = last.max(spell.until);
+    for interval in intervals {
+        longest = longest.max(interval.from - last);
+        last = last.max(interval.until);
     }
     longest.max(time.until - last)
 }
 
 /// Seconds within `time` in which more than one host worked.
-fn together(works: &[Vec<Spell>], time: Spell) -> f64 {
+fn together(works: &[Vec<Interval>], time: Interval) -> f64 {
     let mut sum = 0.0;
     for (place, work) in works.iter().enumerate() {
         for (one, other) in
@@ -386,17 +386,17 @@ fn together(works: &[Vec<Spell>], time: Spell) -> f64 {
 mod tests {
     use super::*;
 
-    fn spell(from: f64, until: f64) -> Spell {
-        Spell { from, until }
+    fn interval(from: f64, until: f64) -> Interval {
+        Interval { from, until }
     }
 
     #[test]
     fn gaps_and_overlaps_are_found() {
-        let works = [vec![spell(0.0, 3.0), spell(8.0, 9.0)], vec![spell(2.5, 6.0)]];
-        assert_eq!(together(&works, spell(0.0, 10.0)), 0.5);
-        assert_eq!(together(&works, spell(3.0, 10.0)), 0.0);
-        assert_eq!(longest_gap(works.iter().flatten().copied(), spell(0.0, 9.5)), 2.0);
-        assert_eq!(longest_gap(works.iter().flatten().copied(), spell(0.0, 14.0)), 5.0);
-        assert_eq!(longest_gap([].into_iter(), spell(1.0, 4.0)), 3.0);
+        let works = [vec![interval(0.0, 3.0), interval(8.0, 9.0)], vec![interval(2.5, 6.0)]];
+        assert_eq!(together(&works, interval(0.0, 10.0)), 0.5);
+        assert_eq!(together(&works, interval(3.0, 10.0)), 0.0);
+        assert_eq!(longest_gap(works.iter().flatten().copied(), interval(0.0, 9.5)), 2.0);
+        assert_eq!(longest_gap(works.iter().flatten().copied(), interval(0.0, 14.0)), 5.0);
+        assert_eq!(longest_gap([].into_iter(), interval(1.0, 4.0)), 3.0);
     }
 }

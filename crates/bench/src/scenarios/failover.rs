@@ -4,7 +4,7 @@
 
 use super::Run;
 use super::duties::{self, Fault, Group, PACE, Settings, is_answered};
-use crate::beat::Spell;
+use crate::beat::Interval;
 use crate::figures::{Figures, Target, Unit};
 use crate::hosts::{Host, Kind};
 use nix::sys::signal::Signal;
@@ -135,7 +135,7 @@ fn wait_for<T>(group: &Group, find: impl Fn() -> Option<T>) -> Result<T, String>
     Err(format!("no host with {:?} took over the address", group.kind))
 }
 
-fn sample_during<T>(is_so: impl Fn() -> bool + Send, work: impl FnOnce() -> T) -> (T, Vec<(Spell, bool)>) {
+fn sample_during<T>(is_so: impl Fn() -> bool + Send, work: impl FnOnce() -> T) -> (T, Vec<(Interval, bool)>) {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let samples = scope.spawn(|| duties::sample(&is_over, is_so));

@@ -42,11 +42,11 @@ fn idle(run: &Run<'_>, size: usize, figures: &mut Figures) -> Result<(), String>
     thread::sleep(Duration::from_secs(run.pick(20, 5)));
     let (usage, seconds) = (cluster.usage()? - before, begin.elapsed().as_secs_f64());
     let (agents, agent_seconds) = (size as f64, size as f64 * seconds);
-    let is_judged = size == 100;
+    let has_target = size == 100;
     let place = if size == 1 { "alone".to_owned() } else { format!("among {size}") };
     let mut put = |what: &str, unit, value, target| {
         figures.put(format!("{what}, {place}"), unit, value);
-        if is_judged && let Some(most) = target {
+        if has_target && let Some(most) = target {
             figures.target(Target::AtMost(most));
         }
     };

@@ -33,19 +33,19 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no generated files or web UI.");
         return Ok(());
     }
-    let folder = env::temp_dir().join(format!("villein-growth-{}", std::process::id()));
+    let dir = env::temp_dir().join(format!("villein-growth-{}", std::process::id()));
     run.pick(&[100, 1000, 5000][..], &[100]).iter().try_for_each(|members| {
         let measured =
-            measure(run, *members, &folder, figures).map_err(|error| format!("{members} members: {error}"));
-        let _ = fs::remove_dir_all(&folder);
+            measure(run, *members, &dir, figures).map_err(|error| format!("{members} members: {error}"));
+        let _ = fs::remove_dir_all(&dir);
         measured
     })
 }
 
-fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) -> io::Result<()> {
+fn measure(run: &Run<'_>, members: usize, dir: &Path, figures: &mut Figures) -> io::Result<()> {
     let mut cluster = Cluster::start(run.program, 1, &[]).map_err(io::Error::other)?;
-    let (files, config) = (run.pick(50, 5), folder.join("agent.json"));
-    prepare(members, files, folder)?;
+    let (files, config) = (run.pick(50, 5), dir.join("agent.json"));
+    prepare(members, files, dir)?;
     let agent = Agent::start(&run.program.agent(1, &[&format!("-config-file={}", config.display())]))
         .map_err(io::Error::other)?;
     let cpu = || Usage::of(agent.process()).map(|usage| usage.cpu).map_err(io::Error::other);
@@ -58,7 +58,7 @@ fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) 
     // The last two files are made last, and show all tags.
     let has = |text: &str| {
         let last = |number: usize| {
-            fs::read_to_string(folder.join(number.to_string())).is_ok_and(|file| file.contains(text))
+            fs::read_to_string(dir.join(number.to_string())).is_ok_and(|file| file.contains(text))
         };
         last(files - 1) && last(files - 2)
     };
@@ -105,7 +105,7 @@ fn measure(run: &Run<'_>, members: usize, folder: &Path, figures: &mut Figures) 
 }
 
 /// Writes the snapshot and the configuration: as many files of each format as templates.
-fn prepare(members: usize, files: usize, folder: &Path) -> io::Result<()> {
+fn prepare(members: usize, files: usize, dir: &Path) -> io::Result<()> {
     let mut snapshot = String::new();
     for number in 0..members {
         let _ = writeln!(
@@ -120,18 +120,18 @@ fn prepare(members: usize, files: usize, folder: &Path) -> io::Result<()> {
             1 => json!({"format": "prometheus", "port": 9100}),
             2 => json!({"format": "ansible"}),
             3 => json!({"format": "json"}),
-            _ => json!({"template": folder.join("template")}),
+            _ => json!({"template": dir.join("template")}),
         };
-        (file["path"], file["status"]) = (json!(folder.join(number.to_string())), json!("any"));
+        (file["path"], file["status"]) = (json!(dir.join(number.to_string())), json!("any"));
         file
     };
     let config = json!({
-        "snapshot_path": folder.join("snapshot"), "retry_join": [host(0)], "http_addr": [format!("{}:7380", host(1))],
+        "snapshot_path": dir.join("snapshot"), "retry_join": [host(0)], "http_addr": [format!("{}:7380", host(1))],
         "files": (0..files).map(file).collect::<Vec<_>>(),
     });
-    fs::create_dir_all(folder)?;
+    fs::create_dir_all(dir)?;
     let all = [("snapshot", snapshot), ("template", TEMPLATE.to_owned()), ("agent.json", config.to_string())];
-    all.into_iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+    all.into_iter().try_for_each(|(name, text)| fs::write(dir.join(name), text))
 }
 
 fn wait_until(is_so: impl Fn() -> bool) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! An agent is told to register one more instance, or to fire an event. How long does it take until `/v1/events` of all agents has
+//! An agent is asked to register one more instance, or to fire an event. How long does it take until `/v1/events` of all agents has
 //! shown it? The two take turns, and are requested and observed in the same way.
 
 use super::Run;
@@ -28,15 +28,15 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no catalog.");
         return Ok(());
     }
-    let (size, folder) =
+    let (size, dir) =
         (run.pick(100, 10), Path::new("/dev/shm").join(format!("villein-instances-{}", std::process::id())));
-    let snapshot = format!("-snapshot={}/{{host}}", folder.display());
+    let snapshot = format!("-snapshot={}/{{host}}", dir.display());
     // With snapshots, every agent also stores each change. They are in memory, because real hosts do not share one disk.
     for (title, flags) in [("without snapshots", &[][..]), ("with snapshots", &[&*snapshot])] {
-        fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+        fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let times = Cluster::formed(run.program, size, &[flags, &["-http-addr={host}:7380"]].concat())
             .and_then(|_cluster| measure(size, run.pick(20, 3)).map_err(|error| error.to_string()));
-        let _ = fs::remove_dir_all(&folder);
+        let _ = fs::remove_dir_all(&dir);
         let [events, changes] = times?;
         for (what, times) in [("event", &events), ("instance", &changes)] {
             figures.put(format!("{size} agents {title}: {what}, median"), Unit::Seconds, median(times));

@@ -62,13 +62,13 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     Ok(())
 }
 
-/// Traffic while `deed` is done, and the seconds that it takes.
+/// Traffic while `action` is done, and the seconds that it takes.
 fn spent(
     cluster: &mut Cluster,
-    deed: impl FnOnce(&mut Cluster) -> Result<(), String>,
+    action: impl FnOnce(&mut Cluster) -> Result<(), String>,
 ) -> Result<(Traffic, f64), String> {
     let (before, begin) = (cluster.network.traffic()?, Instant::now());
-    deed(cluster)?;
+    action(cluster)?;
     Ok((cluster.network.traffic()? - before, begin.elapsed().as_secs_f64()))
 }
 

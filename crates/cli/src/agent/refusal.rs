@@ -9,15 +9,16 @@ use crate::commands::validate;
 use crate::flags::AgentArgs;
 use villein_agent::EXIT_MISCONFIGURED;
 use villein_agent::internal::config::diagnostic::Severity;
-use villein_agent::internal::config::extension::{self, NewKeys};
+use villein_agent::internal::config::merge::merge;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_host::internal::fs::files;
 use villein_host::internal::os::notify;
 use villein_host::internal::preflight::diagnose;
 
 /// Reports to the service manager, if there is one, why the agent did not start. Returns the exit status.
-pub(super) fn status(args: &AgentArgs, new_flags: &NewKeys, message: &str) -> u8 {
+pub(super) fn status(args: &AgentArgs, flags: &RawConfig, message: &str) -> u8 {
     let Some(manager) = notify::service_manager() else { return 1 };
-    if !is_lasting(args, new_flags) {
+    if !is_lasting(args, flags) {
         manager.show(message);
         return 1;
     }
@@ -34,15 +35,12 @@ pub(crate) fn status_of_misuse(message: &str) -> u8 {
 }
 
 /// Whether the flags or the files are wrong on any machine.
-fn is_lasting(args: &AgentArgs, new_flags: &NewKeys) -> bool {
+fn is_lasting(args: &AgentArgs, flags: &RawConfig) -> bool {
     let Ok(sources) = args.sources() else { return true };
     let read = files::read_config(&sources.paths);
-    let merged = read.and_then(|read| extension::merge(&read.files, &sources.flags, new_flags));
-    merged.map_or(true, |(merged, extension)| {
-        diagnose(&merged.file, &extension, false)
-            .settings
-            .iter()
-            .any(|found| found.severity == Severity::Fatal)
+    let merged = read.and_then(|read| merge(&read.files, flags));
+    merged.map_or(true, |merged| {
+        diagnose(&merged.file, false).settings.iter().any(|found| found.severity == Severity::Fatal)
     })
 }
 

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_is_a_line() {
+    fn each_problem_is_one_line() {
         let finding = |weight: &str, remedy: &str| Finding {
             weight: weight.into(),
             node: "web1".into(),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn white_space_stays_but_at_the_end_of_all() {
+    fn whitespace_is_trimmed_only_at_the_end() {
         let tags = [("x", ""), ("y", " \n")].map(|(key, value)| (key.into(), value.into()));
         let stats = Stats::from([
             ("agent".into(), tags[..1].iter().cloned().collect()),

@@ -86,11 +86,11 @@ fn lead(words: &[OsString], order: GuardSpec) -> io::Result<WaitStatus> {
     if let WaitStatus::Signaled(_, signal, _) = ended {
         end_all_but(&others);
         if signal == Signal::SIGKILL {
-            let voice = Stderr::new()?;
-            voice.print(
+            let stderr = Stderr::new()?;
+            stderr.print(
                 "The guard was killed, and the command with it. The lock is released when its lease expires.",
             );
-            voice.finish(guard::LAST_WORDS);
+            stderr.finish(guard::FLUSH_TIMEOUT);
         }
     }
     Ok(ended)
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_gets_all_that_was_typed() {
+    fn guard_spec_carries_all_flags() {
         let args = typed(
             "--try=true --ends-in=1m --at-least=2s --at-most=2 --priority=-3 --stop=a=b --grace=1ms web echo",
         );
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_their_bounds() {
+    fn numeric_flags_are_bounded() {
         for (flag, is_right) in [
             ("-at-most=0", false),
             ("-at-most=64", true),

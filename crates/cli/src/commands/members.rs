@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_read_where_they_are_plain() {
+    fn status_filter_is_normalised_or_gets_a_warning() {
         for (typed, read, told) in [
             ("", "", None),
             ("failed", "failed", None),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_may_lack_members_can_be_told_from_others() {
+    fn incomplete_member_list_is_distinguishable() {
         for (incomplete, count, fails) in
             [("", 0, false), ("leaving", 1, true), ("alone", 1, false), ("alone", 0, true)]
         {

@@ -296,7 +296,7 @@ mod tests {
     use villein_rpc::response::Member;
 
     #[test]
-    fn addresses_of_agents_are_mended() {
+    fn malformed_agent_address_gets_a_hint() {
         for (addr, expected) in [
             ("::1:7373", Some("An IPv6 address needs brackets: write [::1]:7373.")),
             ("fe80::1", Some("An IPv6 address needs brackets: write [fe80::1]:7373.")),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_have_ends_that_nobody_sees() {
+    fn invisible_character_around_a_token_gets_a_hint() {
         let told = token_advice(b"sekret\r");
         assert_eq!(told.as_deref(), Some("The token ends with this character: carriage return."));
         assert!(token_advice("\u{feff}sekret".as_bytes()).is_some_and(|told| !told.contains("sekret")));
@@ -336,14 +336,14 @@ mod tests {
     }
 
     #[test]
-    fn what_others_write_controls_no_terminal() {
+    fn remote_text_cannot_control_the_terminal() {
         let text = b"a\x1b[31m\nResponse from 'b': c";
         assert_eq!(*shown(text, None), text[..]);
         assert_eq!(*shown(text, Some(Terminal::COLOURED)), b"a\\x1b[31m\n  Response from 'b': c"[..]);
     }
 
     #[test]
-    fn members_that_nobody_knows() {
+    fn unknown_member_gets_a_suggestion() {
         let members = ["v", "w"].map(|name| Member { name: name.into(), ..Member::default() });
         assert_eq!(unknown_member(&members, b"v"), None);
         let told = unknown_member(&members, b"V ");

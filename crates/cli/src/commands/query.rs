@@ -34,7 +34,7 @@ pub(crate) fn run(args: &QueryArgs, terminal: Option<Terminal>, out: &mut impl W
     end_on_interrupt(1, b"")?;
     let members = members(&mut client)?;
     let unknown = query.filter_nodes.iter().filter_map(|name| unknown_member(&members, name));
-    unknown.chain(expressions_in_vain(&query)).for_each(|text| warn(&text));
+    unknown.chain(invalid_filter_warnings(&query)).for_each(|text| warn(&text));
     // Without acks nobody can tell a member that has nothing to say from one that is not there.
     let asked =
         if args.no_ack || query.timeout < 0 { BTreeSet::new() } else { expected_responders(&query, members) };
@@ -106,7 +106,7 @@ fn expected_responders(query: &Query, members: Vec<Member>) -> BTreeSet<Text> {
 
 /// Warnings about expressions that no node can parse. Nodes ignore such a query, and only their own logs say why. An
 /// expression that is too costly is not reported, because each node decides that for itself.
-fn expressions_in_vain(query: &Query) -> Vec<String> {
+fn invalid_filter_warnings(query: &Query) -> Vec<String> {
     let refused = |(tag, expr): (&Text, &Text)| {
         let mut allowance = Allowance::new(1, expr.len()).expect("one expression is always allowed");
         match allowance.compile(expr, Extent::Part) {
@@ -287,10 +287,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_told() {
+    fn invalid_tag_regex_gets_a_warning() {
         let of = |tags: &[(&str, &str)]| {
             let filter_tags = tags.iter().map(|&(tag, expr)| (tag.into(), expr.into())).collect();
-            expressions_in_vain(&Query { filter_tags, ..Query::default() })
+            invalid_filter_warnings(&Query { filter_tags, ..Query::default() })
         };
         let large = "(a|b)".repeat(3000);
         assert_eq!(of(&[("role", "^w"), ("dc", ""), ("big", &large)]), Vec::<String>::new());
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_in_text() {
+    fn responses_as_text() {
         let answers = || vec![Ok(ack("alpha")), Ok(response("beta", "a\nb\n\n")), Ok(response("gamma", ""))];
         let lines = "Query 'load' dispatched\nAck from 'alpha'\nResponse from 'beta': a\nb\n\nResponse from 'gamma': \n";
         let expected = format!("{lines}Total Acks: 1\nTotal Responses: 2\n");
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_which_only_the_beginning_came() {
+    fn truncated_responses_are_reported() {
         let answers = || [response("a", "1"), cut("b", "2"), cut("c\n", "3")].into_iter().map(Ok);
         let mut out = Vec::new();
         let of_text = print_text((b"load", None), false, BTreeSet::new(), &mut answers(), &mut out)
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_in_json() {
+    fn responses_as_json() {
         let mut out = Vec::new();
         let answers =
             [ack("beta"), ack("alpha"), response("b", "1"), response("a", "\n"), response("b", "2")];

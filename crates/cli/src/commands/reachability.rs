@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_when_everybody_has_acknowledged() {
+    fn test_ends_when_all_members_acknowledge() {
         for (acks, expected) in [
             (&["b", "a"][..], "Successfully contacted all live nodes\n"),
             (&["b", "a", "b"], "Duplicate response from 'b'\n"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn verdicts() {
+    fn verdict_compares_acks_with_live_members() {
         assert_eq!(
             verdict_on(&["a", "b"], &["b", "a"]),
             (true, vec!["Successfully contacted all live nodes".to_owned()])

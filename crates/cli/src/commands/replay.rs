@@ -13,11 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use villein_agent::Heard;
-use villein_agent::config::{File, settings};
-use villein_agent::internal::io::{AnyInput, all_actions};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::values;
+use villein_agent::internal::io::{Input, all_actions};
 use villein_agent::internal::recording::{self, AnyStep, next_entry};
 use villein_agent::internal::text::time::time_text;
-use villein_agent::io::{Clock, Input, Socket};
+use villein_agent::io::{Clock, Socket};
 use villein_agent::recording::{End, Ending, Reader};
 use villein_agent::replay::Replay;
 use villein_core::gotext::duration;
@@ -38,7 +39,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     if let Some(folder) = &args.extract {
         return extract(reader, folder, out);
     }
-    let level = settings::log_level(&File { log_level: args.log_level.clone(), ..File::default() });
+    let level = values::log_level(&RawConfig { log_level: args.log_level.clone(), ..RawConfig::default() });
     let level = level.map_err(String::into_bytes)?;
     let (recorded_by, start) = (header.build.clone(), header.clock);
     let mut replay = Replay::new(header, reader.clone())
@@ -188,7 +189,7 @@ fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outco
     let (mut number, mut written) = (0_u64, 0);
     while let Ok(entry) = next_entry(&mut reader) {
         number += 1;
-        if let AnyInput::Released(Input::Datagram { socket: Socket::Gossip, bytes, .. }) = entry.input {
+        if let Input::Datagram { socket: Socket::Gossip, bytes, .. } = entry.input {
             let path = folder.join(format!("{number:08}"));
             write(&path, bytes).map_err(|error| failed(&path, error))?;
             written += 1;

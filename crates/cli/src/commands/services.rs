@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_name_is_no_outage() {
+    fn mistyped_service_name_is_not_reported_as_an_outage() {
         let offered = ["web".to_owned()];
         assert_eq!(unavailable("web", &offered), "The service 'web' has no healthy instance.");
         assert_eq!(unavailable("Web", &offered), "No host has the service 'Web'. Did you mean 'web'?");

@@ -7,11 +7,10 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use villein_agent::config::File;
-use villein_agent::config::decode::{DecodeError, Decoded, decode};
-use villein_agent::config::origin::Origins;
+use villein_agent::internal::config::decoder::{DecodeError, Decoded, decode};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
-use villein_agent::internal::config::extension::{self, Extension, NewKeys};
+use villein_agent::internal::config::origins::Origins;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::text::escape;
 use villein_host::internal::fs::config_dir::Listing;
 use villein_host::internal::fs::files;
@@ -65,7 +64,7 @@ fn check(args: &ValidateArgs, lists_passed: bool, out: &mut impl Write) -> Outco
     if !args.elsewhere {
         for source in &mut sources {
             let Source { path, decoded, diagnostics, .. } = source;
-            let exposed = exposed_secret(Path::new(path), &decoded.file, extension::of_file(decoded));
+            let exposed = exposed_secret(Path::new(path), &decoded.file);
             diagnostics.extend(exposed.map(|found| Diagnostic { line: decoded.line(&found.key), ..found }));
         }
     }
@@ -125,9 +124,8 @@ fn read(bytes: &[u8]) -> Source {
 /// Checks all files together, because an agent uses them together, and then each file alone.
 fn check_together(sources: &mut Vec<Source>, is_here: bool) {
     let files = sources.iter().map(|source| (source.path.clone(), source.decoded.clone()));
-    let origins = Origins::new(files.collect(), &File::default());
-    let extension = Extension::merged(sources.iter().map(|source| &source.decoded), &NewKeys::default());
-    let Diagnostics { settings: mut all, state_files } = diagnose(&origins.merged(), &extension, is_here);
+    let origins = Origins::new(files.collect(), &RawConfig::default());
+    let Diagnostics { settings: mut all, state_files } = diagnose(&origins.merged(), is_here);
     for copy in origins.copies() {
         all.retain(|found| found.severity != Severity::Fatal || found.key != copy.key);
         all.push(Diagnostic::of(Severity::Fatal, copy));
@@ -163,11 +161,10 @@ impl Source {
     /// Adds errors in this file that have no effect because another file overrides the setting.
     fn add_overridden(&mut self) {
         // Merging also removes empty texts and zeros, which mean the same as no value.
-        let alone = File::merged([self.decoded.file.clone()], &File::default());
-        let extension = Extension::merged([&self.decoded], &NewKeys::default());
+        let alone = RawConfig::merged([self.decoded.file.clone()], &RawConfig::default());
         // Lists are concatenated, so no file overrides them.
         let is_single = |error: &Diagnostic| !error.key.contains('[') && error.key != "lease_voters";
-        for error in key_errors(&alone, &extension).into_iter().filter(is_single) {
+        for error in key_errors(&alone).into_iter().filter(is_single) {
             if !self.diagnostics.iter().any(|known| known.key == error.key && known.reason == error.reason) {
                 let line = self.decoded.line(&error.key);
                 let remedy = "this has no effect, because another file overrides the key".to_owned();
@@ -222,7 +219,7 @@ mod tests {
     }
 
     /// Findings about each of these files, mistakes first, without checks of the machine.
-    fn told(files: &[(&str, &str)]) -> Vec<Vec<String>> {
+    fn diagnostics(files: &[(&str, &str)]) -> Vec<Vec<String>> {
         let file = |(path, text): &(&str, &str)| Source { path: (*path).to_owned(), ..read(text.as_bytes()) };
         let mut sources: Vec<Source> = files.iter().map(file).collect();
         check_together(&mut sources, false);
@@ -245,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_found_where_they_stand() {
+    fn errors_are_reported_with_file_and_line() {
         let text = "{\"log_level\": \"x\",\n \"bind\": \"1:2:3\",\n \"rpc_addr\": \"127.0.0.1\", \"bogus\": 1,\n\
                     \"event_handlers\": [\"a.sh\",\n5,\n\"bogus=x\"], \"log_level\": \"y\"} {}";
         let expected = [
@@ -258,19 +255,19 @@ mod tests {
             "c.json:6: 'log_level': Invalid log level: Y. Valid log levels are: [TRACE DEBUG INFO WARN ERR]",
             "c.json:6: what follows the first JSON value is ignored",
         ];
-        let found = told(&[("c.json", text)]).remove(0);
+        let found = diagnostics(&[("c.json", text)]).remove(0);
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (found, expected) in found.iter().zip(expected) {
             assert!(found.starts_with(expected), "{found}");
         }
         let nothing = "{\"bind\": \"\", \"protocol\": -3, \"log_level\": \"\", \"profile\": \"\"}";
-        assert_eq!(told(&[("c.json", nothing)]), [[""; 0]]);
-        assert!(told(&[("c.json", "[]")])[0][0].starts_with("c.json: '' expected a map, got 'slice'"));
+        assert_eq!(diagnostics(&[("c.json", nothing)]), [[""; 0]]);
+        assert!(diagnostics(&[("c.json", "[]")])[0][0].starts_with("c.json: '' expected a map, got 'slice'"));
     }
 
     #[test]
-    fn what_is_wrong_with_all_together_belongs_to_the_last_part() {
-        let found = told(&[
+    fn cross_file_error_is_attributed_to_the_last_file_involved() {
+        let found = diagnostics(&[
             ("a", "{\"tags\": {\"x\": \"y\"}, \"role\": \"r\"}"),
             ("b", "{\n\"tags_file\": \"/none/t\"}"),
             ("c", "{\"node_name\": \"c\"}"),
@@ -281,8 +278,8 @@ mod tests {
     }
 
     #[test]
-    fn elements_of_lists_stand_in_their_files() {
-        let found = told(&[
+    fn list_entries_are_attributed_to_their_files() {
+        let found = diagnostics(&[
             ("a", "{\"event_handlers\": [\"a.sh\", \"b.sh\"], \"retry_join\": [\"a\"]}"),
             ("b", "{\"event_handlers\": [\"c.sh\",\n\"bogus=d.sh\"], \"retry_join\": [\"b\",\n\n\"c,d\"]}"),
         ]);
@@ -292,27 +289,27 @@ mod tests {
     }
 
     #[test]
-    fn duties_and_their_voters_may_stand_in_different_files() {
+    fn duties_and_voters_may_be_in_different_files() {
         let duty = |name: &str| format!("{{\"duties\": [{{\"name\": {name:?}, \"run\": \"x\"}}]}}");
         let (voters, one, two) = (("v", "{\"lease_voters\": [\"a\"]}"), duty("one"), duty(""));
-        assert_eq!(told(&[voters, ("a", &one)]), [[""; 0]; 2]);
-        let found = told(&[("a", &two), ("b", &one), voters]);
+        assert_eq!(diagnostics(&[voters, ("a", &one)]), [[""; 0]; 2]);
+        let found = diagnostics(&[("a", &two), ("b", &one), voters]);
         assert_eq!(found, [vec!["a:1: 'duties[0].name': is missing"], vec![], vec![]]);
-        let found = told(&[("a", &one), ("b", "{}")]);
+        let found = diagnostics(&[("a", &one), ("b", "{}")]);
         assert!(found[0][0].starts_with("a:1: 'duties': need voters: "), "{found:?}");
     }
 
     #[test]
-    fn a_mistake_that_another_file_makes_good_does_not_count() {
-        let found = told(&[("a", "{\"profile\": \"x\"}"), ("b", "{\"profile\": \"wan\"}")]);
+    fn overridden_error_is_only_a_warning() {
+        let found = diagnostics(&[("a", "{\"profile\": \"x\"}"), ("b", "{\"profile\": \"wan\"}")]);
         let why = "this has no effect, because another file overrides the key";
         assert_eq!(found, [vec![format!("(a:1: 'profile': Unknown profile: x: {why})")], vec![]]);
     }
 
     #[test]
-    fn nothing_is_missed_that_may_stand_where_it_cannot_be_read() {
+    fn missing_key_is_not_reported_if_its_file_is_unreadable() {
         let found = |text: &str| {
-            let mut found = told(&[("a", "{\"mdns\": {\"interface\": \"lo\"}}"), ("b", text)]);
+            let mut found = diagnostics(&[("a", "{\"mdns\": {\"interface\": \"lo\"}}"), ("b", text)]);
             found.remove(0).len()
         };
         assert_eq!(found("{\"discover\": \"x\"}"), 0);

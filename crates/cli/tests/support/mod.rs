@@ -1,7 +1,16 @@
-//! Real processes, watched.
+//! Starts and watches real processes. Both test binaries compile this module, and use all of it.
+
+pub(crate) mod host;
+pub(crate) mod library;
+mod runtime;
+pub(crate) mod transcript;
+
+pub(crate) use self::runtime::Runtime;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::fs;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::{Path, PathBuf};
@@ -12,9 +21,7 @@ use std::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, UserEvent};
 
-pub(crate) use crate::runtime::{Runtime, available, on_every_runtime};
-
-/// How long anything may take that is expected to happen. Generous: machines are slow, disks stand still for a minute, hangs are for ever.
+/// The timeout for anything that is expected to happen. It is generous, because a disk may stall for a minute.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
 /// Which program a process runs.
@@ -25,8 +32,6 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    pub(crate) const BOTH: [Program; 2] = [Program::Villein, Program::Serf];
-
     pub(crate) fn path(self) -> &'static str {
         match self {
             Program::Villein => env!("CARGO_BIN_EXE_villein"),
@@ -38,35 +43,25 @@ impl Program {
 /// What runs an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    Ours(Runtime),
+    Villein(Runtime),
     Serf,
 }
 
 impl Kind {
-    /// Of all that a cluster can have.
-    pub(crate) const ALL: [Kind; 3] = [Kind::Ours(Runtime::Smol), Kind::Serf, Kind::Ours(Runtime::Glommio)];
-
-    /// The program of such an agent, with the words that make it one.
+    /// The program of such an agent, with the arguments that start it.
     pub(crate) fn command(self) -> Command {
         let mut command = Command::new(Program::from(self).path());
         command.arg("agent");
-        if let Kind::Ours(runtime) = self {
+        if let Kind::Villein(runtime) = self {
             command.arg(runtime.flag());
         }
         command
     }
 }
 
-impl Runtime {
-    /// Itself, or else one that is here: for clusters whose members are of every kind.
-    pub(crate) fn or_smol(self) -> Runtime {
-        if self.found().is_ok() { self } else { Runtime::Smol }
-    }
-}
-
 impl From<Runtime> for Kind {
     fn from(runtime: Runtime) -> Kind {
-        Kind::Ours(runtime)
+        Kind::Villein(runtime)
     }
 }
 
@@ -74,7 +69,7 @@ impl From<Runtime> for Kind {
 impl From<Program> for Kind {
     fn from(program: Program) -> Kind {
         match program {
-            Program::Villein => Kind::Ours(Runtime::Smol),
+            Program::Villein => Kind::Villein(Runtime::Smol),
             Program::Serf => Kind::Serf,
         }
     }
@@ -83,35 +78,23 @@ impl From<Program> for Kind {
 impl From<Kind> for Program {
     fn from(kind: Kind) -> Program {
         match kind {
-            Kind::Ours(_) => Program::Villein,
+            Kind::Villein(_) => Program::Villein,
             Kind::Serf => Program::Serf,
         }
     }
 }
 
-pub(crate) fn serf_is_here() -> bool {
-    let present = Command::new("serf").arg("version").output().is_ok_and(|output| output.status.success());
-    available("the real serf (Debian's package `serf`)", present)
-}
+/// A directory that is removed when dropped.
+pub(crate) struct TempDir(PathBuf);
 
-/// The program of the earlier release that this variable names, if it is here.
-pub(crate) fn released(variable: &str) -> Option<String> {
-    let program = std::env::var(variable).ok();
-    available(&format!("the program of an earlier release ({variable})"), program.is_some())
-        .then_some(program?)
-}
-
-/// A folder that is gone after the test.
-pub(crate) struct Folder(PathBuf);
-
-impl Folder {
-    pub(crate) fn new(name: &str) -> Folder {
+impl TempDir {
+    pub(crate) fn new(name: &str) -> TempDir {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("villein-{name}-{}-{number}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&path);
-        std::fs::create_dir_all(&path).expect("the temporary folder can be made");
-        Folder(path)
+        let _ = fs::remove_dir_all(&path);
+        fs::create_dir_all(&path).expect("the temporary directory can be made");
+        TempDir(path)
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -124,33 +107,26 @@ impl Folder {
 
     /// What a handler wrote; empty before it ran.
     pub(crate) fn read(&self, file: &str) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.path(file)).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(self.path(file)).unwrap_or_default()).into_owned()
     }
 
     pub(crate) fn script(&self, file: &str, body: &str) -> String {
         use std::os::unix::fs::PermissionsExt;
         let path = self.path(file);
-        std::fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("the script can be written");
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755))
-            .expect("it can be executable");
+        fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("the script can be written");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("it can be executable");
         path.display().to_string()
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 /// A child that is killed when dropped.
 pub(crate) struct Spawned(pub(crate) Child);
-
-impl Spawned {
-    pub(crate) fn of(command: &mut Command) -> Spawned {
-        Spawned(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
-    }
-}
 
 impl Drop for Spawned {
     fn drop(&mut self) {
@@ -193,7 +169,7 @@ impl Agent {
     pub(crate) fn start(kind: impl Into<Kind>, command: Command, rpc: &str) -> Agent {
         let agent = Agent::spawn(command, rpc);
         agent.wait_for("agent: Serf agent starting");
-        if let Kind::Ours(runtime) = kind.into() {
+        if let Kind::Villein(runtime) = kind.into() {
             runtime.check(&agent.output());
         }
         agent
@@ -209,18 +185,6 @@ impl Agent {
 
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
-    }
-
-    /// A number of `/proc/PID/status`, such as `VmRSS`, which is in KiB.
-    pub(crate) fn status(&self, name: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
-        let line = status.lines().find(|line| line.starts_with(&format!("{name}:")));
-        let number = line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok());
-        number.unwrap_or_else(|| panic!("{name} in {status}"))
-    }
-
-    pub(crate) fn open_files(&self) -> usize {
-        std::fs::read_dir(format!("/proc/{}/fd", self.pid())).expect("it runs").count()
     }
 
     pub(crate) fn signal(&self, signal: &str) {
@@ -261,6 +225,19 @@ pub(crate) fn signal(child: &Child, name: &str) {
     kill(pid, signal).expect("it is our child");
 }
 
+/// The parent of a process; `None` once the process has exited.
+pub(crate) fn parent(pid: Pid) -> Option<Pid> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit(')').next()?.split_ascii_whitespace();
+    let (state, parent) = (fields.next()?, fields.next()?.parse().ok()?);
+    (state != "Z" && state != "X").then(|| Pid::from_raw(parent))
+}
+
+/// A zombie has exited. It stays in `/proc` for ever in a container whose process 1 does not reap orphans.
+pub(crate) fn is_running(pid: Pid) -> bool {
+    parent(pid).is_some()
+}
+
 fn collect(from: impl Read + Send + 'static, output: Arc<Mutex<String>>) {
     std::thread::spawn(move || {
         let mut reader = BufReader::new(from);
@@ -283,12 +260,12 @@ pub(crate) fn received(mut receive: impl FnMut() -> io::Result<usize>) -> io::Re
     }
 }
 
-/// Between two looks at something that other processes do.
+/// The interval between two polls.
 fn pause() {
     std::thread::park_timeout(Duration::from_millis(100));
 }
 
-/// Looks again and again until it is so.
+/// Polls until the condition holds. `state` describes the situation after a timeout.
 pub(crate) fn wait_until(what: &str, mut done: impl FnMut() -> bool, state: impl Fn() -> String) {
     let start = Instant::now();
     while !done() {
@@ -297,7 +274,7 @@ pub(crate) fn wait_until(what: &str, mut done: impl FnMut() -> bool, state: impl
     }
 }
 
-/// Has an agent do all of this, and sees that it does. It is asked in one go: on a busy machine each answer takes its time.
+/// Sends these requests and checks that all succeed. They are pipelined, because round trips are slow on a busy machine.
 pub(crate) fn ask_all(agent: &Agent, requests: impl IntoIterator<Item = Request>) {
     const DONE: &[u8] = b"\x82\xa5Error\xa0\xa3Seq";
     let (mut bytes, mut asked) = (Vec::new(), 0);
@@ -324,27 +301,7 @@ pub(crate) fn event(name: &str, payload: Option<Vec<u8>>) -> Request {
     Request::Event(UserEvent { name: name.into(), payload, coalesce: false })
 }
 
-/// Asks until everybody has answered. A query has an end, and an answer may miss it: each node tells a few others, who are
-/// drawn by lot, and a busy machine takes its time. What comes must be right and come once even so.
-pub(crate) fn ask_until(wanted: &[String], ask: impl Fn() -> Vec<String>) {
-    /// So often at least, and then for half a minute.
-    const ATTEMPTS: usize = 4;
-    let start = Instant::now();
-    for asked in 1.. {
-        let lines = ask();
-        if lines == wanted {
-            return;
-        }
-        let surplus = |line: &&String| {
-            !line.starts_with("Total") && count(&lines.join("\n"), line) > count(&wanted.join("\n"), line)
-        };
-        assert_eq!(lines.iter().find(surplus), None, "an answer too many among {lines:?}");
-        let may_ask = asked < ATTEMPTS || start.elapsed() < PATIENCE / 6;
-        assert!(may_ask, "asked {asked} times, and each time somebody was missed: {lines:?}, not {wanted:?}");
-    }
-}
-
-/// Runs a command that asks others until all is said that is wanted: an answer may come when the query has ended.
+/// Repeats a command until its output is accepted: a response may arrive after its query has timed out.
 pub(crate) fn first(what: &str, ask: impl Fn() -> Printed, is_so: impl Fn(&Printed) -> bool) -> Printed {
     let start = Instant::now();
     loop {
@@ -375,28 +332,10 @@ pub(crate) fn run(command: &mut Command) -> Printed {
 }
 
 /// Runs a client command against an agent.
-pub(crate) fn client(program: Program, agent: &Agent, words: &[&str]) -> Printed {
+pub(crate) fn client(program: Program, agent: &Agent, args: &[&str]) -> Printed {
     let mut command = Command::new(program.path());
-    command.arg(words[0]).arg(format!("-rpc-addr={}", agent.rpc)).args(&words[1..]);
+    command.arg(args[0]).arg(format!("-rpc-addr={}", agent.rpc)).args(&args[1..]);
     run(&mut command)
-}
-
-/// The lines of a text in byte order: what both programs print in an order of their own.
-pub(crate) fn sorted(text: &str) -> Vec<String> {
-    let mut lines: Vec<String> = text.lines().map(|line| line.trim_end().to_owned()).collect();
-    lines.sort();
-    lines
-}
-
-/// Name, address and status of each member, as an agent's list shows them, sorted.
-pub(crate) fn members(list: &str) -> Vec<String> {
-    let mut rows: Vec<String> = list
-        .lines()
-        .map(|line| line.split_whitespace().take(3).collect::<Vec<_>>().join(" "))
-        .filter(|row| !row.is_empty())
-        .collect();
-    rows.sort();
-    rows
 }
 
 /// How often `needle` is in `text`.
@@ -404,13 +343,12 @@ pub(crate) fn count(text: &str, needle: &str) -> usize {
     text.matches(needle).count()
 }
 
-/// The folder of the build.
-pub(crate) fn target() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target folder").to_owned()
-}
-
-pub(crate) fn exists(program: &str) -> bool {
-    std::env::var_os("PATH").is_some_and(|path| {
-        std::env::split_paths(&path).any(|folder| Path::new(&folder).join(program).exists())
-    })
+/// Writes these files and a configuration with these `files` entries, in which `DIR` stands for the directory. Returns the
+/// path of the configuration.
+pub(crate) fn write_files_config(dir: &TempDir, texts: &[(&str, &str)], entries: &Value) -> String {
+    let config = json!({"files": entries}).to_string().replace("DIR", &dir.root().display().to_string());
+    for (name, text) in texts.iter().chain([&("agent.json", config.as_str())]) {
+        fs::write(dir.path(name), text).expect("the directory can be written");
+    }
+    dir.path("agent.json").display().to_string()
 }

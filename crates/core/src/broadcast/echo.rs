@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Echo {
     /// Number of neighbours that send each message to this node; 0 if unknown.
-    pub(super) tellers: u32,
+    pub(super) senders: u32,
     /// Number of messages in a row that came back from all neighbours.
     pub(super) in_a_row: u32,
 }
@@ -15,7 +15,7 @@ impl Echo {
     pub(super) const TRUSTED: u32 = 2;
 
     fn is_complete(self, heard: u32) -> bool {
-        self.tellers > 0 && heard >= self.tellers
+        self.senders > 0 && heard >= self.senders
     }
 
     /// Whether a message that was heard so many times has spread.
@@ -27,7 +27,7 @@ impl Echo {
     /// sent more often, most often if it may have reached no node. That takes no more bytes than Serf's agent needs.
     pub(super) fn limit(self, heard: u32, limit: u32) -> u32 {
         match heard {
-            _ if self.tellers == 0 || self.is_complete(heard) => limit,
+            _ if self.senders == 0 || self.is_complete(heard) => limit,
             0 => limit.saturating_mul(4),
             _ => limit.saturating_mul(2),
         }

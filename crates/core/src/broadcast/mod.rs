@@ -100,7 +100,7 @@ impl Broadcasts {
             holds_news: false,
             is_awaited: false,
             has_aged: false,
-            echo: Echo { tellers: 0, in_a_row: Echo::TRUSTED },
+            echo: Echo { senders: 0, in_a_row: Echo::TRUSTED },
             arriving: 0,
             letters: VecDeque::new(),
         }
@@ -113,22 +113,22 @@ impl Broadcasts {
     }
 
     /// Queues a membership message about `subject`.
-    pub(crate) fn push_member(&mut self, subject: &Identity, said: &Encoded, token: Option<Token>) {
+    pub(crate) fn push_member(&mut self, subject: &Identity, encoded: &Encoded, token: Option<Token>) {
         if std::mem::take(&mut self.has_aged) {
             // Others may be joining too, and then the members do not know each other after all.
             self.queues[0].renew();
         }
-        let heard = self.heard(said);
-        self.queues[0].push(said, heard, (Some(subject.clone()), token), &mut self.done);
+        let heard = self.heard(encoded);
+        self.queues[0].push(encoded, heard, (Some(subject.clone()), token), &mut self.done);
         self.depths[0] += 1;
         self.count();
     }
 
     /// Queues a Serf message. A full queue drops the message that is last in the order of sending.
-    pub(crate) fn push_serf(&mut self, queue: SerfQueue, said: &Encoded, token: Option<Token>) {
-        let heard = self.heard(said);
+    pub(crate) fn push_serf(&mut self, queue: SerfQueue, encoded: &Encoded, token: Option<Token>) {
+        let heard = self.heard(encoded);
         let chosen = &mut self.queues[1 + queue as usize];
-        chosen.push(said, heard, (None, token), &mut self.done);
+        chosen.push(encoded, heard, (None, token), &mut self.done);
         self.dropped[queue as usize] += chosen.prune(limits::SERF_QUEUE, &mut self.done);
         self.depths[1 + queue as usize] += 1;
         self.count();
@@ -259,8 +259,8 @@ impl Broadcasts {
     }
 
     /// Sets the number of neighbours that send each message to this node; 0 if unknown.
-    pub(crate) fn expect(&mut self, tellers: u32) {
-        self.echo.tellers = tellers;
+    pub(crate) fn expect(&mut self, senders: u32) {
+        self.echo.senders = senders;
     }
 
     /// Takes new messages for one packet to several nodes, all of which understand `dialect`. [`add_taken`](Broadcasts::add_taken)
@@ -317,8 +317,8 @@ impl Broadcasts {
     }
 
     /// Number of nodes that have sent a message when it is queued: 1 if it is the one being received, else 0.
-    fn heard(&self, said: &Encoded) -> u32 {
-        u32::from(said.fingerprint == self.arriving)
+    fn heard(&self, encoded: &Encoded) -> u32 {
+        u32::from(encoded.fingerprint == self.arriving)
     }
 }
 

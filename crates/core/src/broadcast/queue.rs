@@ -78,7 +78,7 @@ impl Queue {
     /// Adds a message that was heard so many times. It displaces an older one of the same `subject`, whose token ends.
     pub(super) fn push(
         &mut self,
-        said: &Encoded,
+        encoded: &Encoded,
         heard: u32,
         about: (Option<Identity>, Option<Token>),
         done: &mut Vec<Token>,
@@ -88,8 +88,8 @@ impl Queue {
             self.drop_waiting(*earlier, done);
         }
         self.pushed += 1;
-        let rank = (0, Reverse(said.len()), Reverse(self.pushed));
-        let Encoded { ref bytes, ref native, fingerprint } = *said;
+        let rank = (0, Reverse(encoded.len()), Reverse(self.pushed));
+        let Encoded { ref bytes, ref native, fingerprint } = *encoded;
         let item = Item {
             rank,
             bytes: Box::from(&bytes[..]),

@@ -121,7 +121,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_cluster_without_instances_is_silent() {
+fn cluster_without_instances_sends_nothing() {
     let mut cluster = Cluster::new(5);
     assert!(cluster.catalogs.iter().all(|catalog| catalog.is_complete() && catalog.deadline().is_none()));
     cluster.run(60);
@@ -129,7 +129,7 @@ fn a_cluster_without_instances_is_silent() {
 }
 
 #[test]
-fn a_change_reaches_everybody_without_repair() {
+fn change_reaches_all_members_without_repair() {
     for hosts in (2..20).chain([100]) {
         let mut cluster = Cluster::new(hosts);
         for owner in [0, hosts / 2, hosts - 1] {
@@ -144,7 +144,7 @@ fn a_change_reaches_everybody_without_repair() {
 }
 
 #[test]
-fn a_long_change_is_fetched_once_by_each_and_its_health_is_not() {
+fn large_change_is_fetched_once_and_health_needs_no_fetch() {
     let mut cluster = Cluster::new(30);
     cluster.publish(3, list(&[0; 20], 2000));
     assert!(cluster.all_have(3, &list(&[0; 20], 2000)));
@@ -195,7 +195,7 @@ fn a_new_catalog_is_complete_only_with_all_pages() {
 }
 
 #[test]
-fn a_new_catalog_gives_up_on_silent_members() {
+fn new_catalog_gives_up_on_unresponsive_members() {
     let mut cluster = Cluster::new(3);
     cluster.loss_percent = 100;
     cluster.restart(0);
@@ -248,7 +248,7 @@ fn lists_beyond_twice_the_total_are_dropped_until_there_is_room() {
 }
 
 #[test]
-fn messages_keep_their_bytes() {
+fn message_encoding_is_stable() {
     let stamp = Stamp { version: 300, hash: *b"hashhash" };
     let one = Instance { address: Some([10, 0, 0, 9].into()), ..instance(1, b'+', 1) };
     let changes =
@@ -282,7 +282,7 @@ proptest! {
     }
 
     #[test]
-    fn all_agree_in_the_end(
+    fn all_catalogs_converge(
         hosts in 2..9_usize,
         loss_percent in 0..90_usize,
         steps in prop::collection::vec((0..9_usize, any::<bool>(), any_list(), 0..2_u64), 1..12),

@@ -97,7 +97,7 @@ fn the_latency_filter_takes_the_larger_of_two_and_the_median_of_three() {
 }
 
 #[test]
-fn nodes_at_one_place_are_pushed_apart() {
+fn coincident_nodes_are_pushed_apart() {
     let mut coordinates = Coordinates::new();
     let result =
         coordinates.update(&Text::from("b"), &Coordinate::ORIGIN, Duration::from_millis(50), &mut rng());

@@ -271,7 +271,7 @@ mod tests {
 
     /// Serf names the same offsets.
     #[test]
-    fn what_is_no_base64_is_wrong_from_some_byte_on() {
+    fn invalid_base64_reports_its_offset() {
         for (text, at) in [
             ("***", 0),
             ("A", 0),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn white_space_around_a_key_is_nothing() {
+    fn whitespace_around_a_key_is_ignored() {
         let key = Key::from_base64("ZmVkY2JhOTg3NjU0MzIxMA==");
         for text in [
             " ZmVkY2JhOTg3NjU0MzIxMA==\t",
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn other_notations_are_known() {
+    fn other_key_notations_are_recognized() {
         let hex = "0f08f9aecb040e7afa5d612b695c760bbe5af5f9d86ff3220e80b1d641816c04";
         let size = "key size must be 16, 24 or 32 bytes: the key is in hexadecimal; use base64, \
                     as printed by 'openssl rand -base64 32'";

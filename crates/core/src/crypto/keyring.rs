@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_is_an_ordered_set() {
+    fn keyring_is_an_ordered_set() {
         assert_eq!(ring(&[K1, K2, K1, K3, K2]), ring(&[K1, K2, K3]));
         let mut keys = ring(&[K1]);
         assert_eq!(keys.install(K2), Ok(()));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_primary_stays() {
+    fn primary_key_cannot_be_removed() {
         let mut keys = ring(&[K1, K2]);
         let error = keys.remove(K1).unwrap_err();
         assert_eq!(error.to_string(), "Removing the primary key is not allowed");
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_has_room_for_so_many_keys() {
+    fn keyring_size_is_bounded() {
         let mut keys = ring(&[K1]);
         for i in 1..limits::KEYS {
             keys.install(&[i as u8; 16]).unwrap();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_opens_and_the_primary_seals() {
+    fn every_key_decrypts_and_the_primary_encrypts() {
         let mut block = b"hello".to_vec();
         ring(&[K2, K1]).seal(Version::Plain, &[1; 12], b"aad", &mut block, 0);
         let mut plain = Vec::new();
@@ -291,7 +291,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn blocks_open_to_what_was_sealed(
+        fn encryption_round_trips(
             head in prop::collection::vec(any::<u8>(), 0..20),
             plain in prop::collection::vec(any::<u8>(), 0..100),
             aad in prop::collection::vec(any::<u8>(), 0..20),
@@ -312,7 +312,7 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_block_stays_closed(at in 1..60usize, bit in 0..8u32) {
+        fn tampered_block_is_rejected(at in 1..60usize, bit in 0..8u32) {
             let keys = ring(&[K1, K2]);
             let mut block = vec![5; 32];
             keys.seal(Version::Plain, &[9; 12], b"", &mut block, 0);
@@ -321,7 +321,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_blocks_stay_closed(block in prop::collection::vec(any::<u8>(), 0..100)) {
+        fn arbitrary_blocks_are_rejected(block in prop::collection::vec(any::<u8>(), 0..100)) {
             prop_assert!(ring(&[K1, K2]).open(&block, b"", &mut Vec::new()).is_err());
         }
     }

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_knows_the_one_that_it_replaces() {
+    fn successor_key_identifies_its_predecessor() {
         for length in [16, 24, 32] {
             let old = Key::from_bytes(&vec![7; length]).unwrap();
             let new = old.successor(&[1; RANDOM]);
@@ -64,13 +64,13 @@ mod tests {
 
     /// Agents and commands of different releases must agree about it.
     #[test]
-    fn the_mark_stays_as_it_is() {
+    fn successor_derivation_is_stable() {
         let new = Key::from_bytes(&[7; 16]).unwrap().successor(&[1; RANDOM]);
         assert_eq!(new.to_base64(), "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBOcRYIGQsaTQ=");
     }
 
     #[test]
-    fn a_change_is_recognized_by_its_keys() {
+    fn rotation_is_recognized_by_its_keys() {
         let old = Key::from_bytes(&[1; 32]).unwrap();
         let other = Key::from_bytes(&[2; 32]).unwrap();
         let [low, high] = [[3; RANDOM], [4; RANDOM]].map(|random| old.successor(&random));

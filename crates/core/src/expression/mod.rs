@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_count_as_characters() {
+    fn invalid_utf8_bytes_count_as_characters() {
         // The last two bytes are the start of a three-byte character, but count as two characters.
         for (expr, value, expected) in [
             ("a..", &b"a\xff\xfe"[..], true),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_said_in_a_line() {
+    fn invalid_regex_gets_a_one_line_error() {
         for expr in [
             "[",
             "a)(b",

@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_the_same_stays() {
+    fn compatible_syntax_is_unchanged() {
         for expr in
             ["", "abc", "^a|b$", "a*b+?c??", "(?:a.)", "(?i)a(?s-m:b)", "a{2}b{2,}c{2,3}?", "[a-z]", "é"]
         {
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_something_else_is_written_differently() {
+    fn differing_syntax_is_translated() {
         for (expr, expected) in [
             ("(a)(?P<x>b)(?<y>c)", "(?:a)(?:b)(?:c)"),
             (r"\w\D", "[0-9A-Za-z_][^0-9]"),
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_refused() {
+    fn invalid_regex_is_refused() {
         for expr in [
             "(",
             "a)(b",

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_counts_when_it_is_on_the_disk() {
+    fn number_counts_only_once_saved() {
         let now = Instant::ORIGIN + PAUSE;
         let mut kept = Durable::new(5);
         assert_eq!((kept.raise(now, 5), kept.take()), (Reach::Covered, None));

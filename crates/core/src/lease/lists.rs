@@ -40,7 +40,7 @@ pub(super) struct Legacy {
 #[derive(Clone, Debug)]
 pub(super) struct VoterLists {
     /// Only lists that differ from the own one.
-    told: BTreeMap<Text, (Roll, Instant)>,
+    received: BTreeMap<Text, (Roll, Instant)>,
     /// End of the time for which leases under lists that do not count any more may run.
     runs_until: Instant,
     /// End of the grants that this host gave under earlier lists.
@@ -76,7 +76,14 @@ impl VoterLists {
             None => {}
         }
         let runs_until = runs_until.max(earlier);
-        VoterLists { told: BTreeMap::new(), runs_until, earlier, speak_at: now, repeats: REPEATS, is_shared }
+        VoterLists {
+            received: BTreeMap::new(),
+            runs_until,
+            earlier,
+            speak_at: now,
+            repeats: REPEATS,
+            is_shared,
+        }
     }
 
     /// Knowledge for the next life. `granted` is the end of the last grant of this one.
@@ -108,25 +115,25 @@ impl VoterLists {
             self.on_shared(now);
         }
         if roll.list == own || !roll.voters.iter().any(|voter| **voter == *from) {
-            self.told.remove(from);
-        } else if self.told.len() < limits::LEASE_LISTS || self.told.contains_key(from) {
-            self.told.insert(from.into(), (roll, now));
+            self.received.remove(from);
+        } else if self.received.len() < limits::LEASE_LISTS || self.received.contains_key(from) {
+            self.received.insert(from.into(), (roll, now));
         }
     }
 
     /// Forgets the other list of a voter that has left the cluster, or uses the own list now.
     pub(super) fn forget(&mut self, now: Instant, node: &[u8]) {
-        if self.told.contains_key(node) {
+        if self.received.contains_key(node) {
             self.settle(now);
-            self.told.remove(node);
+            self.received.remove(node);
         }
     }
 
     /// Does what is due. Returns what this host tells now: all members if it votes, and otherwise the voters.
     pub(super) fn tick(&mut self, now: Instant, terms: &Terms, longest: Duration) -> Option<Roll> {
-        if self.told.values().any(|(_, at)| *at + SILENCE <= now) {
+        if self.received.values().any(|(_, at)| *at + SILENCE <= now) {
             self.settle(now);
-            self.told.retain(|_, (_, at)| *at + SILENCE > now);
+            self.received.retain(|_, (_, at)| *at + SILENCE > now);
         }
         if self.speak_at > now {
             return None;
@@ -144,12 +151,12 @@ impl VoterLists {
     }
 
     pub(super) fn due(&self) -> Instant {
-        self.told.values().map(|(_, at)| *at + SILENCE).fold(self.speak_at, Instant::min)
+        self.received.values().map(|(_, at)| *at + SILENCE).fold(self.speak_at, Instant::min)
     }
 
     /// A voter of another list because of which nothing new may be granted.
     pub(super) fn rival(&self) -> Option<&Text> {
-        self.told.iter().find(|(_, (roll, _))| self.counts(roll)).map(|(voter, _)| voter)
+        self.received.iter().find(|(_, (roll, _))| self.counts(roll)).map(|(voter, _)| voter)
     }
 
     /// Whether nothing new may be granted.
@@ -159,7 +166,8 @@ impl VoterLists {
 
     /// Remembers for how long leases may still run under lists that count now, before something changes.
     fn settle(&mut self, now: Instant) {
-        let longest = self.told.values().filter(|(roll, _)| self.counts(roll)).map(|(roll, _)| roll.longest);
+        let longest =
+            self.received.values().filter(|(roll, _)| self.counts(roll)).map(|(roll, _)| roll.longest);
         if let Some(longest) = longest.max() {
             self.runs_until = self.runs_until.max(now + Duration::from_millis(longest));
         }
@@ -167,7 +175,7 @@ impl VoterLists {
 
     /// Whether a majority of a list's own voters has it.
     fn counts(&self, list: &Roll) -> bool {
-        let alike = self.told.values().filter(|(roll, _)| roll.list == list.list);
+        let alike = self.received.values().filter(|(roll, _)| roll.list == list.list);
         let (count, is_shared) =
             alike.fold((0, false), |(count, is_shared), (roll, _)| (count + 1, is_shared || roll.is_shared));
         count > list.voters.len() / 2 && (count > 1 || is_shared)

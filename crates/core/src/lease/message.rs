@@ -299,7 +299,7 @@ impl Word for Answer {
 }
 
 /// Puts words into as few packets as hold them.
-pub(super) fn packets<W: Word>(list: u64, life: u64, words: Vec<W>) -> Vec<Vec<u8>> {
+pub(super) fn packets<W: Word>(list: u64, run: u64, words: Vec<W>) -> Vec<Vec<u8>> {
     let mut letters: Vec<Vec<W>> = Vec::new();
     let mut size = 0;
     for word in words {
@@ -312,5 +312,5 @@ pub(super) fn packets<W: Word>(list: u64, life: u64, words: Vec<W>) -> Vec<Vec<u
             }
         }
     }
-    letters.into_iter().map(|words| W::message(Letter { list, life, words }).encode()).collect()
+    letters.into_iter().map(|words| W::message(Letter { list, life: run, words }).encode()).collect()
 }

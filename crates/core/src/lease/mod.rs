@@ -224,7 +224,7 @@ pub struct Leases {
     terms: Terms,
     now: Instant,
     voter: Option<Voter>,
-    asker: Requester,
+    requester: Requester,
     lists: VoterLists,
     /// Since when each voter has not answered, if it was asked.
     silent: [Option<Instant>; limits::LEASE_VOTERS],
@@ -238,11 +238,11 @@ impl Leases {
         let past = &past.into();
         let voter = terms.place(&terms.own).map(|_| Voter::new(&terms, past, now));
         let boot = past.boot.into();
-        let (asker, lists) = (
+        let (requester, lists) = (
             Requester::new(Rng::new(seed), past.floor()),
             VoterLists::new(now, &terms, past.legacy(&terms, now)),
         );
-        Leases { now, voter, asker, lists, silent: [None; limits::LEASE_VOTERS], boot, terms }
+        Leases { now, voter, requester, lists, silent: [None; limits::LEASE_VOTERS], boot, terms }
     }
 
     /// Promises and grants of this host, for [`Past::memory`]; nothing if it is no voter and none of its grants runs. It
@@ -259,19 +259,19 @@ impl Leases {
     /// Handles an input, and appends the resulting actions in their order. No input makes it fail or panic.
     pub fn handle(&mut self, now: Instant, input: Input<'_>, out: &mut Vec<Action>) {
         self.now = self.now.max(now);
-        let (mut said, mut answers) = (Output::default(), Vec::new());
+        let (mut output, mut answers) = (Output::default(), Vec::new());
         if let Some(voter) = &mut self.voter {
             voter.is_barred = self.lists.forbid(self.now);
         }
         // Leases that have run out are removed before the input is handled.
-        self.tick(&mut said, &mut answers);
-        let mut cx = Cx { now: self.now, terms: &self.terms, said: &mut said, rival: self.lists.rival() };
+        self.tick(&mut output, &mut answers);
+        let mut cx = Cx { now: self.now, terms: &self.terms, output: &mut output, rival: self.lists.rival() };
         match input {
             Input::Tick => {}
             Input::Joined(node) => {
                 if self.terms.place(node).is_some() {
                     // The voter may have forgotten who waits.
-                    self.asker.end_rests(&cx);
+                    self.requester.end_rests(&cx);
                 }
                 if self.voter.is_some() || self.terms.place(node).is_some() {
                     let roll = self.lists.own(self.now, &self.terms, self.longest(), true);
@@ -279,15 +279,15 @@ impl Leases {
                 }
             }
             Input::Left(node) => self.lists.forget(self.now, node),
-            Input::Message { from, bytes } => self.on_message(from, bytes, &mut said, &mut answers, out),
-            Input::Want { id, want } => self.asker.want(id, want, &mut cx),
-            Input::Resume { id, want, grip } => self.asker.resume(id, want, grip, &mut cx),
-            Input::Extend => self.asker.extend(&mut cx),
-            Input::GiveBack { id } => self.asker.give_back(id, &mut cx),
-            Input::Abandon { id } => self.asker.abandon(id, &mut cx),
-            Input::Ended(receipt) => match self.asker.holder(&receipt) {
-                Some(id) => self.asker.give_back(id, &mut cx),
-                None => self.asker.release(receipt, &mut cx),
+            Input::Message { from, bytes } => self.on_message(from, bytes, &mut output, &mut answers, out),
+            Input::Want { id, want } => self.requester.want(id, want, &mut cx),
+            Input::Resume { id, want, grip } => self.requester.resume(id, want, grip, &mut cx),
+            Input::Extend => self.requester.extend(&mut cx),
+            Input::GiveBack { id } => self.requester.give_back(id, &mut cx),
+            Input::Abandon { id } => self.requester.abandon(id, &mut cx),
+            Input::Ended(receipt) => match self.requester.holder(&receipt) {
+                Some(id) => self.requester.give_back(id, &mut cx),
+                None => self.requester.release(receipt, &mut cx),
             },
             Input::Saved(bound) => {
                 if let Some(voter) = &mut self.voter {
@@ -300,7 +300,7 @@ impl Leases {
                 }
             }
         }
-        while self.talk_to_itself(&mut said, &mut answers) {}
+        while self.talk_to_itself(&mut output, &mut answers) {}
         if let Some(roll) = self.lists.tick(self.now, &self.terms, self.longest()) {
             let (bytes, own) = (Message::Tells(roll).encode(), &self.terms.own);
             if self.voter.is_some() {
@@ -314,29 +314,29 @@ impl Leases {
             out.extend(voter.bound.take().map(Action::Save));
             out.extend(voter.longest.take().map(Action::SaveTime));
         }
-        out.extend(said.events.into_iter().map(|(id, event)| Action::Event(id, event)));
-        for (voter, _, ask) in &said.asks {
+        out.extend(output.events.into_iter().map(|(id, event)| Action::Event(id, event)));
+        for (voter, _, ask) in &output.asks {
             if !matches!(ask.what, Request::Withdraw) {
                 self.silent[*voter].get_or_insert(self.now);
             }
         }
         let asks =
-            said.asks.into_iter().map(|(voter, life, ask)| ((self.terms.voters[voter].clone(), life), ask));
+            output.asks.into_iter().map(|(voter, run, ask)| ((self.terms.voters[voter].clone(), run), ask));
         self.send(asks, out);
-        self.send(answers.into_iter().map(|(to, answer)| ((to.node, to.life), answer)), out);
+        self.send(answers.into_iter().map(|(to, answer)| ((to.node, to.run), answer)), out);
     }
 
     /// A message for all voters which says that this lease has ended. A guard that outlives this agent can send it.
     pub fn farewell(&mut self, receipt: &Receipt) -> Vec<u8> {
         let what = Request::Release { number: receipt.number };
-        let ask = Ask { ballot: self.asker.ballot(), ..Ask::new(&receipt.name, what) };
+        let ask = Ask { ballot: self.requester.ballot(), ..Ask::new(&receipt.name, what) };
         Message::Asks(Letter { list: self.terms.list, life: receipt.life, words: vec![ask] }).encode()
     }
 
     /// Time at which [`Input::Tick`] is wanted next.
     pub fn deadline(&self) -> Instant {
         let voter = self.voter.as_ref().map_or(Instant::NEVER, Voter::due);
-        voter.min(self.asker.due(&self.terms)).min(self.lists.due())
+        voter.min(self.requester.due(&self.terms)).min(self.lists.due())
     }
 
     /// The terms.
@@ -369,29 +369,29 @@ impl Leases {
         self.voter.as_ref().is_some_and(|voter| voter.abstains(now))
     }
 
-    fn tick(&mut self, said: &mut Output, answers: &mut Vec<(Party, Answer)>) {
+    fn tick(&mut self, output: &mut Output, answers: &mut Vec<(Party, Answer)>) {
         if let Some(voter) = &mut self.voter {
             voter.tick(self.now, answers);
         }
         let rival = self.lists.rival();
-        self.asker.tick(&mut Cx { now: self.now, terms: &self.terms, said, rival });
+        self.requester.tick(&mut Cx { now: self.now, terms: &self.terms, output, rival });
     }
 
     fn on_message(
         &mut self,
         from: &[u8],
         bytes: &[u8],
-        said: &mut Output,
+        output: &mut Output,
         answers: &mut Vec<(Party, Answer)>,
         out: &mut Vec<Action>,
     ) {
         match (Message::decode(bytes), &mut self.voter) {
-            (Some(Message::Asks(Letter { list, life, words })), voter) => {
+            (Some(Message::Asks(Letter { list, life: run, words })), voter) => {
                 if list == self.terms.list {
                     self.lists.on_shared(self.now);
                     self.lists.forget(self.now, from);
                 }
-                let party = Party { node: from.into(), life };
+                let party = Party { node: from.into(), run };
                 match voter {
                     Some(voter) if list == self.terms.list => {
                         for ask in words {
@@ -400,22 +400,22 @@ impl Leases {
                     }
                     // The other agent learns from the fingerprint why it gets no vote.
                     _ => {
-                        let letter = Letter { list: self.terms.list, life, words: Vec::new() };
+                        let letter = Letter { list: self.terms.list, life: run, words: Vec::new() };
                         out.push(Action::Send { to: party.node, bytes: Message::Answers(letter).encode() });
                     }
                 }
             }
-            (Some(Message::Answers(Letter { list, life, words })), _) => {
+            (Some(Message::Answers(Letter { list, life: run, words })), _) => {
                 let Some(voter) = self.terms.place(from) else { return };
                 self.silent[voter] = None;
                 let rival = self.lists.rival();
-                let mut cx = Cx { now: self.now, terms: &self.terms, said, rival };
+                let mut cx = Cx { now: self.now, terms: &self.terms, output, rival };
                 if list == self.terms.list {
                     for answer in words {
-                        self.asker.hear(voter, life, answer, &mut cx);
+                        self.requester.hear(voter, run, answer, &mut cx);
                     }
                 } else {
-                    self.asker.on_other_list(voter, &mut cx);
+                    self.requester.on_other_list(voter, &mut cx);
                 }
             }
             (Some(Message::Tells(roll)), voter) => {
@@ -424,7 +424,7 @@ impl Leases {
                 if asks && self.terms.place(from).is_some_and(|voter| self.silent[voter].is_some()) {
                     // The voter has probably just started, and missed the last asks.
                     let rival = self.lists.rival();
-                    self.asker.repeat(&mut Cx { now: self.now, terms: &self.terms, said, rival });
+                    self.requester.repeat(&mut Cx { now: self.now, terms: &self.terms, output, rival });
                 }
                 if asks && (voter.is_some() && list != self.terms.list || self.lists.has_earlier(self.now)) {
                     let roll = self.lists.own(self.now, &self.terms, self.longest(), false);
@@ -437,20 +437,20 @@ impl Leases {
 
     /// Does what is due now, and carries what the asker and the voter of this node have to say to each other. Returns
     /// whether there was something.
-    fn talk_to_itself(&mut self, said: &mut Output, answers: &mut Vec<(Party, Answer)>) -> bool {
-        self.tick(said, answers);
+    fn talk_to_itself(&mut self, output: &mut Output, answers: &mut Vec<(Party, Answer)>) -> bool {
+        self.tick(output, answers);
         let Some((own, voter)) = self.terms.place(&self.terms.own).zip(self.voter.as_mut()) else {
             return false;
         };
-        let asks: Vec<_> = said.asks.extract_if(.., |(voter, ..)| *voter == own).collect();
-        for (_, life, ask) in asks {
-            voter.hear(self.now, &Party { node: self.terms.own.clone(), life }, ask, answers);
+        let asks: Vec<_> = output.asks.extract_if(.., |(voter, ..)| *voter == own).collect();
+        for (_, run, ask) in asks {
+            voter.hear(self.now, &Party { node: self.terms.own.clone(), run }, ask, answers);
         }
         let heard: Vec<_> = answers.extract_if(.., |(to, _)| to.node == self.terms.own).collect();
-        let mut cx = Cx { now: self.now, terms: &self.terms, said, rival: self.lists.rival() };
+        let mut cx = Cx { now: self.now, terms: &self.terms, output, rival: self.lists.rival() };
         let has_heard = !heard.is_empty();
         for (party, answer) in heard {
-            self.asker.hear(own, party.life, answer, &mut cx);
+            self.requester.hear(own, party.run, answer, &mut cx);
         }
         has_heard
     }
@@ -459,8 +459,8 @@ impl Leases {
     fn send<W: message::Word>(&self, words: impl Iterator<Item = ((Text, u64), W)>, out: &mut Vec<Action>) {
         let mut letters = BTreeMap::<(Text, u64), Vec<W>>::new();
         words.for_each(|(to, word)| letters.entry(to).or_default().push(word));
-        for ((to, life), words) in letters {
-            let packets = message::packets(self.terms.list, life, words);
+        for ((to, run), words) in letters {
+            let packets = message::packets(self.terms.list, run, words);
             out.extend(packets.into_iter().map(|bytes| Action::Send { to: to.clone(), bytes }));
         }
     }

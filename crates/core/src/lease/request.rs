@@ -47,13 +47,13 @@ pub(super) enum State {
     /// Holds the lease.
     Holding(Hold),
     /// The lease ended, and the driver has yet to say that it has stopped.
-    Lost { life: u64, number: u64 },
+    Lost { run: u64, number: u64 },
 }
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Hold {
     /// Life of the agent that got the lease, under which the voters know it.
-    pub(super) life: u64,
+    pub(super) run: u64,
     pub(super) number: u64,
     pub(super) place: u8,
     /// Time at which the driver must begin to stop, and the end.
@@ -83,7 +83,7 @@ pub(super) struct LeaseRequest {
     pub(super) why: Why,
     pub(super) is_low: bool,
     /// Last news for the driver.
-    pub(super) told: Option<Why>,
+    pub(super) reported: Option<Why>,
 }
 
 impl Round {
@@ -159,9 +159,9 @@ impl Round {
     }
 
     /// Says something to all voters that have not answered.
-    pub(super) fn broadcast(&self, life: u64, ask: &Ask, cx: &mut Cx<'_>) {
+    pub(super) fn broadcast(&self, run: u64, ask: &Ask, cx: &mut Cx<'_>) {
         for voter in (0..cx.terms.voters.len()).filter(|voter| (self.yes | self.no) & 1 << voter == 0) {
-            cx.said.asks.push((voter, life, Ask { ballot: self.ballot, ..ask.clone() }));
+            cx.output.asks.push((voter, run, Ask { ballot: self.ballot, ..ask.clone() }));
         }
     }
 }
@@ -202,9 +202,9 @@ impl LeaseRequest {
 
     /// Sends the present round to all voters that have not answered, in the name of this life, or of that which got the
     /// lease.
-    pub(super) fn send(&mut self, life: u64, cx: &mut Cx<'_>) {
+    pub(super) fn send(&mut self, run: u64, cx: &mut Cx<'_>) {
         let Want { name, at_most: of, priority, takes_back, ends_in, waits } = self.want.clone();
-        let life = self.life(life);
+        let run = self.run(run);
         let (round, what) = match &self.state {
             State::Preparing { round, .. } => {
                 let waited = cx.now.since(self.since).as_millis() as u64;
@@ -219,37 +219,37 @@ impl LeaseRequest {
             State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Lost { .. } => return,
         };
         let ask = Ask { name, ballot: round.ballot, what, ends_in, tries: !waits };
-        round.broadcast(life, &ask, cx);
+        round.broadcast(run, &ask, cx);
     }
 
     /// The life under which the voters know the lease; `own` is that of this agent.
-    pub(super) fn life(&self, own: u64) -> u64 {
+    pub(super) fn run(&self, own: u64) -> u64 {
         match &self.state {
-            State::Holding(Hold { life, .. }) | State::Lost { life, .. } => *life,
+            State::Holding(Hold { run, .. }) | State::Lost { run, .. } => *run,
             _ => own,
         }
     }
 
     /// Whether it holds the lease of this receipt, or did until it ended.
     pub(super) fn has(&self, receipt: &Receipt) -> bool {
-        let (State::Holding(Hold { life, number, .. }) | State::Lost { life, number }) = &self.state else {
+        let (State::Holding(Hold { run, number, .. }) | State::Lost { run, number }) = &self.state else {
             return false;
         };
-        self.want.name == receipt.name && (*life, *number) == (receipt.life, receipt.number)
+        self.want.name == receipt.name && (*run, *number) == (receipt.life, receipt.number)
     }
 }
 
 impl Hold {
     /// A lease with its life, number and place, the times to stop and to end, and the round that got it.
     pub(super) fn new(
-        (life, number, place): (u64, u64, u8),
+        (run, number, place): (u64, u64, u8),
         (stop, until): (Instant, Instant),
         round: Round,
         renew_at: Instant,
     ) -> Hold {
         let (is_stopping, gives_way, is_abandoned) = (false, false, false);
         Hold {
-            life,
+            run,
             number,
             place,
             stop,
@@ -275,7 +275,7 @@ impl Hold {
 
     /// The event that tells the driver of the lease.
     pub(super) fn event(&self, name: &Text) -> Event {
-        let receipt = Receipt { name: name.clone(), number: self.number, life: self.life };
+        let receipt = Receipt { name: name.clone(), number: self.number, life: self.run };
         let Hold { place, stop, until, .. } = *self;
         Event::Held { receipt, place, ballot: self.round.ballot, stop, until }
     }

@@ -28,7 +28,7 @@ const DUEL: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug, Hash)]
 struct Return {
     name: Text,
-    life: u64,
+    run: u64,
     number: u64,
     round: Round,
 }
@@ -36,10 +36,10 @@ struct Return {
 /// Wishes and leases of this host.
 #[derive(Clone, Debug)]
 pub(super) struct Requester {
-    life: u64,
+    run: u64,
     /// Highest ballot that was used or heard.
     top: u64,
-    wishes: BTreeMap<WantId, LeaseRequest>,
+    requests: BTreeMap<WantId, LeaseRequest>,
     returns: Vec<Return>,
     rng: Rng,
 }
@@ -55,7 +55,7 @@ pub(super) struct Output {
 pub(super) struct Cx<'a> {
     pub(super) now: Instant,
     pub(super) terms: &'a Terms,
-    pub(super) said: &'a mut Output,
+    pub(super) output: &'a mut Output,
     /// A voter with another list, because of which nothing new is granted.
     pub(super) rival: Option<&'a Text>,
 }
@@ -63,39 +63,44 @@ pub(super) struct Cx<'a> {
 impl Requester {
     /// An asker that wants nothing.
     pub(super) fn new(mut rng: Rng, top: u64) -> Requester {
-        Requester { life: rng.u64(), top, wishes: BTreeMap::new(), returns: Vec::new(), rng }
+        Requester { run: rng.u64(), top, requests: BTreeMap::new(), returns: Vec::new(), rng }
     }
 
     /// Time at which something is due.
     pub(super) fn due(&self, terms: &Terms) -> Instant {
         let returns = self.returns.iter().map(|back| back.round.resend_at);
-        self.wishes.values().map(|wish| wish.due(terms)).chain(returns).min().unwrap_or(Instant::NEVER)
+        self.requests
+            .values()
+            .map(|request| request.due(terms))
+            .chain(returns)
+            .min()
+            .unwrap_or(Instant::NEVER)
     }
 
     /// Begins to ask for a lease.
     pub(super) fn want(&mut self, id: WantId, want: Want, cx: &mut Cx<'_>) {
-        if self.wishes.contains_key(&id) {
+        if self.requests.contains_key(&id) {
             return;
         }
         // Of the wants of one host for one name, one after the other is served, whatever the number of places.
-        let alike = || self.wishes.values().filter(|wish| wish.want.name == want.name);
+        let alike = || self.requests.values().filter(|request| request.want.name == want.name);
         let is_held = alike().any(LeaseRequest::is_held);
         let is_first = !is_held && !alike().any(LeaseRequest::is_asking);
         let behind = if is_held { Why::Held(cx.terms.own.clone()) } else { Why::Turn };
         let is_hopeless = !is_first && !want.waits;
         let refusal = self.refusal(&want, cx).or_else(|| is_hopeless.then(|| behind.clone()));
         if let Some(why) = refusal {
-            return cx.said.events.push((id, Event::Refused(why)));
+            return cx.output.events.push((id, Event::Refused(why)));
         }
-        let (state, told) = if is_first {
+        let (state, reported) = if is_first {
             (State::Waiting { until: cx.now, is_patient: false }, None)
         } else {
-            cx.said.events.push((id, Event::Waiting(behind.clone())));
+            cx.output.events.push((id, Event::Waiting(behind.clone())));
             (State::Queued, Some(behind))
         };
         let why = Why::Unreachable;
-        let wish = LeaseRequest { want, since: cx.now, state, tries: 0, why, is_low: false, told };
-        self.wishes.insert(id, wish);
+        let request = LeaseRequest { want, since: cx.now, state, tries: 0, why, is_low: false, reported };
+        self.requests.insert(id, request);
     }
 
     /// Why a wish is refused at once, whoever holds the lease.
@@ -106,20 +111,20 @@ impl Requester {
         match () {
             () if cx.terms.voters.is_empty() => Some(Why::NoVoters),
             () if !is_valid => Some(Why::Invalid),
-            () if self.wishes.len() >= limits::LEASES_WANTED => Some(Why::TooMany),
+            () if self.requests.len() >= limits::LEASES_WANTED => Some(Why::TooMany),
             () => None,
         }
     }
 
     /// Goes on with a lease that an earlier life has got, and asks for more time.
     pub(super) fn resume(&mut self, id: WantId, want: Want, grip: Grip, cx: &mut Cx<'_>) {
-        let Grip { life, number, place, ballot, until } = grip;
-        let receipt = Receipt { name: want.name.clone(), number, life };
+        let Grip { life: run, number, place, ballot, until } = grip;
+        let receipt = Receipt { name: want.name.clone(), number, life: run };
         // This very life may have it, for a client whose connection broke.
-        let known = self.holder(&receipt).and_then(|known| self.wishes.remove(&known));
+        let known = self.holder(&receipt).and_then(|known| self.requests.remove(&known));
         let refusal = self.refusal(&want, cx).or((place >= want.at_most).then_some(Why::Invalid));
         if let Some(why) = refusal {
-            return cx.said.events.push((id, Event::Refused(why)));
+            return cx.output.events.push((id, Event::Refused(why)));
         }
         // The earlier life may have used higher ballots than the one that was told. One that is used again would be taken for
         // the same ask, and bring no time.
@@ -131,16 +136,17 @@ impl Requester {
         };
         // The client itself knows when to begin to stop. This is the latest time.
         let stop = Instant::from_nanos(until.as_nanos().saturating_sub(cx.terms.grace().as_nanos() as u64));
-        let hold = Hold::new((life, number, place), (stop, until), Round::default(), cx.now);
+        let hold = Hold::new((run, number, place), (stop, until), Round::default(), cx.now);
         let (since, why) = (cx.now, Why::Unreachable);
         let state = State::Holding(Hold { is_resumed: true, ..hold });
-        self.wishes.insert(id, LeaseRequest { want, since, state, tries: 0, why, is_low: false, told: None });
+        self.requests
+            .insert(id, LeaseRequest { want, since, state, tries: 0, why, is_low: false, reported: None });
     }
 
     /// Asks for more time for all leases now.
     pub(super) fn extend(&mut self, cx: &mut Cx<'_>) {
-        for id in self.wishes.keys().copied().collect::<Vec<WantId>>() {
-            if let Some(LeaseRequest { state: State::Holding(hold), .. }) = self.wishes.get(&id)
+        for id in self.requests.keys().copied().collect::<Vec<WantId>>() {
+            if let Some(LeaseRequest { state: State::Holding(hold), .. }) = self.requests.get(&id)
                 && !hold.is_abandoned
             {
                 self.renew(id, cx);
@@ -150,54 +156,54 @@ impl Requester {
 
     /// Sends the asks for more time again that have no majority yet.
     pub(super) fn repeat(&mut self, cx: &mut Cx<'_>) {
-        for wish in self.wishes.values_mut() {
-            if matches!(&wish.state, State::Holding(hold) if !hold.is_abandoned && !hold.round.has_majority(cx.terms))
+        for request in self.requests.values_mut() {
+            if matches!(&request.state, State::Holding(hold) if !hold.is_abandoned && !hold.round.has_majority(cx.terms))
             {
-                wish.send(self.life, cx);
+                request.send(self.run, cx);
             }
         }
     }
 
     /// Gives a lease back, or does not want it any more.
     pub(super) fn give_back(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let Some(wish) = self.wishes.remove(&id) else { return };
-        let name = wish.want.name.clone();
-        let number = match &wish.state {
+        let Some(request) = self.requests.remove(&id) else { return };
+        let name = request.want.name.clone();
+        let number = match &request.state {
             State::Proposing { round, .. } => Some(round.ballot),
             State::Holding(Hold { number, .. }) | State::Lost { number, .. } => Some(*number),
             State::Queued | State::Waiting { .. } | State::Resting { .. } | State::Preparing { .. } => None,
         };
-        if wish.is_asking() {
-            Round::new(self.top, cx).broadcast(self.life, &Ask::new(&name, Request::Withdraw), cx);
+        if request.is_asking() {
+            Round::new(self.top, cx).broadcast(self.run, &Ask::new(&name, Request::Withdraw), cx);
         }
         if let Some(number) = number {
-            self.release(Receipt { name: name.clone(), number, life: wish.life(self.life) }, cx);
+            self.release(Receipt { name: name.clone(), number, life: request.run(self.run) }, cx);
         }
         self.promote(&name, cx.now);
     }
 
     /// Lets a lease run out. Until then no other want of this host gets the name.
     pub(super) fn abandon(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        let State::Holding(hold) = &mut wish.state else { return self.give_back(id, cx) };
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let State::Holding(hold) = &mut request.state else { return self.give_back(id, cx) };
         (hold.is_abandoned, hold.is_stopping, hold.renew_at) = (true, true, Instant::NEVER);
         hold.round.sends = SENDS;
     }
 
     /// Tells the voters that a lease has ended. It may be one of an earlier life.
     pub(super) fn release(&mut self, receipt: Receipt, cx: &mut Cx<'_>) {
-        let Receipt { name, number, life } = receipt;
+        let Receipt { name, number, life: run } = receipt;
         let round = Round::new(self.ballot(), cx);
-        round.broadcast(life, &Ask::new(&name, Request::Release { number }), cx);
+        round.broadcast(run, &Ask::new(&name, Request::Release { number }), cx);
         if self.returns.len() >= limits::LEASES_RETURNED {
             self.returns.remove(0);
         }
-        self.returns.push(Return { name, life, number, round });
+        self.returns.push(Return { name, run, number, round });
     }
 
     /// The want that holds the lease of this receipt.
     pub(super) fn holder(&self, receipt: &Receipt) -> Option<WantId> {
-        self.wishes.iter().find(|(_, wish)| wish.has(receipt)).map(|(id, _)| *id)
+        self.requests.iter().find(|(_, request)| request.has(receipt)).map(|(id, _)| *id)
     }
 
     /// A ballot that was never used.
@@ -208,14 +214,14 @@ impl Requester {
 
     /// Lets the next want for this name ask, if none does.
     fn promote(&mut self, name: &Text, now: Instant) {
-        let alike = || self.wishes.iter().filter(|(_, wish)| wish.want.name == *name);
-        if alike().any(|(_, wish)| wish.is_asking() || wish.is_held()) {
+        let alike = || self.requests.iter().filter(|(_, request)| request.want.name == *name);
+        if alike().any(|(_, request)| request.is_asking() || request.is_held()) {
             return;
         }
-        let queued = alike().filter(|(_, wish)| matches!(wish.state, State::Queued));
-        let next = queued.min_by_key(|(id, wish)| (std::cmp::Reverse(wish.want.priority), **id));
-        if let Some(wish) = next.map(|(id, _)| *id).and_then(|id| self.wishes.get_mut(&id)) {
-            wish.state = State::Waiting { until: now, is_patient: false };
+        let queued = alike().filter(|(_, request)| matches!(request.state, State::Queued));
+        let next = queued.min_by_key(|(id, request)| (std::cmp::Reverse(request.want.priority), **id));
+        if let Some(request) = next.map(|(id, _)| *id).and_then(|id| self.requests.get_mut(&id)) {
+            request.state = State::Waiting { until: now, is_patient: false };
         }
     }
 
@@ -224,7 +230,7 @@ impl Requester {
         if cx.now < self.due(cx.terms) {
             return;
         }
-        for id in self.wishes.keys().copied().collect::<Vec<WantId>>() {
+        for id in self.requests.keys().copied().collect::<Vec<WantId>>() {
             self.advance(id, cx);
         }
         self.returns.retain_mut(|back| {
@@ -232,16 +238,16 @@ impl Requester {
             let goes_on = !is_due || back.round.repeat(cx);
             if is_due && goes_on {
                 let ask = Ask::new(&back.name, Request::Release { number: back.number });
-                back.round.broadcast(back.life, &ask, cx);
+                back.round.broadcast(back.run, &ask, cx);
             }
             goes_on
         });
     }
 
     fn advance(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let (life, now) = (self.life, cx.now);
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        match &mut wish.state {
+        let (run, now) = (self.run, cx.now);
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        match &mut request.state {
             State::Waiting { until, is_patient }
                 if *until <= if *is_patient { now + cx.terms.time * 2 / 5 } else { now } =>
             {
@@ -250,33 +256,33 @@ impl Requester {
             State::Resting { until, .. } if *until <= now + cx.terms.rest() / 2 => self.prepare(id, cx),
             State::Preparing { round, .. } | State::Proposing { round, .. } if round.resend_at <= now => {
                 if round.repeat(cx) {
-                    wish.send(life, cx);
+                    request.send(run, cx);
                 } else {
                     self.fail(id, cx);
                 }
             }
             State::Holding(hold) if hold.until <= now && hold.is_abandoned => {
-                let name = wish.want.name.clone();
-                self.wishes.remove(&id);
+                let name = request.want.name.clone();
+                self.requests.remove(&id);
                 self.promote(&name, now);
             }
             State::Holding(hold) if hold.until <= now => {
-                wish.state = State::Lost { life: hold.life, number: hold.number };
-                cx.said.events.push((id, Event::Lost));
+                request.state = State::Lost { run: hold.run, number: hold.number };
+                cx.output.events.push((id, Event::Lost));
             }
             State::Holding(hold) => {
                 if !hold.is_stopping && hold.stop <= now {
                     hold.is_stopping = true;
-                    cx.said.events.push((id, Event::Stop { by: hold.until }));
+                    cx.output.events.push((id, Event::Stop { by: hold.until }));
                 }
                 let is_due = hold.round.resend_at <= now;
                 if hold.renew_at <= now + cx.terms.renewal() / 2 {
                     self.renew(id, cx);
                 } else if is_due
-                    && !hold.round.is_settled(cx.terms, wish.want.ends_in)
+                    && !hold.round.is_settled(cx.terms, request.want.ends_in)
                     && hold.round.repeat(cx)
                 {
-                    wish.send(life, cx);
+                    request.send(run, cx);
                 }
             }
             _ => {}
@@ -286,64 +292,64 @@ impl Requester {
     /// Asks for promises.
     fn prepare(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let round = Round::new(self.ballot(), cx);
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        (wish.why, wish.is_low) = (Why::Unreachable, false);
-        wish.state = State::Preparing { round, taken: [0; limits::LEASE_VOTERS] };
-        wish.send(self.life, cx);
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        (request.why, request.is_low) = (Why::Unreachable, false);
+        request.state = State::Preparing { round, taken: [0; limits::LEASE_VOTERS] };
+        request.send(self.run, cx);
     }
 
     /// Asks for more time.
     fn renew(&mut self, id: WantId, cx: &mut Cx<'_>) {
         let round = Round::new(self.ballot(), cx);
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        if let State::Holding(hold) = &mut wish.state {
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        if let State::Holding(hold) = &mut request.state {
             (hold.round, hold.renew_at, hold.rivals) = (round, cx.now + cx.terms.renewal(), 0);
         }
-        wish.send(self.life, cx);
+        request.send(self.run, cx);
     }
 
     /// Ends an attempt that cannot succeed.
     fn fail(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
+        let Some(request) = self.requests.get_mut(&id) else { return };
         let proposed =
-            if let State::Proposing { round, .. } = &wish.state { Some(round.ballot) } else { None };
-        let (name, why) = (wish.want.name.clone(), wish.why.clone());
+            if let State::Proposing { round, .. } = &request.state { Some(round.ballot) } else { None };
+        let (name, why) = (request.want.name.clone(), request.why.clone());
         let time = cx.terms.time;
         // Whoever does not wait still asks until somebody holds the lease. What keeps it from that is over by then.
         let is_open =
-            wish.since + time * 3 > cx.now && wish.round().is_some_and(|round| round.is_open(cx.terms));
-        if !wish.is_low && !wish.want.waits && !is_open {
-            cx.said.events.push((id, Event::Refused(why)));
+            request.since + time * 3 > cx.now && request.round().is_some_and(|round| round.is_open(cx.terms));
+        if !request.is_low && !request.want.waits && !is_open {
+            cx.output.events.push((id, Event::Refused(why)));
             return self.give_back(id, cx);
         }
-        wish.tries = if wish.is_low || why == Why::Unreachable { wish.tries + 1 } else { 0 };
-        let grown = 1 << wish.tries.min(6);
+        request.tries = if request.is_low || why == Why::Unreachable { request.tries + 1 } else { 0 };
+        let grown = 1 << request.tries.min(6);
         // The refusal told this host the current ballots, so it may ask again at once. A second refusal means that another
         // host is asking too.
         let (pause, is_patient) = match why {
-            _ if wish.is_low && wish.tries == 1 => (Duration::ZERO, false),
-            _ if wish.is_low => (self.rng.duration_below(DUEL * grown), false),
+            _ if request.is_low && request.tries == 1 => (Duration::ZERO, false),
+            _ if request.is_low => (self.rng.duration_below(DUEL * grown), false),
             Why::Unreachable => (self.rng.duration_below((cx.terms.resend() * grown).min(time)), false),
-            _ if !wish.want.waits => (TRY + self.rng.duration_below(TRY), false),
+            _ if !request.want.waits => (TRY + self.rng.duration_below(TRY), false),
             _ => (time + self.rng.duration_below(time * 2 / 5), true),
         };
-        wish.state = match wish.round() {
+        request.state = match request.round() {
             Some(round) if is_patient && round.yes == 0 && round.no == round.rest => {
                 State::Resting { until: cx.now + cx.terms.rest(), ballot: round.ballot }
             }
             _ => State::Waiting { until: cx.now + pause, is_patient },
         };
-        if !wish.is_low && wish.want.waits && wish.told.as_ref() != Some(&why) {
-            wish.told = Some(why.clone());
-            cx.said.events.push((id, Event::Waiting(why)));
+        if !request.is_low && request.want.waits && request.reported.as_ref() != Some(&why) {
+            request.reported = Some(why.clone());
+            cx.output.events.push((id, Event::Waiting(why)));
         }
         if let Some(number) = proposed {
-            self.release(Receipt { name, number, life: self.life }, cx);
+            self.release(Receipt { name, number, life: self.run }, cx);
         }
     }
 
     /// Takes the answer of a voter to an ask of this life, or of an earlier one.
-    pub(super) fn hear(&mut self, voter: usize, life: u64, answer: Answer, cx: &mut Cx<'_>) {
+    pub(super) fn hear(&mut self, voter: usize, run: u64, answer: Answer, cx: &mut Cx<'_>) {
         let Answer { name, ballot, next, what, ends_in, may_rest } = answer;
         let reach = self.top.saturating_add(limits::BALLOT_LEAP);
         self.top = self.top.max(next.saturating_sub(1).min(reach));
@@ -351,26 +357,27 @@ impl Requester {
         if what == Reply::Released {
             let all = (1 << cx.terms.voters.len()) - 1;
             self.returns.retain_mut(|back| {
-                back.round.yes |= if (back.life, back.round.ballot) == (life, ballot) { bit } else { 0 };
+                back.round.yes |= if (back.run, back.round.ballot) == (run, ballot) { bit } else { 0 };
                 u32::from(back.round.yes) != all
             });
             return;
         }
-        if what == Reply::Free && life == self.life {
+        if what == Reply::Free && run == self.run {
             return self.on_free(voter, &name, cx);
         }
         if !may_rest {
             // This voter answers after the majority, and would forget a host that rests.
             self.wake(|ballot_of_rest| ballot_of_rest == ballot, cx);
         }
-        let own = self.life;
-        let is_its = |wish: &mut LeaseRequest| {
-            wish.life(own) == life && wish.round().is_some_and(|round| round.ballot == ballot)
+        let own = self.run;
+        let is_its = |request: &mut LeaseRequest| {
+            request.run(own) == run && request.round().is_some_and(|round| round.ballot == ballot)
         };
-        let asked = self.wishes.iter_mut().find_map(|(id, wish)| is_its(wish).then_some((*id, wish)));
-        let Some((id, wish)) = asked else { return };
-        let (priority, is_long) = (wish.want.priority, ends_in >= wish.want.ends_in);
-        match (&mut wish.state, what) {
+        let asked =
+            self.requests.iter_mut().find_map(|(id, request)| is_its(request).then_some((*id, request)));
+        let Some((id, request)) = asked else { return };
+        let (priority, is_long) = (request.want.priority, ends_in >= request.want.ends_in);
+        match (&mut request.state, what) {
             (State::Preparing { round, taken }, Reply::Promise { taken: places }) => {
                 round.agree(bit, false);
                 taken[voter] = places;
@@ -393,7 +400,7 @@ impl Requester {
             (_, Reply::Size { of }) => return self.refuse(id, voter, Why::Size(of), cx),
             (_, Reply::Full) => return self.refuse(id, voter, Why::Full, cx),
             (_, Reply::Low) => {
-                wish.is_low = true;
+                request.is_low = true;
                 return self.refuse(id, voter, Why::Unreachable, cx);
             }
             _ => return,
@@ -408,33 +415,33 @@ impl Requester {
 
     /// The same for those that rest since one of these ballots.
     fn wake(&mut self, is_meant: impl Fn(u64) -> bool, cx: &Cx<'_>) {
-        for wish in self.wishes.values_mut() {
-            if let State::Resting { until, ballot } = wish.state
+        for request in self.requests.values_mut() {
+            if let State::Resting { until, ballot } = request.state
                 && is_meant(ballot)
             {
-                wish.state = State::Waiting { until: until.min(cx.now + cx.terms.time), is_patient: true };
+                request.state = State::Waiting { until: until.min(cx.now + cx.terms.time), is_patient: true };
             }
         }
     }
 
     /// Takes note that a voter has another list.
     pub(super) fn on_other_list(&mut self, voter: usize, cx: &mut Cx<'_>) {
-        for id in self.wishes.keys().copied().collect::<Vec<WantId>>() {
+        for id in self.requests.keys().copied().collect::<Vec<WantId>>() {
             self.refuse(id, voter, Why::OtherList(cx.terms.voters[voter].clone()), cx);
         }
     }
 
     /// A voter says that it is time to ask.
     fn on_free(&mut self, voter: usize, name: &Text, cx: &mut Cx<'_>) {
-        let life = self.life;
-        for wish in self.wishes.values_mut().filter(|wish| wish.want.name == *name) {
-            match &mut wish.state {
+        let run = self.run;
+        for request in self.requests.values_mut().filter(|request| request.want.name == *name) {
+            match &mut request.state {
                 State::Waiting { .. } | State::Resting { .. } => {
-                    wish.state = State::Waiting { until: cx.now, is_patient: false };
+                    request.state = State::Waiting { until: cx.now, is_patient: false };
                 }
                 State::Preparing { round, .. } if round.no & 1 << voter != 0 => {
                     round.reopen(1 << voter);
-                    wish.send(life, cx);
+                    request.send(run, cx);
                 }
                 // The refusal that this overtook may still come.
                 State::Preparing { round, .. } => round.freed |= 1 << voter,
@@ -445,34 +452,35 @@ impl Requester {
 
     /// Counts a voter that does not agree to the present round.
     fn refuse(&mut self, id: WantId, voter: usize, why: Why, cx: &mut Cx<'_>) {
-        let (life, bit) = (self.life, 1 << voter);
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        let Some(round) = wish.round().filter(|round| round.yes & bit == 0) else { return };
+        let (run, bit) = (self.run, 1 << voter);
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let Some(round) = request.round().filter(|round| round.yes & bit == 0) else { return };
         if round.freed & bit != 0 {
             round.freed &= !bit;
-            return wish.send(life, cx);
+            return request.send(run, cx);
         }
         round.refuse(bit, &why);
-        wish.why = why.max(wish.why.clone());
+        request.why = why.max(request.why.clone());
         self.count(id, cx);
     }
 
     /// Goes on if the present round has a majority, or cannot get one any more.
     fn count(&mut self, id: WantId, cx: &mut Cx<'_>) {
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
+        let Some(request) = self.requests.get_mut(&id) else { return };
         let majority = cx.terms.majority();
-        match &mut wish.state {
+        match &mut request.state {
             State::Preparing { round, taken } => {
                 let is_free =
                     |voter: &usize, place: u8| round.yes >> voter & 1 & !(taken[*voter] >> place) as u8 == 1;
                 let votes = |place| (0..cx.terms.voters.len()).filter(|voter| is_free(voter, place)).count();
-                let best = (0..wish.want.at_most).map(|place| (votes(place), std::cmp::Reverse(place))).max();
+                let best =
+                    (0..request.want.at_most).map(|place| (votes(place), std::cmp::Reverse(place))).max();
                 let Some((votes, std::cmp::Reverse(place))) = best else { return };
                 if votes >= majority {
                     // The clock of the lease starts here, before anybody is asked for it.
                     let round = Round::new(round.ballot, cx);
-                    wish.state = State::Proposing { round, place };
-                    wish.send(self.life, cx);
+                    request.state = State::Proposing { round, place };
+                    request.send(self.run, cx);
                 } else if votes + round.pending(cx.terms) < majority {
                     self.fail(id, cx);
                 }
@@ -487,18 +495,18 @@ impl Requester {
             }
             State::Holding(hold) => {
                 let round = hold.round.clone();
-                if round.has_majority(cx.terms) && hold.extend(&round, wish.want.ends_in, cx.terms) {
-                    cx.said.events.push((id, hold.event(&wish.want.name)));
+                if round.has_majority(cx.terms) && hold.extend(&round, request.want.ends_in, cx.terms) {
+                    cx.output.events.push((id, hold.event(&request.want.name)));
                 }
                 if hold.is_abandoned {
                     return;
                 }
                 if !hold.gives_way && hold.rivals.count_ones() as usize >= majority {
                     hold.gives_way = true;
-                    cx.said.events.push((id, Event::GiveWay));
+                    cx.output.events.push((id, Event::GiveWay));
                 }
-                if wish.is_low && hold.round.is_lost(cx.terms) {
-                    (wish.is_low, hold.renew_at) = (false, cx.now);
+                if request.is_low && hold.round.is_lost(cx.terms) {
+                    (request.is_low, hold.renew_at) = (false, cx.now);
                 }
             }
             _ => {}
@@ -507,15 +515,16 @@ impl Requester {
 
     /// Holds a lease that a majority has granted.
     fn hold(&mut self, id: WantId, round: Round, place: u8, cx: &mut Cx<'_>) {
-        let Some(wish) = self.wishes.get_mut(&id) else { return };
-        let times = (round.start + cx.terms.calm(), round.until(cx.terms, wish.want.ends_in));
+        let Some(request) = self.requests.get_mut(&id) else { return };
+        let times = (round.start + cx.terms.calm(), round.until(cx.terms, request.want.ends_in));
         let renew_at = round.start + cx.terms.renewal();
-        let hold = Hold::new((self.life, round.ballot, place), times, round, renew_at);
+        let hold = Hold::new((self.run, round.ballot, place), times, round, renew_at);
         if hold.stop <= cx.now {
             // The grants came so late that the lease would end before it began.
             return self.fail(id, cx);
         }
-        cx.said.events.push((id, hold.event(&wish.want.name)));
-        (wish.state, wish.tries, wish.is_low, wish.told) = (State::Holding(hold), 0, false, None);
+        cx.output.events.push((id, hold.event(&request.want.name)));
+        (request.state, request.tries, request.is_low, request.reported) =
+            (State::Holding(hold), 0, false, None);
     }
 }

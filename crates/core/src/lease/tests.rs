@@ -184,7 +184,7 @@ impl Cluster {
 }
 
 #[test]
-fn one_host_holds_a_name_and_hands_it_over_at_once() {
+fn lease_has_one_holder_and_is_handed_over_at_once() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.run(ms(10));
@@ -210,7 +210,7 @@ fn one_host_holds_a_name_and_hands_it_over_at_once() {
 }
 
 #[test]
-fn a_host_has_a_name_once_whatever_the_number_of_places() {
+fn host_holds_at_most_one_slot_of_a_lease() {
     let mut cluster = Cluster::new(3, 3);
     let two = Want { at_most: 2, ..want("reload") };
     cluster.want("a", 1, two.clone());
@@ -230,7 +230,7 @@ fn a_host_has_a_name_once_whatever_the_number_of_places() {
 }
 
 #[test]
-fn a_lease_that_is_abandoned_runs_out() {
+fn abandoned_lease_expires() {
     let mut cluster = Cluster::new(3, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(TIME);
@@ -247,7 +247,7 @@ fn a_lease_that_is_abandoned_runs_out() {
 }
 
 #[test]
-fn a_farewell_ends_a_lease_in_the_name_of_an_agent_that_is_gone() {
+fn prepared_release_ends_the_lease_of_a_dead_agent() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.run(TIME);
@@ -269,7 +269,7 @@ fn a_farewell_ends_a_lease_in_the_name_of_an_agent_that_is_gone() {
 }
 
 #[test]
-fn a_single_voter_needs_nobody() {
+fn single_voter_is_its_own_quorum() {
     let mut cluster = Cluster::new(1, 1);
     cluster.want("a", 1, want("vip"));
     assert_eq!(cluster.holders().len(), 1);
@@ -279,7 +279,7 @@ fn a_single_voter_needs_nobody() {
 }
 
 #[test]
-fn a_lease_ends_when_a_majority_does_not_answer() {
+fn lease_ends_without_a_quorum() {
     let mut cluster = Cluster::new(3, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(ms(10));
@@ -307,7 +307,7 @@ fn a_lease_ends_when_a_majority_does_not_answer() {
 }
 
 #[test]
-fn a_machine_that_slept_has_lost_its_leases() {
+fn suspended_host_loses_its_leases() {
     let mut cluster = Cluster::new(3, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(ms(10));
@@ -322,7 +322,7 @@ fn a_machine_that_slept_has_lost_its_leases() {
 }
 
 #[test]
-fn the_highest_priority_comes_first_and_may_take_back() {
+fn highest_priority_goes_first_and_may_preempt() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(ms(10));
@@ -347,7 +347,7 @@ fn the_highest_priority_comes_first_and_may_take_back() {
 }
 
 #[test]
-fn a_name_may_have_several_holders_but_one_number_of_them() {
+fn semaphore_holders_must_agree_on_the_limit() {
     let mut cluster = Cluster::new(5, 3);
     let of = |at_most| Want { at_most, ..want("reload") };
     for name in ["a", "b", "c", "d"] {
@@ -370,7 +370,7 @@ fn a_name_may_have_several_holders_but_one_number_of_them() {
 }
 
 #[test]
-fn a_script_that_asks_for_thousands_is_refused_at_once() {
+fn excess_requests_are_refused_at_once() {
     let mut cluster = Cluster::new(3, 3);
     for id in 0..5000 {
         cluster.want("a", id, want(&format!("{id}{}", "x".repeat(120))));
@@ -411,7 +411,7 @@ fn idle_leases_cost_two_packets_a_second_and_share_them() {
 }
 
 #[test]
-fn another_list_gets_no_vote_and_is_named() {
+fn mismatched_voter_list_gets_no_vote_and_is_reported() {
     let mut cluster = Cluster::new(2, 3);
     cluster.start(terms("c", &["b", "c", "d"]));
     cluster.run(TIME * 2);
@@ -424,7 +424,7 @@ fn another_list_gets_no_vote_and_is_named() {
 }
 
 #[test]
-fn terms_are_the_same_in_any_order() {
+fn voter_list_hash_ignores_order() {
     let new =
         |voters: &[&str], time| Terms::new("a".into(), voters.iter().map(|name| text(name)).collect(), time);
     let list = |voters: &[&str], time| new(voters, time).expect("they are sound").list();
@@ -440,7 +440,7 @@ fn terms_are_the_same_in_any_order() {
 }
 
 #[test]
-fn numbers_grow_when_all_voters_have_restarted() {
+fn fencing_tokens_grow_after_all_voters_restart() {
     let mut cluster = Cluster::new(3, 3);
     let mut last = 0;
     for id in 0..5 {
@@ -456,7 +456,7 @@ fn numbers_grow_when_all_voters_have_restarted() {
 }
 
 #[test]
-fn a_lease_of_an_earlier_life_can_be_given_back() {
+fn lease_of_an_earlier_run_can_be_released() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.run(ms(10));
@@ -471,7 +471,7 @@ fn a_lease_of_an_earlier_life_can_be_given_back() {
 }
 
 #[test]
-fn the_last_ballots_are_never_used() {
+fn highest_ballots_are_never_used() {
     let mut cluster = Cluster::new(3, 3);
     let letter = |ballot| {
         let what = Request::Prepare { of: 1, priority: 0, takes_back: false, waited: 0 };
@@ -561,7 +561,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_host_that_needs_time_to_end_has_it_if_a_majority_grants_it() {
+fn stop_time_applies_if_a_quorum_grants_it() {
     let needs = ms(7_500);
     let slow = Want { ends_in: needs, ..want("vip") };
     let mut cluster = Cluster::new(4, 3);
@@ -587,7 +587,7 @@ fn a_host_that_needs_time_to_end_has_it_if_a_majority_grants_it() {
 }
 
 #[test]
-fn a_disk_that_is_full_costs_only_the_time_to_end() {
+fn full_disk_costs_only_the_stop_time() {
     let mut cluster = Cluster::new(3, 3);
     let slow = Want { ends_in: TIME, ..want("vip") };
     let mut actions = Vec::new();
@@ -601,7 +601,7 @@ fn a_disk_that_is_full_costs_only_the_time_to_end() {
 }
 
 #[test]
-fn voters_that_restart_in_order_remember_what_they_have_granted() {
+fn voters_remember_grants_over_a_graceful_restart() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.want("a", 1, want("vip"));
@@ -620,7 +620,7 @@ fn voters_that_restart_in_order_remember_what_they_have_granted() {
 }
 
 #[test]
-fn a_memory_counts_once_and_under_the_same_terms() {
+fn saved_voter_state_is_valid_once_and_under_the_same_terms() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.run(TIME);
@@ -661,7 +661,7 @@ fn a_memory_counts_once_and_under_the_same_terms() {
 }
 
 #[test]
-fn a_lease_goes_on_under_a_new_agent() {
+fn lease_survives_an_agent_restart() {
     for old in [&[][..], &["a", "b", "c"]] {
         let mut cluster = Cluster::new(4, 3);
         cluster.old = old.iter().map(|name| text(name)).collect();
@@ -700,7 +700,7 @@ fn a_lease_goes_on_under_a_new_agent() {
 }
 
 #[test]
-fn a_resumed_lease_leaves_its_work_the_whole_time_to_stop() {
+fn resumed_lease_keeps_its_full_stop_time() {
     let (mut cluster, wish) = (Cluster::new(4, 3), Want { ends_in: TIME * 10, ..want("vip") });
     cluster.want("d", 1, wish.clone());
     cluster.run(TIME);
@@ -717,7 +717,7 @@ fn a_resumed_lease_leaves_its_work_the_whole_time_to_stop() {
 }
 
 #[test]
-fn a_host_that_only_tries_leaves_nothing_undone() {
+fn exactly_one_of_concurrent_try_locks_succeeds() {
     for dead in [&[][..], &["c"]] {
         for turn in 0..20 {
             let mut cluster = Cluster::new(5, 3);
@@ -746,7 +746,7 @@ fn a_host_that_only_tries_leaves_nothing_undone() {
 }
 
 #[test]
-fn while_two_lists_have_majorities_nobody_gets_a_new_lease() {
+fn two_voter_lists_with_quorums_block_new_leases() {
     let new = ["c", "d", "e"];
     let mut cluster = Cluster::new(5, 3);
     cluster.want("a", 1, want("vip"));
@@ -779,7 +779,7 @@ fn while_two_lists_have_majorities_nobody_gets_a_new_lease() {
 }
 
 #[test]
-fn a_restart_does_not_make_a_voter_forget_the_other_list() {
+fn restarted_voter_remembers_the_conflicting_list() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("a", 1, want("vip"));
     cluster.run(TIME);
@@ -833,7 +833,7 @@ fn new_voters_wait_for_the_grants_of_the_old_ones() {
 }
 
 #[test]
-fn a_host_with_a_list_of_its_own_gets_no_lease_and_stops_nobody() {
+fn host_with_its_own_voter_list_gets_no_lease_and_blocks_none() {
     for own in [&["d"][..], &["a", "d", "x"], &["x"]] {
         let mut cluster = Cluster::new(3, 3);
         cluster.start(terms("d", own));
@@ -851,7 +851,7 @@ fn a_host_with_a_list_of_its_own_gets_no_lease_and_stops_nobody() {
 }
 
 #[test]
-fn voters_that_do_not_answer_are_known_with_the_time() {
+fn unreachable_voters_are_reported_with_the_time() {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
     cluster.run(TIME);

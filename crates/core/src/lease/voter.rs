@@ -28,7 +28,7 @@ const AWAKE: usize = 2;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Party {
     pub(super) node: Text,
-    pub(super) life: u64,
+    pub(super) run: u64,
 }
 
 /// A place that is granted.
@@ -58,7 +58,7 @@ struct Waiter {
     /// Time from which its silence counts: that of its last ask, or the end of its rest.
     heard: Instant,
     /// Whether it knows that it may take a free place.
-    is_told: bool,
+    is_woken: bool,
 }
 
 /// Knowledge of a voter about a name.
@@ -152,7 +152,7 @@ impl Lease {
     /// Begins the first host's turn.
     fn begin_turn(&mut self, at: Instant) {
         self.turn = at;
-        self.waiting.iter_mut().for_each(|waiter| waiter.is_told = false);
+        self.waiting.iter_mut().for_each(|waiter| waiter.is_woken = false);
     }
 
     /// Remembers that a host waits, and returns its place in the queue.
@@ -160,9 +160,9 @@ impl Lease {
         let who = waiter.who.node.clone();
         let known = self.waiting.iter().position(|other| other.who.node == who);
         let known = known.map(|place| self.waiting.remove(place));
-        let is_told = known.as_ref().is_some_and(|known| known.is_told);
+        let is_woken = known.as_ref().is_some_and(|known| known.is_woken);
         // A host whose clock is slow seems to have come later each time that it asks. It must not lose its turn by that.
-        let called = known.as_ref().filter(|known| known.is_told && known.who == waiter.who);
+        let called = known.as_ref().filter(|known| known.is_woken && known.who == waiter.who);
         let since = called.map_or(waiter.since, |known| known.since.min(waiter.since));
         // A wish that is much younger is another one.
         let came =
@@ -171,7 +171,7 @@ impl Lease {
             self.turn = self.turn.max(waiter.heard);
         }
         if self.waiting.len() < limits::LEASE_WAITERS {
-            let waiter = Waiter { since, came, is_told, ..waiter };
+            let waiter = Waiter { since, came, is_woken, ..waiter };
             let place = self.waiting.partition_point(|other| other.rank() < waiter.rank());
             self.waiting.insert(place, waiter);
             return place;
@@ -350,14 +350,14 @@ impl Voter {
             return;
         }
         let (admitted, free, next) = (lease.admitted(now), lease.free(), lease.next);
-        for (place, waiter) in lease.waiting.iter_mut().enumerate().filter(|(_, waiter)| !waiter.is_told) {
+        for (place, waiter) in lease.waiting.iter_mut().enumerate().filter(|(_, waiter)| !waiter.is_woken) {
             if free == 0 || place >= admitted || now < self.votes.silent_until {
                 if free > 0 {
                     self.due = self.due.min(lease.turn + TURN * (place + 1).saturating_sub(free) as u32);
                 }
                 return;
             }
-            waiter.is_told = true;
+            waiter.is_woken = true;
             out.push((waiter.who.clone(), Answer::new(name, 0, next, Reply::Free)));
         }
     }
@@ -407,7 +407,7 @@ impl Voter {
                     Instant::from_nanos(now.as_nanos().saturating_sub(waited.saturating_mul(1_000_000)));
                 let who = from.clone();
                 let waiter =
-                    Waiter { who, of, priority, takes_back, since, came: now, heard: now, is_told: false };
+                    Waiter { who, of, priority, takes_back, since, came: now, heard: now, is_woken: false };
                 self.prepare(now, &mut lease, (ballot, tries), waiter)
             }
             Request::Propose { of, place, number } => {
@@ -483,7 +483,7 @@ impl Voter {
             return Some(Reply::Turn);
         }
         if let Some(waiter) = lease.waiting.get_mut(place) {
-            waiter.is_told = true;
+            waiter.is_woken = true;
         }
         let promise = (ballot, who);
         if lease.promised.as_ref() != Some(&promise) {

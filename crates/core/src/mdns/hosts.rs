@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_keeps_answering_is_told_less_and_less_often() {
+    fn responding_host_is_reported_with_backoff() {
         let mut hosts = Hosts::new();
         let mut told = Vec::new();
         for poll in 1..400 {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_fell_silent_is_new_when_it_comes_back() {
+    fn host_that_stopped_responding_is_new_when_it_returns() {
         let mut hosts = Hosts::new();
         for _ in 0..3 {
             hosts.begin_poll();
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_an_end() {
+    fn host_table_is_bounded() {
         let mut hosts = Hosts::new();
         for port in 0..MDNS_HOSTS as u16 {
             assert_eq!(hosts.hear(addr(port)), Heard::Due);

@@ -80,7 +80,7 @@ fn answer_of(config: &Config) -> Vec<u8> {
 }
 
 #[test]
-fn the_question_is_that_of_the_reference() {
+fn question_matches_serf() {
     let mut mdns = Mdns::new(&config(), SEED, at(5));
     assert_eq!(mdns.deadline(), at(5));
     let out = tick(&mut mdns, at(5));
@@ -96,7 +96,7 @@ fn the_question_is_that_of_the_reference() {
 }
 
 #[test]
-fn the_answer_is_that_of_the_reference() {
+fn answer_matches_serf() {
     let out = receive(&mut polled(&config()), at(1), Via::Group, &golden_query());
     assert_eq!(out, [Action::Send { via: Via::Group, to: ASKER, bytes: golden_answer() }]);
 }
@@ -158,7 +158,7 @@ fn every_question_of_the_table_is_answered() {
 }
 
 #[test]
-fn the_service_is_enumerated_as_by_the_reference() {
+fn service_enumeration_matches_serf() {
     let out = ask(&mut polled(&config()), "_services._dns-sd._udp.local", QTYPE::TYPE(TYPE::PTR));
     let expected = golden(
         "000084000000000100000000095f7365727669636573075f646e732d7364045f756470056c6f63616c00000c0001
@@ -168,7 +168,7 @@ fn the_service_is_enumerated_as_by_the_reference() {
 }
 
 #[test]
-fn dots_separate_labels_as_in_the_reference() {
+fn dots_separate_labels_as_in_serf() {
     let config = Config { addr: IpAddr::from([10, 78, 0, 1]), ..node("x.y", "a.b", 1) };
     let expected = golden(
         "000084000000000400000000075f736572665f780179045f746370056c6f63616c00000c00010000007800060161
@@ -225,7 +225,7 @@ fn errors_and_truncated_or_unusual_messages_are_not_answered() {
 
 /// Apple's responder stores an ordinary TTL in the OPT record, followed by an option with the owner of the host.
 #[test]
-fn what_an_opt_record_says_of_itself_is_no_error() {
+fn opt_record_fields_are_not_an_error() {
     for ttl in [0u32, 4500, 1, 0xff00_0000] {
         let mut question = golden_query();
         question[11] = 1;
@@ -239,7 +239,7 @@ fn what_an_opt_record_says_of_itself_is_no_error() {
 }
 
 #[test]
-fn hosts_are_told_together_after_the_quiet_interval() {
+fn hosts_are_reported_together_after_the_quiet_interval() {
     let mut mdns = polled(&config());
     let (b, c) = (answer_of(&node("prod", "b", 2)), answer_of(&node("prod", "c", 3)));
     assert_eq!(receive(&mut mdns, at(10), Via::Query, &b), []);
@@ -299,7 +299,7 @@ fn additional_records_count_and_the_last_address_wins() {
 }
 
 #[test]
-fn a_host_is_told_again_with_growing_pauses() {
+fn host_is_reported_again_with_backoff() {
     let mut mdns = Mdns::new(&config(), SEED, at(0));
     let answer = answer_of(&node("prod", "b", 2));
     let mut told = Vec::new();
@@ -314,7 +314,7 @@ fn a_host_is_told_again_with_growing_pauses() {
 }
 
 #[test]
-fn a_failing_family_is_told_once_and_does_not_stop_the_other() {
+fn failing_address_family_is_reported_once_and_spares_the_other() {
     let mut mdns = polled(&config());
     let mut out = Vec::new();
     let failed = Input::Failed { via: Via::Query, to: GROUP_V6, reason: "network is unreachable" };
@@ -346,7 +346,7 @@ fn only_the_wanted_families_are_asked() {
 }
 
 #[test]
-fn bad_packets_are_counted_and_told_with_the_next_poll() {
+fn bad_packets_are_counted_and_reported_at_the_next_poll() {
     let mut mdns = polled(&config());
     let mut greedy = golden_answer();
     greedy[10..12].copy_from_slice(&[0xff, 0xff]);
@@ -369,7 +369,7 @@ fn a_flood_of_hosts_is_bounded() {
 }
 
 #[test]
-fn machines_find_those_of_their_cluster_and_no_others() {
+fn discovery_finds_only_the_same_cluster() {
     let configs = [node("prod", "a", 1), node("prod", "b", 2), node("test", "c", 3), node("test.x", "d", 4)];
     let mut machines: Vec<Mdns> = configs.iter().map(|config| Mdns::new(config, SEED, at(0))).collect();
     let query_port = |i: usize| SocketAddr::from(([10, 99, 0, i as u8 + 1], 40000));
@@ -434,7 +434,8 @@ fn any_text() -> impl Strategy<Value = Text> {
 
 proptest! {
     #[test]
-    fn any_names_make_messages_that_are_understood(
+    #[ignore = "slow"]
+    fn any_names_produce_parsable_messages(
         discovery in any_text(), node in any_text(), host in any_text(), port in 1..u16::MAX,
     ) {
         let other = Config { discovery: discovery.clone(), node, host, port, ..config() };

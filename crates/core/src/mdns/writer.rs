@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_point_to_equal_ends_of_earlier_names() {
+    fn name_compression_points_to_equal_suffixes() {
         let names = ["a.x.local", "x.local", "X.local", "b.x.local"].map(Name::new_unchecked);
         let mut writer = Writer::new(1, 2, 3, 4);
         for name in &names {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_name_does_not_point_but_is_pointed_to() {
+    fn uncompressed_name_can_be_a_pointer_target() {
         let names = ["vm.local", "a.local", "a.local"].map(Name::new_unchecked);
         let mut writer = Writer::new(0, 0, 0, 0);
         writer.name(&names[0]);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_points_beyond_what_a_pointer_can_hold() {
+    fn pointers_stay_within_their_offset_range() {
         let name = Name::new_unchecked("a");
         let mut writer = Writer::new(0, 0, 0, 0);
         writer.put(&[0; POINTER_END]);

@@ -211,7 +211,7 @@ impl Serf {
         let was_open = entry.phase.is_open();
         self.absences.put(name, (ltime, Cause::Leave), now);
         // This may be a copy of a message that still waits for its word (`weigh_leave`).
-        if was_open || now >= self.latecomer.until {
+        if was_open || now >= self.missed_absences.until {
             self.members.set_phase(name, Phase::None, now);
         }
         was_open
@@ -221,7 +221,7 @@ impl Serf {
     /// that it belongs to, so there the member stays alive.
     pub(super) fn weigh_leave(&mut self, name: &[u8], now: Instant) {
         if !self.members.phase(name).is_open() && *name != *self.home.name {
-            let phase = if now < self.latecomer.until { Phase::Back } else { Phase::None };
+            let phase = if now < self.missed_absences.until { Phase::Back } else { Phase::None };
             self.members.set_phase(name, phase, now);
         }
     }

@@ -71,7 +71,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn it_moves_past_what_it_sees_and_no_further() {
+    fn lamport_clock_advances_just_past_observed_times() {
         let mut clock = Clock::new("event");
         for (seen, time) in [(0, 1), (1, 2), (1, 2), (7, 8), (3, 8)] {
             assert_eq!(clock.witness(seen), Ok(()));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn states_and_the_own_past_move_it_further() {
+    fn push_pull_may_advance_the_clock_further() {
         let mut clock = Clock::new("query");
         assert!(clock.follow(2 + limits::CLOCK_LEAP).is_err());
         assert_eq!(clock.time(), 1);
@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_never_goes_back(seen in prop::collection::vec(any::<u64>(), 0..20)) {
+        fn lamport_clock_is_monotonic(seen in prop::collection::vec(any::<u64>(), 0..20)) {
             let mut clock = Clock::new("member");
             for ltime in seen {
                 let before = clock.time();

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_second_flushes_and_three_are_the_most() {
+    fn flush_comes_after_one_quiet_second_or_three_at_most() {
         let (mut delivery, mut out) = bench();
         assert_eq!(delivery.deadline(), None);
         delivery.deliver(custom(1, "a", "x", true), at(0), &mut out);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_events_keep_the_order_in_which_they_happened() {
+    fn coalesced_events_keep_their_order() {
         let (mut delivery, mut out) = bench();
         // Gossip brings them to each node in another order. Two of them were fired at the same time.
         let mut events =
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_that_is_not_merged_overtakes_none_that_is() {
+    fn plain_event_never_overtakes_a_coalesced_one() {
         let (mut delivery, mut out) = bench();
         for (ltime, name) in [(8, "later"), (5, "stop"), (4, "halt")] {
             delivery.deliver(custom(ltime, name, "x", true), at(0), &mut out);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_passes_at_once() {
+    fn other_events_are_delivered_at_once() {
         let (mut delivery, mut out) = bench();
         delivery.deliver(custom(1, "now", "x", false), at(0), &mut out);
         delivery.deliver(Event::QueryDone { key: QueryKey { ltime: 1, id: 2 } }, at(0), &mut out);

@@ -141,7 +141,7 @@ impl Serf {
         if self.rival.is_asked && self.rival.at == Some(theirs) {
             return self.lose_name(Votes::default(), cx);
         }
-        if self.asking.is_voting() {
+        if self.outgoing_queries.is_voting() {
             self.rival.is_first |= asked.is_some();
             return;
         }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_those_who_answer_decides() {
+    fn majority_of_responses_decides() {
         #[rustfmt::skip]
         let rows = [
             (0, 0, Outcome::Undecided),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_counts_for_the_place_that_it_names() {
+    fn vote_counts_for_the_address_that_it_names() {
         let home = here(7946).socket_addr();
         let mapped = "::ffff:127.0.0.1".parse::<std::net::Ipv6Addr>().unwrap().octets();
         let mapped = member(WireAddr::from_bytes(&mapped).unwrap(), 7946);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_votes_about_himself() {
+    fn node_does_not_vote_on_its_own_name() {
         assert_eq!(vote(b"twin", b"twin", Some(&here(1))), None);
         assert_eq!(vote(b"nobody", b"twin", None), Some(vec![6, 0xc0]));
         let full = vote(b"twin", b"a", Some(&here(7946))).unwrap();

@@ -17,7 +17,7 @@ pub(super) struct Entry {
     pub(super) plain: Status,
     pub(super) phase: Phase,
     pub(super) memory: Memory,
-    /// Kind of the last accepted intent about the member. `by` and `ltime` say how late it was [`said`](Entry::said).
+    /// Kind of the last accepted intent about the member. `by` and `ltime` say how late it was [`intent_time`](Entry::intent_time).
     pub(super) kind: Kind,
     by: By,
     pub(super) ltime: u64,
@@ -89,13 +89,13 @@ impl Entry {
         Entry { status: plain, plain, phase: Phase::None, memory, kind, by, ltime }
     }
 
-    pub(super) fn said(&self) -> IntentTime {
+    pub(super) fn intent_time(&self) -> IntentTime {
         IntentTime { ltime: self.ltime, by: self.by }
     }
 
     /// Records an accepted intent.
-    pub(super) fn hear(&mut self, kind: Kind, said: IntentTime) {
-        (self.kind, self.by, self.ltime) = (kind, said.by, said.ltime);
+    pub(super) fn hear(&mut self, kind: Kind, intent_time: IntentTime) {
+        (self.kind, self.by, self.ltime) = (kind, intent_time.by, intent_time.ltime);
     }
 
     /// Whether the member has joined after this Lamport time. A state does not say whether its time is that of a join:

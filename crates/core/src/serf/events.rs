@@ -60,7 +60,7 @@ pub(super) struct Events {
 const VIEW: u64 = 64;
 
 /// The first time that a view at this time covers.
-fn beginning(event_ltime: u64) -> u64 {
+fn view_start(event_ltime: u64) -> u64 {
     event_ltime.saturating_sub(VIEW)
 }
 
@@ -107,7 +107,7 @@ impl Events {
             return self.recent;
         }
         let View { event_ltime: before, events: known, .. } = self.recent;
-        let (first, since) = (beginning(before), beginning(now));
+        let (first, since) = (view_start(before), view_start(now));
         let events = if before == 0 || since.saturating_sub(first) > VIEW {
             self.prints(since..now)
         } else {
@@ -211,7 +211,7 @@ impl Events {
         };
         match self.ring.hear(ltime, now, length, is_same, make) {
             Heard::New => {
-                let viewed = beginning(self.recent.event_ltime);
+                let viewed = view_start(self.recent.event_ltime);
                 if ltime >= viewed {
                     self.recent.events ^= print;
                 }
@@ -248,17 +248,17 @@ impl Serf {
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
         let length = name.len() + payload.as_deref().map_or(0, <[u8]>::len);
-        if self.unfired.is_empty() && has_room(length, swim, cx) {
+        if self.queued_events.is_empty() && has_room(length, swim, cx) {
             self.fire((&name, payload.as_deref(), coalesce), swim, cx)?;
             cx.out.reply(command, Reply::Done);
             return Ok(());
         }
         // An event that will be refused anyway must not wait, and must not keep others waiting.
         self.check_event((&name, payload.as_deref(), coalesce), swim)?;
-        if self.unfired.len() >= limits::WAITING_COMMANDS.min(limits::EVENT_BYTES / length.max(1)) {
+        if self.queued_events.len() >= limits::WAITING_COMMANDS.min(limits::EVENT_BYTES / length.max(1)) {
             return Err(CommandError::Busy);
         }
-        self.unfired.push_back(Waiting { command, name, payload, coalesce });
+        self.queued_events.push_back(Waiting { command, name, payload, coalesce });
         cx.broadcasts.is_awaited = true;
         Ok(())
     }
@@ -266,9 +266,9 @@ impl Serf {
     /// Fires the events that have waited, as far as there is room.
     pub(super) fn fire_waiting(&mut self, swim: &Swim, cx: &mut Cx<'_>) {
         let length = |event: &Waiting| event.name.len() + event.payload.as_deref().map_or(0, <[u8]>::len);
-        while let Some(first) = self.unfired.front()
+        while let Some(first) = self.queued_events.front()
             && has_room(length(first), swim, cx)
-            && let Some(Waiting { command, name, payload, coalesce }) = self.unfired.pop_front()
+            && let Some(Waiting { command, name, payload, coalesce }) = self.queued_events.pop_front()
         {
             let reply = match self.fire((&name, payload.as_deref(), coalesce), swim, cx) {
                 Ok(()) => Reply::Done,
@@ -276,7 +276,7 @@ impl Serf {
             };
             cx.out.reply(command, reply);
         }
-        cx.broadcasts.is_awaited = !self.unfired.is_empty();
+        cx.broadcasts.is_awaited = !self.queued_events.is_empty();
     }
 
     /// Fires an event.
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_news_once() {
+    fn duplicate_event_is_ignored() {
         let mut events = Events::new();
         let rows = [
             (event(3, "deploy", None), true),
@@ -429,7 +429,7 @@ mod tests {
     proptest! {
         /// A view always covers all remembered events of its times, in whatever order they arrive.
         #[test]
-        fn a_view_tells_what_is_remembered(
+        fn view_summarizes_the_buffered_events(
             steps in prop::collection::vec((0u64..40, 0u8..3, 0usize..9, any::<bool>()), 0..200),
         ) {
             let mut events = Events::new();
@@ -444,7 +444,7 @@ mod tests {
                 }
                 if is_seen {
                     let view = events.view();
-                    prop_assert_eq!(view.events, events.prints(beginning(view.event_ltime)..view.event_ltime));
+                    prop_assert_eq!(view.events, events.prints(view_start(view.event_ltime)..view.event_ltime));
                 }
             }
         }

@@ -43,7 +43,7 @@ impl Serf {
         let state = SerfState {
             ltime: self.members.clock.time(),
             event_ltime: self.events.clock.time(),
-            query_ltime: self.answering.clock.time(),
+            query_ltime: self.incoming_queries.clock.time(),
             status_ltimes,
             left_members: left.map(|(identity, _)| identity.name()).collect(),
             events: slots.collect(),
@@ -69,7 +69,7 @@ impl Serf {
         let clocks = [
             (&mut self.members.clock, state.ltime.saturating_sub(1)),
             (&mut self.events.clock, state.event_ltime.saturating_sub(1)),
-            (&mut self.answering.clock, state.query_ltime.saturating_sub(1)),
+            (&mut self.incoming_queries.clock, state.query_ltime.saturating_sub(1)),
         ];
         if let Some(note) = clocks.iter().find_map(|(clock, seen)| clock.can_follow(*seen).err()) {
             return cx.note(note);
@@ -88,7 +88,7 @@ impl Serf {
             }
             self.begin_at(state.event_ltime, cx.now);
         }
-        self.beginning.end();
+        self.join_time.end();
         let times = std::mem::take(&mut state.status_ltimes);
         self.members.share(times.iter().map(|(name, _)| *name));
         let (absentees, testimony) = native::decode_trailer(rest);
@@ -166,7 +166,7 @@ mod tests {
                 Identity::new(name.as_bytes(), config.addr, config.port, Versions::ours(5), &[0xff, 0x80]);
             assert!(serf.members.appear(identity, Instant::ORIGIN));
         }
-        serf.beginning.end();
+        serf.join_time.end();
         serf
     }
 
@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn times(serf: &Serf) -> [u64; 3] {
-        [serf.members.clock.time(), serf.events.clock.time(), serf.answering.clock.time()]
+        [serf.members.clock.time(), serf.events.clock.time(), serf.incoming_queries.clock.time()]
     }
 
     #[test]
@@ -214,13 +214,13 @@ mod tests {
 
     /// One event may move the clocks of all nodes that are there by the largest step for an event.
     #[test]
-    fn newcomers_and_laggards_follow_wherever_others_have_gone() {
+    fn new_and_lagging_nodes_adopt_distant_clocks() {
         let (mut one, mut newcomer, mut laggard) = (serf(), serf(), serf());
         for serf in [&mut one, &mut laggard] {
             serf.events.clock.witness(4).unwrap();
         }
         one.events.clock.witness(5).unwrap();
-        for clock in [&mut one.events.clock, &mut one.answering.clock] {
+        for clock in [&mut one.events.clock, &mut one.incoming_queries.clock] {
             for _ in 0..1000 {
                 clock.witness(clock.time() + limits::CLOCK_JUMP).unwrap();
             }
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_left_are_one_step_ahead() {
+    fn left_members_count_one_lamport_time_later() {
         let mut serf = serf();
         let left = |ltime| SerfState {
             ltime: ltime + 1,
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_time_about_this_node_is_answered_once() {
+    fn foreign_time_about_this_node_is_refuted_once() {
         let mut serf = serf();
         let state = || SerfState { ltime: 8, status_ltimes: vec![(b"a", 7)], ..SerfState::default() };
         assert_eq!(merge(&mut serf, state(), false), ["RefutedTime"]);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn of_events_only_the_part_is_told_that_differs() {
+    fn push_pull_sends_only_differing_events() {
         let long = vec![b'x'; 2000];
         let event = |ltime| EventSlot { ltime, events: vec![(b"e", (ltime % 2 == 0).then_some(&long[..]))] };
         let all = |but: Option<u64>| {
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_encodes_another_merges() {
+    fn encoded_state_merges_on_another_node() {
         let mut one = serf();
         let events =
             (3..6).map(|ltime| EventSlot { ltime, events: vec![(b"deploy", None), (b"x", Some(b"1"))] });
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_node_can_have_are_skipped() {
+    fn invalid_node_names_are_skipped() {
         let mut serf = serf();
         let in_state = |ltime| IntentTime { ltime, by: By::State };
         let (long, longest) = (vec![b'x'; limits::NAME + 1], vec![b'x'; limits::NAME]);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_state_is_noted() {
+    fn malformed_state_is_logged() {
         let mut serf = serf();
         assert_eq!(merge_bytes(&mut serf, &[2, 0xc1], false), ["SerfMalformed"]);
         assert_eq!(merge_bytes(&mut serf, &[1, 0x80], false), ["SerfMalformed"]);

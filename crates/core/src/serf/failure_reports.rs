@@ -44,9 +44,9 @@ impl Serf {
         let recently = self.settings.probe_interval.saturating_mul(REFUSAL_COUNTS);
         let has_network = swim.last_refusal.is_some_and(|at| now.since(at) <= recently);
         if !swim.others_live() && !has_network {
-            self.witness.partitioned_until = Instant::NEVER;
+            self.failure_reporter.partitioned_until = Instant::NEVER;
         } else if swim.is_in_minority() {
-            self.witness.partitioned_until = now + limits::RESTART;
+            self.failure_reporter.partitioned_until = now + limits::RESTART;
         }
     }
 
@@ -55,9 +55,9 @@ impl Serf {
         if !self.settings.knows_absences {
             return FailureReport::default();
         }
-        let is_reliable = self.awaited() == 0 && now >= self.witness.partitioned_until;
+        let is_reliable = self.awaited() == 0 && now >= self.failure_reporter.partitioned_until;
         // A member that has failed according to the snapshot may have come back since, and be restarting now.
-        let uptime = now.since(self.witness.recalled);
+        let uptime = now.since(self.failure_reporter.recalled);
         let is_current = |name: &[u8]| {
             uptime >= limits::RESTART || self.members.failed_since(name, now).is_some_and(|age| age < uptime)
         };

@@ -65,7 +65,7 @@ impl Serf {
         if limit <= self.settings.user_event_size_limit || !self.home.versions.are_native() {
             return Err(refusal);
         }
-        if let Some(node) = swim.stranger() {
+        if let Some(node) = swim.non_native_member() {
             return Err(CommandError::NotForAll { refusal: Box::new(refusal), node: node.into() });
         }
         if size.total > limit { Err(CommandError::EventTooLong { limit, size }) } else { Ok(()) }
@@ -73,11 +73,11 @@ impl Serf {
 
     /// Queues an event for gossip, or only its announcement if the event fits into no packet.
     pub(super) fn spread_event(&mut self, event: &UserEvent<'_>, cx: &mut Cx<'_>) {
-        self.spoken.set(&Message::Serf(SerfMessage::UserEvent(event.clone())));
-        if self.spoken.len() - USER_KIND > self.settings.gossip_room && self.home.versions.are_native() {
-            self.spoken.set(&Message::Serf(SerfMessage::Offer(Offer::of(event))));
+        self.encoded.set(&Message::Serf(SerfMessage::UserEvent(event.clone())));
+        if self.encoded.len() - USER_KIND > self.settings.gossip_room && self.home.versions.are_native() {
+            self.encoded.set(&Message::Serf(SerfMessage::Offer(Offer::of(event))));
         }
-        self.spread_spoken(SerfQueue::Events, None, cx);
+        self.broadcast_encoded(SerfQueue::Events, None, cx);
         self.count_early_mention(event, cx);
     }
 
@@ -87,8 +87,8 @@ impl Serf {
             return self.on_past(offer.ltime, cx);
         }
         if self.events.take_first_gossip(offer) {
-            self.spoken.set(&Message::Serf(SerfMessage::Offer(offer)));
-            return self.spread_spoken(SerfQueue::Events, None, cx);
+            self.encoded.set(&Message::Serf(SerfMessage::Offer(offer)));
+            return self.broadcast_encoded(SerfQueue::Events, None, cx);
         }
         self.fetch(offer, from, cx);
     }

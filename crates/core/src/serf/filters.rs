@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_is_not_passed_on() {
+    fn malformed_filter_is_not_forwarded() {
         let passes = |filter: &[u8]| {
             assert_eq!(check_filter(filter), decode_filter(filter).map(drop));
             let query = Query { filters: vec![&[0, 0x90], filter], ..Query::default() };
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_understood_does_not_match() {
+    fn unparsable_filter_does_not_match() {
         assert_eq!(ask(&[vec![7, 0x80]]), Err(Note::FilterMalformed));
         let why = |expr: &str| match ask(&[tag("role", expr)]) {
             Err(Note::FilterInvalid { expr: named, why }) => {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_filters_cost_is_bounded() {
+    fn filter_cost_is_bounded() {
         let many = |count: usize, expr: &str| ask(&vec![tag("role", expr); count]);
         assert_eq!(many(limits::EXPRESSIONS, "w.b"), Ok(true));
         let count = limits::EXPRESSIONS + 1;

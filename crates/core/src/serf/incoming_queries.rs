@@ -160,7 +160,7 @@ impl Serf {
             Ok(allowance) => allowance,
             Err(note) => return cx.note(note),
         };
-        match self.answering.hear(query) {
+        match self.incoming_queries.hear(query) {
             Ok(true) => {}
             Ok(false) => return,
             Err(note) => return cx.note(note),
@@ -195,7 +195,7 @@ impl Serf {
             return self.on_internal_query(&asker, &name, query.payload, deadline, cx);
         }
         let (key, payload) = (asker.key, query.payload.map(Box::from));
-        self.answering.expect(asker, deadline, cx.now);
+        self.incoming_queries.expect(asker, deadline, cx.now);
         self.delivery.deliver(Event::Query { key, name, payload, deadline }, cx.now, cx.out);
     }
 
@@ -206,9 +206,9 @@ impl Serf {
         payload: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
-        let asker = self.answering.asker(key, cx.now)?;
+        let asker = self.incoming_queries.asker(key, cx.now)?;
         self.answer(&asker, payload, cx)?;
-        self.answering.answered(key);
+        self.incoming_queries.answered(key);
         Ok(())
     }
 
@@ -219,11 +219,11 @@ impl Serf {
         why: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
-        let asker = self.answering.asker(key, cx.now)?;
+        let asker = self.incoming_queries.asker(key, cx.now)?;
         if asker.wants_failures {
             let why = excerpt::beginning(why, limits::FAILURE);
             self.send_answer(&asker, flags::FAILED, why, cx)?;
-            self.answering.answered(key);
+            self.incoming_queries.answered(key);
         }
         Ok(())
     }
@@ -237,7 +237,7 @@ impl Serf {
         length: u64,
         cx: &mut Cx<'_>,
     ) -> Result<Reply, CommandError> {
-        let asker = self.answering.asker(key, cx.now)?;
+        let asker = self.incoming_queries.asker(key, cx.now)?;
         let answered = if output.len() as u64 == length {
             self.answer(&asker, output, cx)
         } else {
@@ -252,7 +252,7 @@ impl Serf {
             }
             answered => answered.map(|()| Reply::Done)?,
         };
-        self.answering.answered(key);
+        self.incoming_queries.answered(key);
         Ok(reply)
     }
 
@@ -282,7 +282,7 @@ impl Serf {
         let empty = self.response(asker.key, 0, Some(b""));
         let room = limit.saturating_sub(empty.len() + LENGTH);
         self.scratch = empty;
-        let part = excerpt::with_remark(output, length, room);
+        let part = excerpt::with_notice(output, length, room);
         let part = part.unwrap_or_else(|| output.to_vec());
         self.send_answer(asker, 0, &part, cx).map(|()| part.len())
     }
@@ -441,67 +441,70 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_news_once() {
-        let mut answering = IncomingQueries::new();
+    fn duplicate_query_is_ignored() {
+        let mut incoming_queries = IncomingQueries::new();
         let rows = [((5, 1), true), ((5, 1), false), ((5, 2), true), ((6, 1), true), ((1, 1), true)];
         for ((ltime, id), news) in rows {
-            assert_eq!(answering.hear(&query(ltime, id)), Ok(news), "{ltime} {id}");
+            assert_eq!(incoming_queries.hear(&query(ltime, id)), Ok(news), "{ltime} {id}");
         }
-        assert_eq!(answering.hear(&query(5000, 1)), Ok(true));
+        assert_eq!(incoming_queries.hear(&query(5000, 1)), Ok(true));
         let note = Note::QueryTooOld { name: "uptime".into(), ltime: 4488, now: 5001 };
-        assert_eq!(answering.hear(&query(4488, 1)), Err(note));
-        assert_eq!(answering.hear(&query(4489, 1)), Ok(true));
+        assert_eq!(incoming_queries.hear(&query(4488, 1)), Err(note));
+        assert_eq!(incoming_queries.hear(&query(4489, 1)), Ok(true));
     }
 
     #[test]
-    fn an_answer_is_in_order_once_and_in_time() {
+    fn response_is_accepted_once_and_before_the_deadline() {
         let at = Instant::from_nanos;
-        let mut answering = IncomingQueries::new();
-        answering.expect(asker(5), at(100), at(1));
-        assert_eq!(answering.asker(key(6), at(1)), Err(CommandError::UnknownQuery));
-        assert_eq!(answering.asker(key(5), at(100)), Ok(asker(5)));
-        assert_eq!(answering.asker(key(5), at(101)), Err(CommandError::PastDeadline));
-        answering.answered(key(5));
-        assert_eq!(answering.asker(key(5), at(1)), Err(CommandError::AlreadyResponded));
+        let mut incoming_queries = IncomingQueries::new();
+        incoming_queries.expect(asker(5), at(100), at(1));
+        assert_eq!(incoming_queries.asker(key(6), at(1)), Err(CommandError::UnknownQuery));
+        assert_eq!(incoming_queries.asker(key(5), at(100)), Ok(asker(5)));
+        assert_eq!(incoming_queries.asker(key(5), at(101)), Err(CommandError::PastDeadline));
+        incoming_queries.answered(key(5));
+        assert_eq!(incoming_queries.asker(key(5), at(1)), Err(CommandError::AlreadyResponded));
     }
 
     #[test]
     fn oversized_queries_are_refused() {
-        let mut answering = IncomingQueries::new();
+        let mut incoming_queries = IncomingQueries::new();
         let payload = vec![0; limits::USER_EVENT];
         let long = Query { name: b"", payload: Some(&payload), ..query(3, 1) };
-        assert_eq!(answering.hear(&long), Ok(true));
+        assert_eq!(incoming_queries.hear(&long), Ok(true));
         let too_long = Query { name: b"x", id: 2, ..long };
-        assert!(matches!(answering.hear(&too_long), Err(Note::SerfMalformed { .. })));
+        assert!(matches!(incoming_queries.hear(&too_long), Err(Note::SerfMalformed { .. })));
     }
 
     #[test]
     fn a_query_is_forgotten_after_its_time() {
         let at = Instant::from_nanos;
-        let mut answering = IncomingQueries::new();
-        answering.expect(asker(1), at(100), at(1));
-        answering.expect(asker(2), at(20), at(1));
-        answering.expect(asker(3), at(100), at(20));
-        assert_eq!(answering.pending.len(), 3, "the second one may be answered now");
-        answering.expect(asker(4), at(100), at(21));
-        assert_eq!(answering.asker(key(2), at(21)), Err(CommandError::UnknownQuery));
-        assert_eq!((answering.pending.len(), answering.order.len()), (3, 3));
+        let mut incoming_queries = IncomingQueries::new();
+        incoming_queries.expect(asker(1), at(100), at(1));
+        incoming_queries.expect(asker(2), at(20), at(1));
+        incoming_queries.expect(asker(3), at(100), at(20));
+        assert_eq!(incoming_queries.pending.len(), 3, "the second one may be answered now");
+        incoming_queries.expect(asker(4), at(100), at(21));
+        assert_eq!(incoming_queries.asker(key(2), at(21)), Err(CommandError::UnknownQuery));
+        assert_eq!((incoming_queries.pending.len(), incoming_queries.order.len()), (3, 3));
     }
 
     #[test]
-    fn the_query_that_ends_last_gives_way() {
-        let mut answering = IncomingQueries::new();
+    fn query_with_the_latest_deadline_is_evicted() {
+        let mut incoming_queries = IncomingQueries::new();
         let flood = limits::PENDING_ANSWERS as u64;
         for ltime in 0..flood {
-            answering.expect(asker(ltime), Instant::NEVER, Instant::ORIGIN);
+            incoming_queries.expect(asker(ltime), Instant::NEVER, Instant::ORIGIN);
         }
         for ltime in flood..flood + 3 {
-            answering.expect(asker(ltime), Instant::from_nanos(9), Instant::ORIGIN);
+            incoming_queries.expect(asker(ltime), Instant::from_nanos(9), Instant::ORIGIN);
         }
         for ltime in flood..flood + 3 {
-            assert!(answering.asker(key(ltime), Instant::ORIGIN).is_ok());
+            assert!(incoming_queries.asker(key(ltime), Instant::ORIGIN).is_ok());
         }
-        assert_eq!(answering.asker(key(flood - 1), Instant::ORIGIN), Err(CommandError::UnknownQuery));
-        assert_eq!((answering.pending.len(), answering.order.len()), (flood as usize, flood as usize));
+        assert_eq!(incoming_queries.asker(key(flood - 1), Instant::ORIGIN), Err(CommandError::UnknownQuery));
+        assert_eq!(
+            (incoming_queries.pending.len(), incoming_queries.order.len()),
+            (flood as usize, flood as usize)
+        );
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct IntentTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Intent {
     pub(super) kind: Kind,
-    pub(super) said: IntentTime,
+    pub(super) time: IntentTime,
     heard: Instant,
 }
 
@@ -65,16 +65,22 @@ pub(super) struct Intents {
 }
 
 impl Intents {
-    pub(super) fn upsert(&mut self, name: &[u8], kind: Kind, said: IntentTime, now: Instant) -> Upsert {
+    pub(super) fn upsert(
+        &mut self,
+        name: &[u8],
+        kind: Kind,
+        intent_time: IntentTime,
+        now: Instant,
+    ) -> Upsert {
         match self.by_name.get(name) {
-            Some(known) if said <= known.said => return Upsert::Old,
+            Some(known) if intent_time <= known.time => return Upsert::Old,
             None if self.by_name.len() >= limits::RECENT_INTENTS => return Upsert::Full,
             _ => {}
         }
         self.take(name);
         let name = Text::from(name);
         self.by_age.insert((now, name.clone()));
-        self.by_name.insert(name, Intent { kind, said, heard: now });
+        self.by_name.insert(name, Intent { kind, time: intent_time, heard: now });
         Upsert::New
     }
 
@@ -112,19 +118,19 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_one_counts() {
+    fn latest_intent_wins() {
         let mut intents = Intents::default();
         assert_eq!(intents.upsert(b"a", Kind::Join, at(4), T[0]), Upsert::New);
         assert_eq!(intents.upsert(b"a", Kind::Leave, at(4), T[1]), Upsert::Old);
         assert_eq!(intents.upsert(b"a", Kind::Leave, at(5), T[1]), Upsert::New);
         assert_eq!(intents.oldest(), Some(T[1]));
-        assert_eq!(intents.take(b"a"), Some(Intent { kind: Kind::Leave, said: at(5), heard: T[1] }));
+        assert_eq!(intents.take(b"a"), Some(Intent { kind: Kind::Leave, time: at(5), heard: T[1] }));
         assert_eq!((intents.take(b"a"), intents.oldest()), (None, None));
-        let said = |by| IntentTime { ltime: 5, by };
-        assert_eq!(intents.upsert(b"a", Kind::Leave, said(By::Conclusion), T[1]), Upsert::New);
-        assert_eq!(intents.upsert(b"a", Kind::Join, said(By::State), T[1]), Upsert::New);
-        assert_eq!(intents.upsert(b"a", Kind::Leave, said(By::Message), T[1]), Upsert::New);
-        assert_eq!(intents.upsert(b"a", Kind::Join, said(By::State), T[1]), Upsert::Old);
+        let intent_time = |by| IntentTime { ltime: 5, by };
+        assert_eq!(intents.upsert(b"a", Kind::Leave, intent_time(By::Conclusion), T[1]), Upsert::New);
+        assert_eq!(intents.upsert(b"a", Kind::Join, intent_time(By::State), T[1]), Upsert::New);
+        assert_eq!(intents.upsert(b"a", Kind::Leave, intent_time(By::Message), T[1]), Upsert::New);
+        assert_eq!(intents.upsert(b"a", Kind::Join, intent_time(By::State), T[1]), Upsert::Old);
         assert_eq!(
             intents.upsert(b"a", Kind::Leave, IntentTime { ltime: 6, by: By::Conclusion }, T[1]),
             Upsert::New
@@ -132,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn old_ones_are_forgotten() {
+    fn old_intents_expire() {
         let mut intents = Intents::default();
         intents.upsert(b"a", Kind::Join, at(1), T[0]);
         intents.upsert(b"b", Kind::Join, at(1), T[1]);
@@ -143,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_names_stops() {
+    fn buffered_intents_are_bounded() {
         let mut intents = Intents::default();
         for number in 0..limits::RECENT_INTENTS {
             assert_eq!(intents.upsert(&number.to_be_bytes(), Kind::Join, at(1), T[0]), Upsert::New);

@@ -82,7 +82,7 @@ impl Serf {
         }
         let there = nodes.iter().find(|(_, addr)| *addr == to).or(nodes.first());
         let name = there.map(|(name, _)| name.clone()).unwrap_or_default();
-        if self.strangers.put(&name, to) {
+        if self.foreign_nodes.put(&name, to) {
             cx.note(Note::Stranger { name: name.clone(), addr: to });
         }
         let result = Err(ExchangeError::Stranger(name.to_string()));

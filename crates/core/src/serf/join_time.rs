@@ -28,27 +28,27 @@ const FIRST_DAYS: Duration = Duration::from_secs(5);
 
 /// This node's knowledge of its own past.
 #[derive(Clone, Debug)]
-pub(super) struct Beginning {
+pub(super) struct JoinTime {
     /// Whether this node has never been in a cluster, as far as it knows.
     is_new: bool,
     /// Whether the application wants old events too.
     replay: bool,
     /// Nodes that this one has recently met for the first time, with the times.
-    strangers: VecDeque<(Instant, Identity)>,
+    recently_met: VecDeque<(Instant, Identity)>,
     /// How many of them are newer than the last state. This node's companions know the others too.
     unshared: usize,
     /// Fingerprints of the names of forgotten members. These members are not new when they come back.
     former: BTreeSet<u64>,
 }
 
-impl Beginning {
-    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, .. }: &Snapshot) -> Beginning {
+impl JoinTime {
+    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, .. }: &Snapshot) -> JoinTime {
         let knows_nobody =
             [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
-        Beginning {
+        JoinTime {
             is_new: *is_copy || knows_nobody && restored.event_clock == 0,
             replay,
-            strangers: VecDeque::new(),
+            recently_met: VecDeque::new(),
             unshared: 0,
             former: BTreeSet::new(),
         }
@@ -74,8 +74,8 @@ impl Beginning {
 
     /// Records that this node has met another one for the first time.
     fn meet(&mut self, node: Identity, now: Instant) {
-        while self.strangers.pop_front_if(|(met, _)| now.since(*met) > FIRST_DAYS).is_some() {}
-        self.strangers.push_back((now, node));
+        while self.recently_met.pop_front_if(|(met, _)| now.since(*met) > FIRST_DAYS).is_some() {}
+        self.recently_met.push_back((now, node));
         self.unshared += 1;
     }
 }
@@ -84,39 +84,44 @@ impl Serf {
     /// Handles a node that the membership layer has found, before it becomes a member: remembers it if it is new.
     pub(super) fn note_if_new(&mut self, node: &Identity, now: Instant) {
         let name = node.name();
-        let is_known = self.members.get(name).is_some() || self.beginning.former.contains(&xxh64(name, 0));
+        let is_known = self.members.get(name).is_some() || self.join_time.former.contains(&xxh64(name, 0));
         if !is_known && name != self.home.name.as_bytes() {
-            self.beginning.meet(node.clone(), now);
+            self.join_time.meet(node.clone(), now);
         }
     }
 
     /// Whether the events in this state are from before this node's time.
     pub(super) fn is_of_before(&self, state: &SerfState<'_>, join: bool, now: Instant) -> bool {
-        if self.beginning.replay || self.joining.wants_old() {
+        if self.join_time.replay || self.joining.wants_old() {
             return false;
         }
         let is_ahead = state.event_ltime > self.events.clock.time();
-        self.beginning.is_new
+        self.join_time.is_new
             || (join
                 && (is_ahead || self.joining.ignores_old())
-                && self.is_of_strangers(state, usize::MAX, now))
+                && self.is_mostly_recently_met(state, usize::MAX, now))
     }
 
     /// Whether this state is as foreign to the companions of this node. If this node has learnt of its members from them,
     /// it is their own cluster, whose events they must not skip.
     pub(super) fn is_foreign_to_companions(&self, state: &SerfState<'_>, now: Instant) -> bool {
-        !self.beginning.is_new && self.is_of_strangers(state, self.beginning.unshared, now)
+        !self.join_time.is_new && self.is_mostly_recently_met(state, self.join_time.unshared, now)
     }
 
     /// Whether most of the members that this state names are among the `last` that this node has just met.
-    fn is_of_strangers(&self, state: &SerfState<'_>, last: usize, now: Instant) -> bool {
-        let strangers =
-            self.beginning.strangers.iter().rev().take(last).filter(|(met, _)| now.since(*met) <= FIRST_DAYS);
-        let strangers: BTreeSet<&[u8]> = strangers.map(|(_, node)| node.name()).collect();
+    fn is_mostly_recently_met(&self, state: &SerfState<'_>, last: usize, now: Instant) -> bool {
+        let recently_met = self
+            .join_time
+            .recently_met
+            .iter()
+            .rev()
+            .take(last)
+            .filter(|(met, _)| now.since(*met) <= FIRST_DAYS);
+        let recently_met: BTreeSet<&[u8]> = recently_met.map(|(_, node)| node.name()).collect();
         let names = state.status_ltimes.iter().map(|(name, _)| *name);
         let members =
             names.filter(|name| *name != self.home.name.as_bytes() && self.members.get(name).is_some());
-        let (new, old): (Vec<_>, Vec<_>) = members.partition(|name| strangers.contains(*name));
+        let (new, old): (Vec<_>, Vec<_>) = members.partition(|name| recently_met.contains(*name));
         new.len() > old.len()
     }
 
@@ -130,7 +135,7 @@ impl Serf {
     /// Tells the nodes that were with this one before it found a cluster whose event clock shows `ltime`. That cluster
     /// may know them from before a restart.
     pub(super) fn notify_companions(&self, ltime: u64, cx: &mut Cx<'_>) {
-        let just_met = self.beginning.strangers.iter().filter(|(met, _)| *met == cx.now);
+        let just_met = self.join_time.recently_met.iter().filter(|(met, _)| *met == cx.now);
         let just_met: BTreeSet<&[u8]> = just_met.map(|(_, node)| node.name()).collect();
         let is_companion = |node: &Identity, status| {
             let name = node.name();
@@ -150,7 +155,7 @@ impl Serf {
 
     /// Handles the message of a companion that has found an older cluster, whose event clock shows `ltime`.
     pub(super) fn on_past(&mut self, ltime: u64, cx: &mut Cx<'_>) {
-        if self.beginning.replay || ltime <= self.events.clock.time() {
+        if self.join_time.replay || ltime <= self.events.clock.time() {
             return;
         }
         match self.events.clock.witness(ltime - 1) {

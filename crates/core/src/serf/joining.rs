@@ -88,7 +88,7 @@ impl Serf {
 
     /// Whether this node has never been part of a cluster, in this run or an earlier one.
     pub(crate) fn is_new(&self) -> bool {
-        self.beginning.is_new()
+        self.join_time.is_new()
     }
 
     /// Begins a join, by contacting each address. At those that `are_seeds`, strangers are left alone.

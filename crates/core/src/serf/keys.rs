@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 const NO_KEYRING: &str = "No keyring to modify (encryption not enabled)";
 const EMPTY_KEYRING: &str = "Keyring is empty (encryption not enabled)";
 /// Follows the reason why a keyring was not written. Serf's agent does not say this.
-const UNKEPT: &str = " (changed in memory, undone by a restart)";
-const TOO_MANY_UNKEPT: &str = "Failed to write keyring file: too many changes wait to be written";
+const UNSAVED: &str = " (changed in memory, undone by a restart)";
+const TOO_MANY_UNSAVED: &str = "Failed to write keyring file: too many changes wait to be written";
 /// Number of keys that is always allowed, whatever fits into an answer: two are needed to replace one key by another.
 const KEYS_LEAST: usize = 2;
 /// Smallest number of bytes of a key in a list. Serf's agent divides the room by it, and begins with so many keys when
@@ -168,13 +168,13 @@ impl Serf {
         }
         let mut outcome = change(operation, request, self.list_room(), cx.codec.keyring_mut());
         if outcome.is_ok() && self.settings.keyring_file {
-            let (token, is_held) = self.unkept.hold(asker, operation, deadline, cx.now);
+            let (token, is_held) = self.unsaved_keyrings.hold(asker, operation, deadline, cx.now);
             let keys = cx.codec.keyring().map_or_else(Vec::new, |keyring| keyring.keys().to_vec());
             self.delivery.deliver(Event::KeyringChanged { token, keys }, cx.now, cx.out);
             if is_held {
                 return;
             }
-            let message = format!("{TOO_MANY_UNKEPT}{UNKEPT}");
+            let message = format!("{TOO_MANY_UNSAVED}{UNSAVED}");
             outcome = Err(Failure { why: message.clone(), message });
         }
         let outcome = outcome.map_err(|Failure { message, why }| {
@@ -189,12 +189,12 @@ impl Serf {
         if let Err(why) = &result {
             cx.note(Note::KeyQueryFailed { why: why.clone() });
         }
-        let Some((asker, operation, deadline)) = self.unkept.held.remove(&token) else { return };
+        let Some((asker, operation, deadline)) = self.unsaved_keyrings.held.remove(&token) else { return };
         if cx.now > deadline {
             let name = operation.name().into();
             return cx.note(Note::RespondFailed { name, why: CommandError::PastDeadline });
         }
-        let outcome = result.map_err(|why| format!("{}{UNKEPT}", shortened(&why, limits::KEYRING_REASON)));
+        let outcome = result.map_err(|why| format!("{}{UNSAVED}", shortened(&why, limits::KEYRING_REASON)));
         self.confirm(&asker, operation, &outcome, cx);
     }
 
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_grows_as_far_as_it_can_be_listed() {
+    fn keyring_grows_only_while_it_can_be_listed() {
         let mut keyring = ring(1);
         let mut install = |bytes: &[u8]| ask(KeyOperation::Install, &request(bytes), Some(&mut keyring));
         assert_eq!((1..=u8::MAX).find(|more| install(&[*more; 32]).is_err()), Some(18));
@@ -401,14 +401,14 @@ mod tests {
 
     /// Serf's agent crashes with 19 to 39 keys. With more keys, it shows some of them.
     #[test]
-    fn lists_that_end_members_are_told_apart() {
+    fn keyring_sizes_that_crash_serf_are_refused() {
         let refused: Vec<u8> =
             (1..50).filter(|count| ROOM.check_list(ring(*count).keys()).is_err()).collect();
         assert_eq!((refused[0], refused.len(), refused.last()), (19, 21, Some(&39)));
     }
 
     #[test]
-    fn answers_are_held_until_their_time_is_over() {
+    fn responses_are_held_until_their_deadline() {
         let at = Instant::from_nanos;
         let asker = QuerySource {
             key: crate::member::QueryKey { ltime: 1, id: 1 },
@@ -418,14 +418,14 @@ mod tests {
             relay_factor: 0,
             wants_failures: false,
         };
-        let mut unkept = UnsavedKeyrings::default();
+        let mut unsaved_keyrings = UnsavedKeyrings::default();
         for token in 1..=limits::HELD_KEY_ANSWERS as u64 {
-            assert_eq!(unkept.hold(&asker, KeyOperation::Use, at(10), at(1)), (token, true));
+            assert_eq!(unsaved_keyrings.hold(&asker, KeyOperation::Use, at(10), at(1)), (token, true));
         }
-        let (last, is_held) = unkept.hold(&asker, KeyOperation::Use, at(10), at(10));
+        let (last, is_held) = unsaved_keyrings.hold(&asker, KeyOperation::Use, at(10), at(10));
         assert_eq!((last, is_held), (limits::HELD_KEY_ANSWERS as u64 + 1, false));
-        assert_eq!(unkept.hold(&asker, KeyOperation::Use, at(20), at(11)), (last + 1, true));
-        assert_eq!(unkept.held.len(), 1);
+        assert_eq!(unsaved_keyrings.hold(&asker, KeyOperation::Use, at(20), at(11)), (last + 1, true));
+        assert_eq!(unsaved_keyrings.held.len(), 1);
     }
 
     #[test]
@@ -460,7 +460,7 @@ mod tests {
 
     /// Serf's agent lists so many of 30 keys on a node named "a" (gossip.md 13.11).
     #[test]
-    fn the_list_is_as_long_as_the_reference_one() {
+    fn key_list_length_matches_serf() {
         let fits = |answer: &[u8]| {
             let response = Response { ltime: 5, id: 1 << 30, from: b"a", flags: 0, payload: Some(answer) };
             let mut bytes = Vec::new();

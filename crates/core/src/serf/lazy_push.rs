@@ -21,8 +21,8 @@ pub(super) type Mentions = BTreeMap<Offer, (SocketAddr, Instant)>;
 impl Serf {
     pub(super) fn on_mention(&mut self, offer: Offer, from: SocketAddr, cx: &mut Cx<'_>) {
         if let Some(event) = self.events.find(offer) {
-            self.spoken.set(&Message::Serf(SerfMessage::UserEvent(event)));
-            cx.broadcasts.hear_mention(&self.spoken);
+            self.encoded.set(&Message::Serf(SerfMessage::UserEvent(event)));
+            cx.broadcasts.hear_mention(&self.encoded);
         } else if self.events.lacks(offer) && self.mentions.len() < limits::MENTIONS {
             let due = cx.now + self.settings.gossip_interval * PATIENCE;
             self.mentions.entry(offer).or_insert((from, due));
@@ -32,10 +32,10 @@ impl Serf {
         }
     }
 
-    /// Counts the mention that came before this event, which `spoken` holds and which was just queued.
+    /// Counts the mention that came before this event, which `encoded` holds and which was just queued.
     pub(super) fn count_early_mention(&mut self, event: &UserEvent<'_>, cx: &mut Cx<'_>) {
         if !self.mentions.is_empty() && self.mentions.remove(&Offer::of(event)).is_some() {
-            cx.broadcasts.hear_mention(&self.spoken);
+            cx.broadcasts.hear_mention(&self.encoded);
             if self.mentions.is_empty() {
                 self.timers.cancel(Due::Mention);
             }

@@ -179,7 +179,7 @@ impl Serf {
     }
 
     /// Ends the waits for broadcasts if no other node is left to hear them. Must be called after a node went.
-    pub(super) fn wait_for_nobody(&self, swim: &Swim, cx: &mut Cx<'_>) {
+    pub(super) fn end_waits_if_alone(&self, swim: &Swim, cx: &mut Cx<'_>) {
         if !self.leaving.waits.is_empty() && !swim.others_live() {
             for token in self.leaving.waits.keys() {
                 cx.broadcasts.finish(*token);

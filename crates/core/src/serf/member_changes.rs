@@ -309,7 +309,7 @@ mod tests {
     use Step::{Come, Go, Leave, Prune, Tag};
 
     #[test]
-    fn what_is_over_is_left_out() {
+    fn changes_that_cancel_out_are_omitted() {
         check(&[
             (
                 &[("b", Come(2, 0)), ("a", Come(1, 0)), ("c", Come(3, 0)), ("c", Go), ("c", Come(3, 0))],
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_as_another_is_told() {
+    fn member_returning_with_a_new_identity_is_reported() {
         check(&[
             (&[("b", Come(2, 0)), ("c", Come(3, 0))], "join b.2 c.3"),
             // Both come back at other addresses, one of them at the former address of the other.
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn news_is_told_in_the_order_in_which_it_happened() {
+    fn changes_are_reported_in_order() {
         check(&[
             (&[("a", Come(1, 0)), ("b", Come(2, 0))], "join a.1 b.2"),
             (&[("c", Come(3, 0)), ("b", Leave), ("b", Go)], "join c.3, leave b.2"),
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_left_before_another_one_takes_it() {
+    fn address_is_vacated_before_it_is_reused() {
         check(&[
             (&[("b", Come(2, 0)), ("c", Come(3, 0))], "join b.2 c.3"),
             (
@@ -430,7 +430,7 @@ mod tests {
     proptest! {
         /// All lists are right after each delivery, whatever has happened.
         #[test]
-        fn all_lists_are_right(
+        fn events_reproduce_the_member_list(
             rounds in prop::collection::vec(prop::collection::vec((0usize..4, step()), 0..8), 1..12),
         ) {
             alone(|serf, cx| {

@@ -89,8 +89,8 @@ impl Members {
         let mut members = Members::new();
         let mut entries = Vec::new();
         for identity in identities {
-            let said = IntentTime { ltime: members.clock.tick(), by: By::Message };
-            let entry = Entry::new(Status::Alive, Memory::Found, Kind::Join, said);
+            let intent_time = IntentTime { ltime: members.clock.tick(), by: By::Message };
+            let entry = Entry::new(Status::Alive, Memory::Found, Kind::Join, intent_time);
             members.sum ^= entry.fingerprint(identity.name(), false);
             entries.push((identity.clone(), entry));
         }
@@ -257,24 +257,24 @@ impl Members {
     pub(super) fn leave_intent(
         &mut self,
         node: &[u8],
-        said: IntentTime,
+        intent_time: IntentTime,
         stays: Option<&[u8]>,
         now: Instant,
     ) -> Result<Verdict, Note> {
-        self.clock.witness(said.ltime)?;
+        self.clock.witness(intent_time.ltime)?;
         let Some(entry) = self.table.get(node) else {
-            return Ok(self.remember(node, Kind::Leave, said, now));
+            return Ok(self.remember(node, Kind::Leave, intent_time, now));
         };
         let is_mine = stays == Some(node);
         // Other nodes may have heard this leave before this node's own intent of the same time.
-        if said < entry.said() || (said == entry.said() && !is_mine) {
+        if intent_time < entry.intent_time() || (intent_time == entry.intent_time() && !is_mine) {
             return Ok(Verdict::Old);
         }
         if is_mine {
             return Ok(Verdict::Refute);
         }
         self.update(node, now, |entry| {
-            entry.hear(Kind::Leave, said);
+            entry.hear(Kind::Leave, intent_time);
             entry.plain = if entry.plain.is_here() { Status::Leaving } else { Status::Left };
         });
         Ok(Verdict::Applied)
@@ -285,22 +285,22 @@ impl Members {
     pub(super) fn join_intent(
         &mut self,
         node: &[u8],
-        said: IntentTime,
+        intent_time: IntentTime,
         stays: Option<&[u8]>,
         now: Instant,
     ) -> Result<Verdict, Note> {
-        self.clock.witness(said.ltime)?;
+        self.clock.witness(intent_time.ltime)?;
         let Some(entry) = self.table.get(node) else {
-            return Ok(self.remember(node, Kind::Join, said, now));
+            return Ok(self.remember(node, Kind::Join, intent_time, now));
         };
-        if said <= entry.said() {
+        if intent_time <= entry.intent_time() {
             return Ok(Verdict::Old);
         }
         if stays == Some(node) {
             return Ok(Verdict::Refute);
         }
         self.update(node, now, |entry| {
-            entry.hear(Kind::Join, said);
+            entry.hear(Kind::Join, intent_time);
             if entry.plain == Status::Leaving {
                 entry.plain = Status::Alive;
             }
@@ -318,15 +318,17 @@ impl Members {
                 let Some((identity, entry)) = known.peek() else { return true };
                 match identity.name().cmp(name) {
                     Ordering::Less => known.next(),
-                    Ordering::Equal => return IntentTime { ltime: *ltime, by: By::State } > entry.said(),
+                    Ordering::Equal => {
+                        return IntentTime { ltime: *ltime, by: By::State } > entry.intent_time();
+                    }
                     Ordering::Greater => return true,
                 };
             }
         });
     }
 
-    fn remember(&mut self, name: &[u8], kind: Kind, said: IntentTime, now: Instant) -> Verdict {
-        match self.intents.upsert(name, kind, said, now) {
+    fn remember(&mut self, name: &[u8], kind: Kind, intent_time: IntentTime, now: Instant) -> Verdict {
+        match self.intents.upsert(name, kind, intent_time, now) {
             Upsert::New => Verdict::Remembered,
             Upsert::Old => Verdict::Old,
             Upsert::Full => Verdict::Full,
@@ -365,10 +367,10 @@ impl Members {
             return false;
         }
         let intent = self.intents.take(identity.name());
-        let (kind, said) =
-            intent.map_or((Kind::Join, IntentTime::default()), |intent| (intent.kind, intent.said));
+        let (kind, intent_time) =
+            intent.map_or((Kind::Join, IntentTime::default()), |intent| (intent.kind, intent.time));
         let plain = if kind == Kind::Leave { Status::Leaving } else { Status::Alive };
-        let entry = Entry::new(plain, Memory::Found, kind, said);
+        let entry = Entry::new(plain, Memory::Found, kind, intent_time);
         self.changes += 1;
         self.sum ^= entry.fingerprint(identity.name(), false);
         self.table.insert(identity, entry);
@@ -510,14 +512,14 @@ mod tests {
         ];
         for (before, ltime, verdict, after, after_lists) in rows {
             let mut members = table(before);
-            let said = match members.leave_intent(b"b", at(ltime), Some(b"a"), NOW).unwrap() {
+            let actual = match members.leave_intent(b"b", at(ltime), Some(b"a"), NOW).unwrap() {
                 Verdict::Old => "old",
                 Verdict::Remembered => "remembered",
                 Verdict::Applied => "applied",
                 other => panic!("{other:?}"),
             };
             let row = format!("{before:?} at {ltime}");
-            assert_eq!((said, members.status(b"b")), (verdict, after), "{row}");
+            assert_eq!((actual, members.status(b"b")), (verdict, after), "{row}");
             assert_eq!(lists(&members), after_lists, "{row}");
             let expected = if verdict == "old" || before == None { 5 } else { ltime };
             let known = members.table.get(&b"b"[..]).map_or(5, Entry::status_ltime);
@@ -541,8 +543,8 @@ mod tests {
         ];
         for (before, ltime, verdict, after) in rows {
             let mut members = table(before);
-            let said = members.join_intent(b"b", at(ltime), Option::None, NOW).unwrap();
-            assert_eq!((said, members.status(b"b")), (verdict, after), "{before:?} at {ltime}");
+            let actual = members.join_intent(b"b", at(ltime), Option::None, NOW).unwrap();
+            assert_eq!((actual, members.status(b"b")), (verdict, after), "{before:?} at {ltime}");
         }
     }
 
@@ -567,7 +569,7 @@ mod tests {
     /// A node that leaves and comes back announces itself at the next time. A new node may ask a peer that has not
     /// heard of that, and then concludes a leave at the same time.
     #[test]
-    fn what_is_concluded_counts_least() {
+    fn inferred_intent_has_the_lowest_precedence() {
         for join in [in_state(6), at(6)] {
             let mut members = table(Status::Alive);
             let applied = Ok(Verdict::Applied);
@@ -592,7 +594,7 @@ mod tests {
     /// The node hears of the return before the membership layer finds the member. A peer that was told then that the
     /// member left would take that for a later leave.
     #[test]
-    fn who_has_announced_its_return_is_not_listed_as_left() {
+    fn member_that_announced_its_return_is_not_listed_as_left() {
         let mut members = table(Status::Left);
         let mut listed = Vec::new();
         members.leave_intent(b"b", at(6), Some(b"a"), NOW).unwrap();
@@ -606,7 +608,7 @@ mod tests {
 
     /// Two nodes know which member left. Each takes the other's time for one earlier than the leave.
     #[test]
-    fn what_is_concluded_does_not_climb() {
+    fn inferred_leave_does_not_advance_clocks_repeatedly() {
         let mut both = [table(Status::Left), table(Status::Left)];
         let mut times = Vec::new();
         for _ in 0..6 {
@@ -619,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn this_node_answers_times_that_are_not_its_own() {
+    fn node_refutes_foreign_join_times() {
         let mut members = table(Status::Alive);
         assert_eq!(members.join_intent(b"b", at(5), Some(b"b"), NOW), Ok(Verdict::Old));
         assert_eq!(members.join_intent(b"b", at(9), Some(b"b"), NOW), Ok(Verdict::Refute));
@@ -633,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn what_appears_is_alive_unless_an_intent_came_before() {
+    fn new_member_is_alive_unless_an_intent_came_first() {
         let mut members = Members::new();
         assert!(members.appear(member("a"), NOW));
         members.leave_intent(b"b", at(3), Some(b"a"), NOW).unwrap();
@@ -647,7 +649,7 @@ mod tests {
     }
 
     #[test]
-    fn what_vanishes_left_if_it_said_so() {
+    fn vanished_member_has_left_only_if_it_was_leaving() {
         let gone = |status| {
             let mut members = table(status);
             members.vanish(b"b", NOW);
@@ -661,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn what_returns_is_alive_and_keeps_its_time() {
+    fn returning_member_is_alive_and_keeps_its_lamport_time() {
         for status in [Status::Alive, Status::Leaving, Status::Left, Status::Failed] {
             let mut members = table(status);
             assert!(members.appear(member("b"), NOW));

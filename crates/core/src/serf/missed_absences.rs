@@ -26,11 +26,12 @@ impl Serf {
     /// Handles a member that the membership layer has lost.
     pub(super) fn on_lost(&mut self, node: &Identity, cx: &mut Cx<'_>) {
         let name = node.name();
-        let may_be_absent =
-            cx.now < self.latecomer.until && node.versions().know_absences() && *name != *self.home.name;
+        let may_be_absent = cx.now < self.missed_absences.until
+            && node.versions().know_absences()
+            && *name != *self.home.name;
         if may_be_absent && self.members.plain(name).is_here() && !self.members.phase(name).is_open() {
-            self.latecomer.kept.insert(name.into());
-            self.timers.set(Due::Latecomer, self.latecomer.until);
+            self.missed_absences.kept.insert(name.into());
+            self.timers.set(Due::MissedAbsences, self.missed_absences.until);
         } else {
             self.on_gone(name, cx);
         }
@@ -39,7 +40,9 @@ impl Serf {
     /// Stops keeping a member that is back. At another address it is another process, before which the first one goes.
     pub(super) fn on_found(&mut self, node: &Identity, cx: &mut Cx<'_>) {
         let has_moved = |(known, _): (&Identity, _)| known.socket_addr() != node.socket_addr();
-        if self.latecomer.kept.remove(node.name()) && self.members.get(node.name()).is_some_and(has_moved) {
+        if self.missed_absences.kept.remove(node.name())
+            && self.members.get(node.name()).is_some_and(has_moved)
+        {
             self.on_gone(node.name(), cx);
         }
     }
@@ -47,14 +50,14 @@ impl Serf {
     /// Takes note that a state has arrived.
     pub(super) fn catch_up(&mut self, now: Instant) {
         let soon = now + self.settings.probe_interval.saturating_mul(COMPARING);
-        self.latecomer.until = self.latecomer.until.min(soon);
-        if !self.latecomer.kept.is_empty() {
-            self.timers.set(Due::Latecomer, self.latecomer.until);
+        self.missed_absences.until = self.missed_absences.until.min(soon);
+        if !self.missed_absences.kept.is_empty() {
+            self.timers.set(Due::MissedAbsences, self.missed_absences.until);
         }
     }
 
-    pub(super) fn on_latecomer_due(&mut self, cx: &mut Cx<'_>) {
-        for name in std::mem::take(&mut self.latecomer.kept) {
+    pub(super) fn on_missed_absences_due(&mut self, cx: &mut Cx<'_>) {
+        for name in std::mem::take(&mut self.missed_absences.kept) {
             self.on_gone(&name, cx);
         }
     }

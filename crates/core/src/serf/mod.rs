@@ -70,7 +70,7 @@ use events::{Events, Waiting};
 use failure_reports::FailureReporter;
 use fetching::Fetching;
 use incoming_queries::IncomingQueries;
-use join_time::Beginning;
+use join_time::JoinTime;
 use joining::Joining;
 use key_handover::Newcomers;
 use keys::UnsavedKeyrings;
@@ -124,8 +124,8 @@ enum Due {
     Rotation,
     /// The next step for a member that is expected back.
     Absence,
-    /// Words about members that have just gone should have arrived.
-    Latecomer,
+    /// Absences of members that have just gone should have arrived.
+    MissedAbsences,
     /// The next members that are told of this node's absence.
     Departure,
     /// The next probes of the members that are still awaited.
@@ -153,21 +153,21 @@ pub(crate) struct Serf {
     members: Members,
     events: Events,
     /// Events of this node that wait for room in the gossip queue.
-    unfired: VecDeque<Waiting>,
+    queued_events: VecDeque<Waiting>,
     fetching: Fetching,
     mentions: Mentions,
-    answering: IncomingQueries,
-    asking: OutgoingQueries,
+    incoming_queries: IncomingQueries,
+    outgoing_queries: OutgoingQueries,
     rotation: Rotation,
-    unkept: UnsavedKeyrings,
-    beginning: Beginning,
+    unsaved_keyrings: UnsavedKeyrings,
+    join_time: JoinTime,
     joining: Joining,
-    /// Nodes that have answered at the addresses that were joined, and strangers that the log has named.
+    /// Nodes that have answered at the addresses that were joined, and nodes of other clusters that were logged.
     answered: Answers,
-    strangers: Answers,
+    foreign_nodes: Answers,
     leaving: Leaving,
     absences: Absences,
-    latecomer: MissedAbsences,
+    missed_absences: MissedAbsences,
     /// The absence that this node has announced.
     departure: Option<Departure>,
     pruning: Pruning,
@@ -176,7 +176,7 @@ pub(crate) struct Serf {
     snapshot: SnapshotWriter,
     rejoining: Rejoining,
     sweep: Sweep,
-    witness: FailureReporter,
+    failure_reporter: FailureReporter,
     /// Contents of the snapshot until the first input, with notes that are reported before everything else.
     past: Option<Box<Restored>>,
     timers: Timers<Due>,
@@ -186,7 +186,7 @@ pub(crate) struct Serf {
     /// Time of the last measurement of the queues.
     queues_measured: Instant,
     /// Memory for encoding messages.
-    spoken: Encoded,
+    encoded: Encoded,
     /// Memory for encoding answers; empty between uses.
     scratch: Vec<u8>,
 }
@@ -194,8 +194,8 @@ pub(crate) struct Serf {
 impl Serf {
     /// A node that knows no members. The membership layer's first notice makes the node itself a member.
     pub(crate) fn new(config: &Config, snapshot: Snapshot, now: Instant) -> Serf {
-        let (beginning, writer) =
-            (Beginning::new(config.replay, &snapshot), SnapshotWriter::new(config, &snapshot, now));
+        let (join_time, writer) =
+            (JoinTime::new(config.replay, &snapshot), SnapshotWriter::new(config, &snapshot, now));
         let Snapshot { restored, delivered, .. } = snapshot;
         let home_addr = SocketAddr::new(config.addr.ip(), config.port);
         let mut serf = Serf {
@@ -211,21 +211,21 @@ impl Serf {
             },
             members: Members::new(),
             events: Events::new(),
-            unfired: VecDeque::new(),
+            queued_events: VecDeque::new(),
             fetching: Fetching::default(),
             mentions: Mentions::default(),
-            answering: IncomingQueries::new(),
-            asking: OutgoingQueries::new(),
+            incoming_queries: IncomingQueries::new(),
+            outgoing_queries: OutgoingQueries::new(),
             rotation: Rotation::default(),
-            unkept: UnsavedKeyrings::default(),
-            beginning,
+            unsaved_keyrings: UnsavedKeyrings::default(),
+            join_time,
             joining: Joining::new(),
             answered: restored.answered[..].into(),
-            strangers: Answers::default(),
+            foreign_nodes: Answers::default(),
             tenure: Tenure::default(),
             leaving: Leaving::new(),
             absences: Absences::default(),
-            latecomer: MissedAbsences::default(),
+            missed_absences: MissedAbsences::default(),
             departure: None,
             pruning: Pruning::new(),
             sequence: Sequence::default(),
@@ -233,18 +233,18 @@ impl Serf {
             snapshot: writer,
             rejoining: Rejoining::new(&restored, &config.name, home_addr),
             sweep: Sweep::default(),
-            witness: FailureReporter::default(),
+            failure_reporter: FailureReporter::default(),
             past: None,
             timers: Timers::new(),
             rival: Rival::default(),
             queues_measured: now,
-            spoken: Encoded::default(),
+            encoded: Encoded::default(),
             scratch: Vec::new(),
         };
         let clocks = [
             serf.members.clock.follow(restored.clock),
             serf.events.resume_after(delivered),
-            serf.answering.resume_after(restored.query_clock),
+            serf.incoming_queries.resume_after(restored.query_clock),
         ];
         if restored.event_clock > 0 {
             serf.sequence.skip_to(serf.events.clock.time());
@@ -314,14 +314,14 @@ impl Serf {
     pub(crate) fn on_notice(&mut self, notice: Notice, swim: &mut Swim, cx: &mut Cx<'_>) {
         match notice {
             Notice::Joined(node) => {
-                self.witness.on_contact(cx.now);
-                swim.forget_stranger(swim.table().get(node).identity.socket_addr().ip());
+                self.failure_reporter.on_contact(cx.now);
+                swim.forget_key_mismatch(swim.table().get(node).identity.socket_addr().ip());
                 self.on_joined(&swim.table().get(node).identity, cx);
             }
             Notice::Gone(node) => {
                 self.check_for_partition(swim.table().get(node).state, swim, cx.now);
                 self.on_lost(&swim.table().get(node).identity, cx);
-                self.wait_for_nobody(swim, cx);
+                self.end_waits_if_alone(swim, cx);
             }
             Notice::Updated(node) => self.on_updated(&swim.table().get(node).identity, cx),
             Notice::Conflict { node, addr, port, asked } => {
@@ -375,7 +375,7 @@ impl Serf {
                 Due::NameCheck => self.check_name(swim, cx),
                 Due::Rotation => self.rotate_on(swim, cx),
                 Due::Absence => self.on_absence_due(swim, cx),
-                Due::Latecomer => self.on_latecomer_due(cx),
+                Due::MissedAbsences => self.on_missed_absences_due(cx),
                 Due::Sweep => self.on_sweep_due(swim, cx),
                 Due::Inquiry => self.on_inquiry_due(swim, cx),
                 Due::Departure => self.on_departure_due(cx),
@@ -398,7 +398,7 @@ impl Serf {
     /// Replaces the member table with these members, as if other nodes had reported them.
     pub(crate) fn meet(&mut self, members: &Members) {
         self.members = members.clone();
-        self.beginning.end();
+        self.join_time.end();
     }
 
     /// Drops the events that are held for merging, as if they had been reported to the application.
@@ -449,7 +449,7 @@ impl Serf {
         let deadline = self.deadline();
         let measured = self.queues_measured + QUEUE_CHECK;
         let end = deadline.map_or(measured, |deadline| deadline.min(measured));
-        self.unfired.is_empty().then_some(Rest { deadline, end })
+        self.queued_events.is_empty().then_some(Rest { deadline, end })
     }
 
     /// All members, sorted by name.
@@ -499,7 +499,7 @@ impl Serf {
             left: self.members.left_count(),
             member_time: self.members.clock.time(),
             event_time: self.events.clock.time(),
-            query_time: self.answering.clock.time(),
+            query_time: self.incoming_queries.clock.time(),
             ..Stats::default()
         }
     }
@@ -519,17 +519,17 @@ impl Serf {
     /// Queues a message for gossip. A message that fits into no packet would stay in the queue forever, so it is left
     /// to the full exchanges, and its token never finishes.
     fn spread(&mut self, queue: SerfQueue, message: SerfMessage<'_>, token: Option<Token>, cx: &mut Cx<'_>) {
-        self.spoken.set(&Message::Serf(message));
-        self.spread_spoken(queue, token, cx);
+        self.encoded.set(&Message::Serf(message));
+        self.broadcast_encoded(queue, token, cx);
     }
 
-    /// Queues the message that `spoken` already holds.
-    fn spread_spoken(&mut self, queue: SerfQueue, token: Option<Token>, cx: &mut Cx<'_>) {
-        let length = self.spoken.len() - USER_KIND;
+    /// Queues the message that `encoded` already holds.
+    fn broadcast_encoded(&mut self, queue: SerfQueue, token: Option<Token>, cx: &mut Cx<'_>) {
+        let length = self.encoded.len() - USER_KIND;
         if length > self.settings.gossip_room {
             return cx.note(Note::TooLongToGossip { queue: queue.name(), length });
         }
-        cx.broadcasts.push_serf(queue, &self.spoken, token);
+        cx.broadcasts.push_serf(queue, &self.encoded, token);
         if cx.broadcasts.depth(queue) >= QUEUE_WARNING && !self.timers.contains(Due::QueueCheck) {
             self.timers.set(Due::QueueCheck, cx.now + QUEUE_CHECK);
         }

@@ -164,8 +164,8 @@ impl Serf {
         if self.settings.protocol < QUERY_PROTOCOL {
             return Err(CommandError::NotSupported);
         }
-        let ltime = self.answering.clock.time();
-        if !self.asking.has_room(ltime) {
+        let ltime = self.incoming_queries.clock.time();
+        if !self.outgoing_queries.has_room(ltime) {
             return Err(CommandError::Busy);
         }
         let timeout =
@@ -207,11 +207,11 @@ impl Serf {
         let (deadline, acked) = (cx.now + timeout, params.ack.then(BTreeSet::new));
         let (answered, linger) = (BTreeSet::new(), params.linger);
         let running = OpenQuery { id: key.id, deadline, acked, answered, awaited, linger, client };
-        self.asking.running.insert(ltime, running);
+        self.outgoing_queries.running.insert(ltime, running);
         if let Some(note) = refused {
             // The other nodes would only report the same error.
             cx.note(note);
-            self.answering.clock.tick();
+            self.incoming_queries.clock.tick();
             self.on_query_over(ltime, cx);
             return Ok(());
         }
@@ -244,7 +244,7 @@ impl Serf {
     pub(super) fn on_response(&mut self, response: &Response<'_>, cx: &mut Cx<'_>) {
         let Response { ltime, id, .. } = *response;
         let (key, from) = (QueryKey { ltime, id }, Text::from(response.from));
-        let collected = self.asking.collect(response, cx.now);
+        let collected = self.outgoing_queries.collect(response, cx.now);
         let event = match collected {
             Collected::Unexpected => return cx.note(Note::ResponseUnexpected { ltime, id, from }),
             Collected::Late => return cx.note(Note::ResponseLate { from }),
@@ -265,8 +265,11 @@ impl Serf {
                 Event::QueryResponse { key, from: from.clone(), payload, is_cut }
             }
         };
-        let running =
-            self.asking.running.get_mut(&ltime).expect("what is collected belongs to a query that runs");
+        let running = self
+            .outgoing_queries
+            .running
+            .get_mut(&ltime)
+            .expect("what is collected belongs to a query that runs");
         let payload = response.payload.unwrap_or_default();
         match &mut running.client {
             Client::Application(_) => self.delivery.deliver(event, cx.now, cx.out),
@@ -283,7 +286,13 @@ impl Serf {
     /// Ends a query of which the application wants no more answers.
     pub(super) fn end_query(&mut self, key: QueryKey, cx: &mut Cx<'_>) {
         let is_users = |running: &&OpenQuery| matches!(running.client, Client::Application(_));
-        if self.asking.running.get(&key.ltime).filter(is_users).is_some_and(|running| running.id == key.id) {
+        if self
+            .outgoing_queries
+            .running
+            .get(&key.ltime)
+            .filter(is_users)
+            .is_some_and(|running| running.id == key.id)
+        {
             self.timers.cancel(Due::Query(key.ltime));
             self.on_query_over(key.ltime, cx);
         }
@@ -291,7 +300,9 @@ impl Serf {
 
     /// Ends a query, because its time is over or all awaited responses have come.
     pub(super) fn on_query_over(&mut self, ltime: u64, cx: &mut Cx<'_>) {
-        let Some(OpenQuery { id, client, awaited, .. }) = self.asking.end(ltime, cx.now) else { return };
+        let Some(OpenQuery { id, client, awaited, .. }) = self.outgoing_queries.end(ltime, cx.now) else {
+            return;
+        };
         match client {
             Client::Application(_) => {
                 let key = QueryKey { ltime, id };
@@ -332,8 +343,8 @@ mod tests {
 
     const NOW: Instant = Instant::from_nanos(50);
 
-    fn asking(acks: bool) -> OutgoingQueries {
-        let mut asking = OutgoingQueries::new();
+    fn outgoing_queries(acks: bool) -> OutgoingQueries {
+        let mut outgoing_queries = OutgoingQueries::new();
         let running = OpenQuery {
             id: 7,
             deadline: Instant::from_nanos(100),
@@ -343,8 +354,8 @@ mod tests {
             linger: Duration::ZERO,
             client: Client::Application(CommandId(1)),
         };
-        asking.running.insert(3, running);
-        asking
+        outgoing_queries.running.insert(3, running);
+        outgoing_queries
     }
 
     fn response(from: &str, flags: u32) -> Response<'_> {
@@ -353,7 +364,7 @@ mod tests {
 
     #[test]
     fn each_node_counts_once_for_ack_and_answer() {
-        let mut asking = asking(true);
+        let mut outgoing_queries = outgoing_queries(true);
         let rows = [
             (response("a", flags::ACK), Collected::Ack),
             (response("a", flags::ACK), Collected::Duplicate),
@@ -366,26 +377,29 @@ mod tests {
             (Response { ltime: 4, ..response("d", 0) }, Collected::Unexpected),
         ];
         for (response, collected) in rows {
-            assert_eq!(asking.collect(&response, NOW), collected, "{response:?}");
+            assert_eq!(outgoing_queries.collect(&response, NOW), collected, "{response:?}");
         }
     }
 
     #[test]
     fn late_responses_and_unwanted_acks_do_not_count() {
-        let mut asking = asking(false);
-        assert_eq!(asking.collect(&response("a", flags::ACK), NOW), Collected::Unexpected);
-        assert_eq!(asking.collect(&response("a", 0), Instant::from_nanos(101)), Collected::Unexpected);
-        assert_eq!(asking.collect(&response("a", 0), Instant::from_nanos(100)), Collected::Answer);
+        let mut outgoing_queries = outgoing_queries(false);
+        assert_eq!(outgoing_queries.collect(&response("a", flags::ACK), NOW), Collected::Unexpected);
+        assert_eq!(
+            outgoing_queries.collect(&response("a", 0), Instant::from_nanos(101)),
+            Collected::Unexpected
+        );
+        assert_eq!(outgoing_queries.collect(&response("a", 0), Instant::from_nanos(100)), Collected::Answer);
     }
 
     #[test]
-    fn everybody_owes_an_answer_and_an_ack_if_wanted() {
+    fn each_target_owes_a_response_and_an_ack_if_requested() {
         for acks in [true, false] {
-            let mut asking = asking(acks);
-            asking.running.get_mut(&3).unwrap().awaited = ["a".into(), "b".into()].into();
+            let mut outgoing_queries = outgoing_queries(acks);
+            outgoing_queries.running.get_mut(&3).unwrap().awaited = ["a".into(), "b".into()].into();
             let mut is_over = |response: &Response<'_>| {
-                asking.collect(response, NOW);
-                asking.running.get_mut(&3).unwrap().record_response(&response.from.into())
+                outgoing_queries.collect(response, NOW);
+                outgoing_queries.running.get_mut(&3).unwrap().record_response(&response.from.into())
             };
             assert!(!is_over(&response("a", 0)));
             assert!(!is_over(&response("a", flags::ACK)));
@@ -400,38 +414,41 @@ mod tests {
     #[test]
     fn a_query_that_ended_early_is_remembered_for_its_time() {
         let at = Instant::from_nanos;
-        let mut asking = asking(false);
-        assert!(asking.end(3, NOW).is_some() && asking.end(3, NOW).is_none());
-        assert_eq!(asking.collect(&response("a", 0), at(100)), Collected::Late);
-        assert_eq!(asking.collect(&response("a", flags::ACK), at(100)), Collected::Late);
-        assert_eq!(asking.collect(&response("a", 0), at(101)), Collected::Unexpected);
-        assert_eq!(asking.collect(&Response { id: 8, ..response("a", 0) }, NOW), Collected::Unexpected);
+        let mut outgoing_queries = outgoing_queries(false);
+        assert!(outgoing_queries.end(3, NOW).is_some() && outgoing_queries.end(3, NOW).is_none());
+        assert_eq!(outgoing_queries.collect(&response("a", 0), at(100)), Collected::Late);
+        assert_eq!(outgoing_queries.collect(&response("a", flags::ACK), at(100)), Collected::Late);
+        assert_eq!(outgoing_queries.collect(&response("a", 0), at(101)), Collected::Unexpected);
+        assert_eq!(
+            outgoing_queries.collect(&Response { id: 8, ..response("a", 0) }, NOW),
+            Collected::Unexpected
+        );
         // Only the newest queries are remembered, and none whose time is over.
-        let running = self::asking(false).running.remove(&3).unwrap();
+        let running = self::outgoing_queries(false).running.remove(&3).unwrap();
         let deadline = at(1000);
         for ltime in 4..4 + limits::ENDED_QUERIES as u64 {
-            asking.running.insert(ltime, OpenQuery { deadline, ..running.clone() });
-            asking.end(ltime, NOW);
+            outgoing_queries.running.insert(ltime, OpenQuery { deadline, ..running.clone() });
+            outgoing_queries.end(ltime, NOW);
         }
-        assert_eq!(asking.ended.len(), limits::ENDED_QUERIES);
-        assert_eq!(asking.collect(&response("a", 0), NOW), Collected::Unexpected);
-        asking.running.insert(9999, OpenQuery { deadline: at(3000), ..running.clone() });
-        asking.end(9999, at(1001));
-        assert_eq!(asking.ended.len(), 1);
+        assert_eq!(outgoing_queries.ended.len(), limits::ENDED_QUERIES);
+        assert_eq!(outgoing_queries.collect(&response("a", 0), NOW), Collected::Unexpected);
+        outgoing_queries.running.insert(9999, OpenQuery { deadline: at(3000), ..running.clone() });
+        outgoing_queries.end(9999, at(1001));
+        assert_eq!(outgoing_queries.ended.len(), 1);
         // No answers can come to a query whose time is over.
-        asking.running.insert(10_000, running);
-        asking.end(10_000, at(1002));
-        assert_eq!(asking.ended.len(), 1);
+        outgoing_queries.running.insert(10_000, running);
+        outgoing_queries.end(10_000, at(1002));
+        assert_eq!(outgoing_queries.ended.len(), 1);
     }
 
     #[test]
     fn a_running_query_keeps_its_place() {
-        let mut asking = asking(false);
-        assert_eq!((asking.has_room(3), asking.has_room(4)), (false, true));
+        let mut outgoing_queries = outgoing_queries(false);
+        assert_eq!((outgoing_queries.has_room(3), outgoing_queries.has_room(4)), (false, true));
         for ltime in 4..3 + limits::RUNNING_QUERIES as u64 {
-            asking.running.insert(ltime, asking.running[&3].clone());
+            outgoing_queries.running.insert(ltime, outgoing_queries.running[&3].clone());
         }
-        assert!(!asking.has_room(0));
+        assert!(!outgoing_queries.has_room(0));
     }
 
     #[test]
@@ -453,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn users_may_ping_and_nothing_else() {
+    fn ping_is_the_only_internal_query_open_to_users() {
         let ping = QueryParams { name: PING.into(), ..QueryParams::default() };
         assert!(is_harmless(&ping));
         assert!(!is_harmless(&QueryParams { payload: Some([].into()), ..ping }));

@@ -150,10 +150,10 @@ impl Serf {
     pub(super) fn on_leave_intent(&mut self, intent: &LeaveIntent<'_>, source: Source, cx: &mut Cx<'_>) {
         let home = self.home.name.clone();
         let by = if matches!(source, Source::State) { By::Conclusion } else { By::Message };
-        let said = IntentTime { ltime: intent.ltime, by };
+        let intent_time = IntentTime { ltime: intent.ltime, by };
         let stays = self.leaving.is_here().then_some(&*home);
         let verdict = self.changing(intent.node, cx, |serf, cx| {
-            let verdict = serf.members.leave_intent(intent.node, said, stays, cx.now)?;
+            let verdict = serf.members.leave_intent(intent.node, intent_time, stays, cx.now)?;
             // A state says "left" of absent members too, at ever later times. Only a message is a new leave.
             let is_new = by == By::Message && verdict != Verdict::Refute;
             let has_ended = is_new && serf.end_absence(intent.node, intent.ltime, cx.now);
@@ -190,11 +190,11 @@ impl Serf {
     pub(super) fn on_join_intent(&mut self, intent: &JoinIntent<'_>, source: Source, cx: &mut Cx<'_>) {
         let home = self.home.name.clone();
         let by = if matches!(source, Source::State) { By::State } else { By::Message };
-        let said = IntentTime { ltime: intent.ltime, by };
+        let intent_time = IntentTime { ltime: intent.ltime, by };
         let stays = (by == By::State && self.leaving.is_here()).then_some(&*home);
-        match self
-            .changing(intent.node, cx, |serf, cx| serf.members.join_intent(intent.node, said, stays, cx.now))
-        {
+        match self.changing(intent.node, cx, |serf, cx| {
+            serf.members.join_intent(intent.node, intent_time, stays, cx.now)
+        }) {
             Ok(Verdict::Refute) => {
                 cx.note(Note::RefutedTime { ltime: intent.ltime });
                 self.announce(cx);
@@ -271,7 +271,7 @@ mod tests {
 
     /// A node that found no room in the member table is probed nevertheless, so it has a coordinate.
     #[test]
-    fn of_a_node_that_was_no_member_nothing_stays() {
+    fn gone_non_member_leaves_no_coordinate() {
         alone(|serf, cx| {
             let round_trip = Duration::from_millis(1);
             cx.coordinates.update(b"other", &Coordinate::ORIGIN, round_trip, cx.rng).unwrap();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_for_longest_gives_way_to_newcomers() {
+    fn longest_gone_member_is_evicted_for_new_ones() {
         alone(|serf, cx| {
             for number in 0..limits::NODES {
                 assert!(serf.members.appear(identity(&format!("n{number}")), cx.now));

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn live_members_that_match_are_meant() {
+    fn matching_live_members_are_targets() {
         let rows = [
             ("", "", "a b d"),
             ("", "role=b", "a b"),
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_judged_is_for_nobody_in_particular() {
+    fn filters_too_costly_to_evaluate_give_no_targets() {
         let long = "x".repeat(limits::QUERY_EXPRESSIONS_TEXT + 1);
         assert_eq!(to("", &format!("role={long}")).as_deref(), Ok(""));
         assert_eq!(to("", &"role=w.b ".repeat(limits::EXPRESSIONS + 1)).as_deref(), Ok(""));

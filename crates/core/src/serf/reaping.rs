@@ -134,7 +134,7 @@ impl Serf {
 
     fn forgotten(&mut self, seen: &MemberSnapshot, cx: &mut Cx<'_>) {
         cx.coordinates.forget(seen.identity.name());
-        self.beginning.part(seen.identity.name());
+        self.join_time.part(seen.identity.name());
         self.absences.forget(seen.identity.name());
         cx.broadcasts.serf_members = self.members.len();
         self.report(MemberEventKind::Reap, seen.clone(), seen, cx);
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_whole_intervals_from_the_start() {
+    fn reap_times_are_whole_intervals_from_the_start() {
         let start = Instant::from_nanos(7);
         let second = |s| start + Duration::from_secs(s);
         assert_eq!(round_up(start, start, REAP_INTERVAL), start);

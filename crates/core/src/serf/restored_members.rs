@@ -38,7 +38,7 @@ impl Serf {
             cx.note(note);
         }
         if self.settings.knows_absences && !alive.is_empty() {
-            self.latecomer.until = cx.now + limits::RESTART;
+            self.missed_absences.until = cx.now + limits::RESTART;
         }
         let home = SocketAddr::new(self.home.addr.ip(), self.home.port);
         let places = [(alive, Status::Alive), (failed, Status::Failed), (away, Status::Left)];
@@ -69,7 +69,7 @@ impl Serf {
             }
         }
         cx.broadcasts.serf_members = self.members.len();
-        self.witness.recalled = cx.now;
+        self.failure_reporter.recalled = cx.now;
         self.sweep_soon(cx.now);
     }
 
@@ -118,7 +118,7 @@ impl Serf {
             Memory::Old if is_back => {
                 self.members.erase(name);
                 self.absences.forget(name);
-                self.beginning.part(name);
+                self.join_time.part(name);
                 cx.broadcasts.serf_members = self.members.len();
                 self.snapshot.forget(name.clone(), cx);
             }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reaches_back_exactly_its_size() {
+    fn window_reaches_back_exactly_its_size() {
         let mut ring = Ring::new();
         assert_eq!(hear(&mut ring, 4488, 5001, 1), Heard::TooOld);
         assert_eq!(hear(&mut ring, 4489, 5001, 1), Heard::New);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_bounded_and_nothing_is_heard_twice() {
+    fn bytes_are_bounded_and_duplicates_stay_rejected() {
         let mut ring = Ring::new();
         let third = limits::EVENT_BYTES / 3 - size_of::<u32>();
         let mut hear = |ltime, item| ring.hear(ltime, 100, third, |known| *known == item, || item);

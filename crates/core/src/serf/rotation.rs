@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_added_up() {
+    fn key_lists_are_aggregated() {
         let cut = KeyResponse { message: b"truncated", ..listed(&[b"new"], b"new") };
         let report = tally(
             &[
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_and_silence_are_counted_apart() {
+    fn failures_and_missing_responses_are_counted_separately() {
         let refused = KeyResponse { message: b"no room", ..KeyResponse::default() };
         let report = tally(
             &[

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_ends_never_passes_a_gap() {
+    fn stopping_node_never_skips_a_gap() {
         let (mut sequence, now) = (Sequence { is_handed_over: true, ..Sequence::default() }, Instant::ORIGIN);
         assert_eq!(released(&mut sequence, now, &[7, 9]), [7]);
         assert_eq!(sequence.deadline(), None);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_gap_waits_for_it() {
+    fn events_after_a_gap_wait_for_it() {
         let (mut sequence, now) = (Sequence::default(), Instant::from_nanos(1));
         // Nothing is known of the time before the first event.
         assert_eq!(released(&mut sequence, now, &[7, 8, 8]), [7, 8, 8]);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn no_gap_is_waited_for_without_end() {
+    fn wait_for_a_gap_is_bounded() {
         let (mut sequence, now) = (Sequence::default(), Instant::from_nanos(1));
         assert_eq!(released(&mut sequence, now, &[1, 5, 3]), [1]);
         assert_eq!(released(&mut sequence, now + PATIENCE, &[9]), [3, 5, 9]);

@@ -1,4 +1,4 @@
-//! The surroundings for tests of single parts of this layer. Whole nodes are tested in `tests/behaviour`.
+//! Fixtures for tests of single parts of this layer. Whole nodes are tested in `tests/behaviour`.
 
 use super::Serf;
 use crate::broadcast::Broadcasts;

@@ -80,7 +80,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_delivered_stays_so_in_a_bounded_file(events in prop::collection::vec((1..900_u64, any::<u32>()), 0..900)) {
+        fn delivered_events_are_remembered_in_a_bounded_file(events in prop::collection::vec((1..900_u64, any::<u32>()), 0..900)) {
             let (mut delivered, mut file) = (Delivered::default(), Vec::new());
             let offers = || events.iter().map(|&(ltime, print)| Offer { ltime, print });
             offers().for_each(|offer| delivered.insert(offer));

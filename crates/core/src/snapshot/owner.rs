@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_differs_in_its_name_and_in_something_else() {
+    fn clone_is_detected_by_name_and_one_more_difference() {
         for (claimant, is_copy) in [
             (owner("web 1", 1, 0xa1), false),
             (owner("renamed", 1, 0xa1), false),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_keeps_the_members_only_if_it_has_no_other_way_to_join() {
+    fn clone_keeps_members_only_without_another_way_to_join() {
         for needs_members in [false, true] {
             let mut snapshot = Snapshot::parse(FILE, true);
             snapshot.claim(owner("copy", 2, 2), needs_members);

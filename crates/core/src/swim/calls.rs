@@ -35,7 +35,7 @@ struct Call {
     peer: SocketAddr,
     reader: StreamReader,
     /// Number that this node has issued.
-    ours: Number,
+    own_number: Number,
     /// Number that the peer has issued; `None` before its first message.
     theirs: Option<Number>,
     /// Messages that this node has sent.
@@ -45,18 +45,18 @@ struct Call {
     /// Messages of the application that wait for the peer's number.
     waiting: Vec<Box<[u8]>>,
     heard_at: Instant,
-    said_at: Instant,
+    sent_at: Instant,
 }
 
 impl Call {
-    fn new(peer: SocketAddr, reader: StreamReader, ours: Number, now: Instant) -> Call {
+    fn new(peer: SocketAddr, reader: StreamReader, own_number: Number, now: Instant) -> Call {
         let (waiting, theirs) = (Vec::new(), None);
-        Call { peer, reader, ours, theirs, sent: 0, heard: 0, waiting, heard_at: now, said_at: now }
+        Call { peer, reader, own_number, theirs, sent: 0, heard: 0, waiting, heard_at: now, sent_at: now }
     }
 
     /// Time at which this node must say something, or give the peer up.
     fn due(&self) -> Instant {
-        (self.heard_at + CALL_SILENCE).min(self.said_at + CALL_SIGN)
+        (self.heard_at + CALL_SILENCE).min(self.sent_at + CALL_SIGN)
     }
 
     /// Takes the next message of the peer. `None` if it does not belong here.
@@ -72,7 +72,7 @@ impl Call {
                 return (words.to.is_empty() && words.body.is_empty()).then_some(());
             }
         }
-        (words.to == self.ours).then_some(())
+        (words.to == self.own_number).then_some(())
     }
 }
 
@@ -94,9 +94,11 @@ impl Swim {
             return None;
         }
         let id = self.next_stream();
-        let ours = number(&[], cx);
-        let call =
-            Call { waiting: vec![body], ..Call::new(to, StreamReader::new(Side::Dialed), ours, cx.now) };
+        let own_number = number(&[], cx);
+        let call = Call {
+            waiting: vec![body],
+            ..Call::new(to, StreamReader::new(Side::Dialed), own_number, cx.now)
+        };
         self.calls.open.insert(id, call);
         self.timers.set(Timer::Stream(id), cx.now + self.profile.tcp_timeout);
         cx.out.connect(id, to);
@@ -138,8 +140,8 @@ impl Swim {
             Ok(StreamMessage::Call(words)) => words.from.to_vec(),
             _ => Vec::new(),
         };
-        let ours = number(&theirs, cx);
-        self.calls.open.insert(id, Call::new(from, reader, ours, cx.now));
+        let own_number = number(&theirs, cx);
+        self.calls.open.insert(id, Call::new(from, reader, own_number, cx.now));
         if !self.calls.has_room(false) {
             return self.lose_call(id, ExchangeError::TooMany, cx);
         }
@@ -184,7 +186,7 @@ impl Swim {
         if cx.now.since(call.heard_at) >= CALL_SILENCE {
             return self.lose_call(id, ExchangeError::TimedOut, cx);
         }
-        if cx.now.since(call.said_at) >= CALL_SIGN {
+        if cx.now.since(call.sent_at) >= CALL_SIGN {
             self.send_call_message(id, &[], cx);
         } else {
             self.watch_call(id);
@@ -202,8 +204,8 @@ impl Swim {
     fn send_call_message(&mut self, id: StreamId, body: &[u8], cx: &mut Cx<'_>) {
         let Some(call) = self.calls.open.get_mut(&id) else { return };
         call.sent += 1;
-        call.said_at = cx.now;
-        let from: &[u8] = if call.sent == 1 { &call.ours } else { &[] };
+        call.sent_at = cx.now;
+        let from: &[u8] = if call.sent == 1 { &call.own_number } else { &[] };
         let to = call.theirs.as_ref().map_or(&[][..], |theirs| &theirs[..]);
         let words = StreamMessage::Call(Words { to, from, count: call.sent, body });
         write(id, cx, |plain| native::encode_stream(&words, plain));

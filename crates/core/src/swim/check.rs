@@ -53,7 +53,7 @@ pub(super) struct Check {
     /// First and last time at which the host refused a datagram and a connection.
     refused: Option<(Instant, Instant)>,
     /// A note says what this test has found.
-    is_told: bool,
+    is_reported: bool,
 }
 
 impl Check {
@@ -87,7 +87,7 @@ impl Swim {
     /// Begins to test a new suspect, if that is the part of this node.
     pub(super) fn begin_check(&mut self, idx: MemberIdx, is_accuser: bool, cx: &mut Cx<'_>) {
         if !self.checks_suspects()
-            || !(is_accuser || self.table.is_witness(&self.name, idx, limits::WITNESSES))
+            || !(is_accuser || self.table.is_checker(&self.name, idx, limits::WITNESSES))
         {
             return;
         }
@@ -115,7 +115,7 @@ impl Swim {
                 unanswered: 0,
                 hears: false,
                 refused: None,
-                is_told: false,
+                is_reported: false,
             };
             self.suspicions.get_mut(&idx).expect("a suspect has a suspicion").check = Some(check);
             self.on_check_due(idx, cx);
@@ -242,8 +242,8 @@ impl Swim {
     fn accuse(&mut self, idx: MemberIdx, cx: &mut Cx<'_>) {
         let Entry { identity, incarnation, .. } = self.table.get(idx).clone();
         let running = self.suspicions.get_mut(&idx).and_then(|suspicion| suspicion.check.as_mut());
-        if let Some(check) = running.filter(|check| !check.is_told) {
-            check.is_told = true;
+        if let Some(check) = running.filter(|check| !check.is_reported) {
+            check.is_reported = true;
             cx.note(accusation(identity.name().into(), check.is_refused()));
         }
         let me = self.name.clone();

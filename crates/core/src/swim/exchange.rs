@@ -192,7 +192,7 @@ impl Swim {
                     self.write_state(id, key, theirs.join, user_state, cx);
                     if theirs.join {
                         // A host may connect from another address than it advertises.
-                        self.forget_stranger(stream.peer.ip());
+                        self.forget_key_mismatch(stream.peer.ip());
                     }
                     let newcomers = key.map(|key| {
                         if theirs.join {

@@ -71,7 +71,7 @@ struct Listener {
 pub(super) struct FirstTargets {
     all: Vec<Listener>,
     /// Number of nodes that tell this node first; 0 if unknown.
-    tellers: u32,
+    senders: u32,
     /// Dialect that all of them understand.
     dialect: Dialect,
     /// Number of changes of the table when they were chosen. `None` if they must be chosen anew each time.
@@ -137,11 +137,11 @@ impl Swim {
 
     /// Sends as many new messages as fit into one packet.
     fn forward_packet(&mut self, cx: &mut Cx<'_>) {
-        if self.listeners.as_of != Some(self.table.changes()) {
-            self.listeners = self.choose_listeners(cx);
+        if self.first_targets.as_of != Some(self.table.changes()) {
+            self.first_targets = self.choose_first_targets(cx);
         }
-        let FirstTargets { all, tellers, dialect, .. } = &self.listeners;
-        cx.broadcasts.expect(*tellers);
+        let FirstTargets { all, senders, dialect, .. } = &self.first_targets;
+        cx.broadcasts.expect(*senders);
         cx.broadcasts.take_unsent(packet_room(self.udp_buffer_size, cx.codec), *dialect);
         // Nodes that understand the same get the same packet, which is sealed and encrypted once.
         let mut sealed = None;
@@ -163,11 +163,11 @@ impl Swim {
         cx.count(Metric::Gossip, 0.0);
     }
 
-    fn choose_listeners(&mut self, cx: &mut Cx<'_>) -> FirstTargets {
+    fn choose_first_targets(&mut self, cx: &mut Cx<'_>) -> FirstTargets {
         let degree = self.profile.gossip_nodes.max(2);
-        let tellers = self.table.first_targets(&self.name, degree, cx.rng, &mut self.chosen) as u32;
+        let senders = self.table.first_targets(&self.name, degree, cx.rng, &mut self.chosen) as u32;
         let spare = self.table.spare(&self.name, degree).filter(|_| self.table.is_prompt());
-        let mut all = std::mem::take(&mut self.listeners.all);
+        let mut all = std::mem::take(&mut self.first_targets.all);
         all.clear();
         all.extend(self.chosen.iter().map(|idx| {
             let identity = &self.table.get(*idx).identity;
@@ -178,12 +178,12 @@ impl Swim {
         if self.table.is_prompt() {
             return FirstTargets {
                 all,
-                tellers,
+                senders,
                 dialect: Dialect::Native,
                 as_of: Some(self.table.changes()),
             };
         }
         // Serf's agents must be told at random, and more often.
-        FirstTargets { all, tellers: 0, dialect: Dialect::Serf, as_of: None }
+        FirstTargets { all, senders: 0, dialect: Dialect::Serf, as_of: None }
     }
 }

@@ -67,18 +67,18 @@ impl Swim {
     /// Gossips if a tick is due, and sets the next tick.
     pub(super) fn on_gossip_tick(&mut self, cx: &mut Cx<'_>) {
         if cx.broadcasts.is_empty() || !self.has_company() {
-            return self.metronome.disarm();
+            return self.gossip_timer.disarm();
         }
         if cx.broadcasts.was_empty() {
             // The expected tick belonged to earlier messages.
-            self.metronome.disarm();
+            self.gossip_timer.disarm();
         }
-        if self.metronome.strikes(cx.now) {
+        if self.gossip_timer.strikes(cx.now) {
             self.gossip(cx);
             // A tick takes no time on the node's clock.
             cx.count(Metric::Gossip, 0.0);
         }
-        self.metronome.arm(cx.now);
+        self.gossip_timer.arm(cx.now);
     }
 
     /// Sends the queued messages to a few random nodes.
@@ -123,16 +123,16 @@ mod tests {
 
     #[test]
     fn a_late_tick_is_taken_once_and_the_grid_stays() {
-        let mut metronome = GossipTimer::new(Duration::from_nanos(10));
-        metronome.start(at(3));
-        assert!(!metronome.strikes(at(50)), "nothing is waited for");
-        metronome.arm(at(50));
-        metronome.arm(at(52));
-        assert_eq!(metronome.due(), Some(at(53)));
-        assert!(!metronome.strikes(at(52)));
-        assert!(metronome.strikes(at(88)));
-        assert!(!metronome.strikes(at(88)));
-        metronome.arm(at(88));
-        assert_eq!(metronome.due(), Some(at(93)));
+        let mut gossip_timer = GossipTimer::new(Duration::from_nanos(10));
+        gossip_timer.start(at(3));
+        assert!(!gossip_timer.strikes(at(50)), "nothing is waited for");
+        gossip_timer.arm(at(50));
+        gossip_timer.arm(at(52));
+        assert_eq!(gossip_timer.due(), Some(at(53)));
+        assert!(!gossip_timer.strikes(at(52)));
+        assert!(gossip_timer.strikes(at(88)));
+        assert!(!gossip_timer.strikes(at(88)));
+        gossip_timer.arm(at(88));
+        assert_eq!(gossip_timer.due(), Some(at(93)));
     }
 }

@@ -64,7 +64,7 @@ impl Graph {
         self.others.is_empty()
     }
 
-    /// Puts the nodes that this node, called `me`, tells first into `told`: `degree` nodes of the graph, and up to as
+    /// Puts the nodes that this node, called `me`, tells first into `targets`: `degree` nodes of the graph, and up to as
     /// many others. Returns the number of nodes of the graph that tell this one.
     pub(super) fn first_targets(
         &self,
@@ -72,9 +72,9 @@ impl Graph {
         me: &[u8],
         degree: usize,
         rng: &mut Rng,
-        told: &mut Vec<MemberIdx>,
+        targets: &mut Vec<MemberIdx>,
     ) -> usize {
-        told.clear();
+        targets.clear();
         let place = place(slots, &self.prompt, me);
         let is_me = |at: usize| place == Ok(at);
         let n = self.prompt.len();
@@ -84,16 +84,16 @@ impl Graph {
         let at = place.unwrap_or_else(|place| place % n.max(1));
         for successor in (0..degree).map(|step| (at * degree + step) % n) {
             if !is_me(successor) {
-                told.push(self.prompt[successor]);
+                targets.push(self.prompt[successor]);
             }
         }
-        let tellers =
+        let senders =
             (0..degree).map(|turn| (at + turn * n) / degree).filter(|teller| !is_me(*teller)).count();
         let share = n.max(1);
         let mine = (self.others.len() + share - 1 - at) / share;
         let first = if mine > others { rng.below(mine) } else { 0 };
-        told.extend((0..others.min(mine)).map(|turn| self.others[at + (first + turn) % mine * share]));
-        tellers
+        targets.extend((0..others.min(mine)).map(|turn| self.others[at + (first + turn) % mine * share]));
+        senders
     }
 
     /// The node that the one called `me` tells on a spare way, if there is one. With fewer than three ways none is spare.
@@ -117,7 +117,7 @@ impl Graph {
 
     /// Whether the node called `me` is one of the `count` nodes that test this suspect. They lie at equal distances from
     /// it in the sorted list, because nodes with similar names often fail together.
-    pub(super) fn is_witness(
+    pub(super) fn is_checker(
         &self,
         slots: &[Option<Entry>],
         me: &[u8],
@@ -180,24 +180,24 @@ mod tests {
             .filter(|(_, entry)| entry.identity.versions().are_native() && entry.state.is_live())
             .map(|(_, entry)| String::from_utf8(entry.identity.name().to_vec()).unwrap())
             .collect();
-        let (mut rng, mut told) = (Rng::new([6; 32]), Vec::new());
+        let (mut rng, mut targets) = (Rng::new([6; 32]), Vec::new());
         let tells = |name: &String| {
-            let tellers = table.first_targets(name.as_bytes(), degree, &mut rng, &mut told);
+            let senders = table.first_targets(name.as_bytes(), degree, &mut rng, &mut targets);
             let name_of = |idx: &MemberIdx| table.get(*idx).identity.name().to_vec();
-            let told = told.iter().map(|idx| String::from_utf8(name_of(idx)).unwrap()).collect();
-            (name.clone(), told, tellers)
+            let targets = targets.iter().map(|idx| String::from_utf8(name_of(idx)).unwrap()).collect();
+            (name.clone(), targets, senders)
         };
         names.iter().map(tells).collect()
     }
 
     proptest! {
         #[test]
-        fn everybody_is_told_in_few_steps_and_knows_by_how_many(n in 1usize..90, degree in 2usize..6) {
+        fn broadcast_reaches_all_in_few_hops_with_known_fan_in(n in 1usize..90, degree in 2usize..6) {
             let edges = edges(&mut table(n, 0), degree);
-            for (name, told, tellers) in &edges {
-                let distinct: BTreeSet<&String> = told.iter().collect();
-                prop_assert!(distinct.len() == told.len() && !told.contains(name) && told.len() <= degree);
-                prop_assert_eq!(edges.iter().filter(|(_, told, _)| told.contains(name)).count(), *tellers);
+            for (name, targets, senders) in &edges {
+                let distinct: BTreeSet<&String> = targets.iter().collect();
+                prop_assert!(distinct.len() == targets.len() && !targets.contains(name) && targets.len() <= degree);
+                prop_assert_eq!(edges.iter().filter(|(_, targets, _)| targets.contains(name)).count(), *senders);
             }
             let mut steps = 0;
             while degree.pow(steps) < n {
@@ -207,7 +207,7 @@ mod tests {
                 let mut known = BTreeSet::from([first]);
                 for _ in 0..steps {
                     let heard = edges.iter().filter(|(name, ..)| known.contains(name));
-                    let heard: Vec<&String> = heard.flat_map(|(_, told, _)| told).collect();
+                    let heard: Vec<&String> = heard.flat_map(|(_, targets, _)| targets).collect();
                     known.extend(heard);
                 }
                 prop_assert_eq!(known.len(), n, "from {}", first);
@@ -215,16 +215,16 @@ mod tests {
         }
 
         #[test]
-        fn everybody_is_told_without_the_spare_ways(n in 1usize..200, degree in 2usize..6, first in 0usize..200) {
+        fn broadcast_reaches_all_without_spare_edges(n in 1usize..200, degree in 2usize..6, first in 0usize..200) {
             let mut table = table(n, 0);
             let edges = edges(&mut table, degree);
-            let (first, told, _) = &edges[first % n];
-            let mut known: BTreeSet<&String> = told.iter().chain([first]).collect();
+            let (first, targets, _) = &edges[first % n];
+            let mut known: BTreeSet<&String> = targets.iter().chain([first]).collect();
             for _ in 0..2 * (n.ilog(degree) + 1) {
                 let mut heard = Vec::new();
-                for (name, told, _) in edges.iter().filter(|(name, ..)| known.contains(name)) {
+                for (name, targets, _) in edges.iter().filter(|(name, ..)| known.contains(name)) {
                     let spare = table.spare(name.as_bytes(), degree);
-                    heard.extend(told.iter().filter(|to| table.find(to.as_bytes()) != spare));
+                    heard.extend(targets.iter().filter(|to| table.find(to.as_bytes()) != spare));
                 }
                 known.extend(heard);
             }
@@ -232,12 +232,12 @@ mod tests {
         }
 
         #[test]
-        fn others_are_shared_out(n in 1usize..9, others in 0usize..20) {
+        fn non_native_members_are_divided_among_senders(n in 1usize..9, others in 0usize..20) {
             let edges = edges(&mut table(n, others), 3);
-            let told: Vec<&String> = edges.iter().flat_map(|(_, told, _)| told).filter(|name| name.starts_with('o')).collect();
-            let distinct: BTreeSet<&&String> = told.iter().collect();
-            prop_assert_eq!(distinct.len(), told.len(), "nobody is told twice");
-            prop_assert!(told.len() == others || others > 3 * n);
+            let targets: Vec<&String> = edges.iter().flat_map(|(_, targets, _)| targets).filter(|name| name.starts_with('o')).collect();
+            let distinct: BTreeSet<&&String> = targets.iter().collect();
+            prop_assert_eq!(distinct.len(), targets.len(), "nobody is told twice");
+            prop_assert!(targets.len() == others || others > 3 * n);
         }
 
         #[test]
@@ -262,12 +262,12 @@ mod tests {
     }
 
     #[test]
-    fn one_that_leaves_still_tells_others() {
+    fn leaving_node_still_forwards() {
         let mut table = table(5, 0);
         let idx = table.find(b"p2").unwrap();
         table.set(idx, node("p2", Versions::native(5), State::Left));
-        let mut told = Vec::new();
-        table.first_targets(b"p2", 3, &mut Rng::new([1; 32]), &mut told);
-        assert!(told.len() == 3 && !told.contains(&idx));
+        let mut targets = Vec::new();
+        table.first_targets(b"p2", 3, &mut Rng::new([1; 32]), &mut targets);
+        assert!(targets.len() == 3 && !targets.contains(&idx));
     }
 }

@@ -364,12 +364,12 @@ impl Swim {
         token: Option<Token>,
         cx: &mut Cx<'_>,
     ) {
-        self.spoken.set(message);
-        let length = self.spoken.len();
+        self.encoded.set(message);
+        let length = self.encoded.len();
         if length + COMPOUND_ENTRY > packet_room(self.udp_buffer_size, cx.codec) {
             return cx.note(Note::TooLongToGossip { queue: "Membership", length });
         }
-        cx.broadcasts.push_member(&self.table.get(idx).identity, &self.spoken, token);
+        cx.broadcasts.push_member(&self.table.get(idx).identity, &self.encoded, token);
     }
 }
 

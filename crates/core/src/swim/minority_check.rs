@@ -60,7 +60,7 @@ impl MinorityCheck {
 impl Swim {
     /// Whether less than half of the other members have answered when this node asked them.
     pub(crate) fn is_in_minority(&self) -> bool {
-        self.roll_call.found_few()
+        self.minority_check.found_few()
     }
 
     /// Begins to ask others after a failed probe, unless that goes on already.
@@ -82,13 +82,13 @@ impl Swim {
             sequence: self.next_sequence(),
             answers: false,
         });
-        self.roll_call = MinorityCheck { called: called.collect(), ..MinorityCheck::default() };
+        self.minority_check = MinorityCheck { called: called.collect(), ..MinorityCheck::default() };
         self.on_roll_call_due(cx);
     }
 
     /// Pings the members that have not answered, or counts those that have.
     pub(super) fn on_roll_call_due(&mut self, cx: &mut Cx<'_>) {
-        let Swim { roll_call: MinorityCheck { called, pings, few_since }, profile, .. } = self;
+        let Swim { minority_check: MinorityCheck { called, pings, few_since }, profile, .. } = self;
         let silent: Vec<(Identity, u32)> = called
             .iter()
             .filter(|called| !called.answers)
@@ -106,7 +106,7 @@ impl Swim {
         let since = *few_since.get_or_insert(cx.now);
         let belief: Duration = profile.probe_interval.saturating_mul(BELIEF);
         if !is_minority || cx.now.since(since) >= belief {
-            self.roll_call = MinorityCheck::default();
+            self.minority_check = MinorityCheck::default();
             return;
         }
         for called in called {
@@ -118,7 +118,7 @@ impl Swim {
 
     /// Ends the questions without a result, because this node did not run and has missed answers.
     pub(super) fn drop_roll_call(&mut self) {
-        self.roll_call = MinorityCheck::default();
+        self.minority_check = MinorityCheck::default();
         self.timers.cancel(Timer::RollCall);
     }
 }

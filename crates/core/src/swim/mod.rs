@@ -47,7 +47,7 @@ use self::forwarding::{FirstTargets, Pace};
 use self::gossip::GossipTimer;
 use self::merge::Origin;
 use self::minority_check::MinorityCheck;
-use self::other_keys::Strangers;
+use self::other_keys::KeyMismatches;
 use self::probe::Probe;
 use self::relay::Relay;
 use self::rounds::Rounds;
@@ -182,9 +182,9 @@ enum Timer {
 #[repr(C)] // the fields that each input needs come first, close together
 pub(crate) struct Swim {
     timers: Timers<Timer>,
-    metronome: GossipTimer,
+    gossip_timer: GossipTimer,
     pace: Pace,
-    listeners: FirstTargets,
+    first_targets: FirstTargets,
     /// Time of the next probe. Those after it follow at whole intervals.
     probe_due: Instant,
     /// Time at which the present interval of probes ends, and its probe is due at the latest.
@@ -222,16 +222,16 @@ pub(crate) struct Swim {
     /// Order in which nodes get gossip.
     deck: Deck,
     awareness: Awareness,
-    roll_call: MinorityCheck,
+    minority_check: MinorityCheck,
     /// Time at which a host last refused a datagram, which proves that the network works.
     pub(crate) last_refusal: Option<Instant>,
     /// Running probes for other nodes. The list is short, or at least bounded, and keeps its memory.
     relays: Vec<Relay>,
     streams: Streams,
     calls: Calls,
-    strangers: Strangers,
+    key_mismatches: KeyMismatches,
     /// Memory for encoding one message.
-    spoken: Encoded,
+    encoded: Encoded,
     /// Memory for encoding a payload.
     scratch: Vec<u8>,
     /// Memory for the result of a random choice.
@@ -269,23 +269,23 @@ impl Swim {
             deck: Deck::default(),
             awareness: Awareness::new(config.profile.awareness_max_multiplier),
             timers: Timers::new(),
-            metronome: GossipTimer::new(config.profile.gossip_interval),
+            gossip_timer: GossipTimer::new(config.profile.gossip_interval),
             pace: Pace::new(config.profile.gossip_interval),
-            listeners: FirstTargets::default(),
+            first_targets: FirstTargets::default(),
             probe_due: Instant::ORIGIN,
             probe_turn: Instant::ORIGIN,
             probe_phase: Duration::ZERO,
             rounds: Rounds::new(config.profile.probe_interval, Instant::ORIGIN),
             probe: None,
             probe_missed: false,
-            roll_call: MinorityCheck::default(),
+            minority_check: MinorityCheck::default(),
             last_refusal: None,
             relays: Vec::new(),
             streams: Streams::default(),
             calls: Calls::default(),
-            strangers: Strangers::default(),
+            key_mismatches: KeyMismatches::default(),
             agreement: Agreement::default(),
-            spoken: Encoded::default(),
+            encoded: Encoded::default(),
             scratch: Vec::new(),
             chosen: Vec::new(),
         }
@@ -302,7 +302,7 @@ impl Swim {
         self.probe_phase = probe_interval / 2 + phase / 2;
         self.probe_due = cx.now + phase + probe_interval;
         self.timers.set(Timer::Probe, self.probe_due);
-        self.metronome.start(cx.now + cx.rng.duration_below(gossip_interval));
+        self.gossip_timer.start(cx.now + cx.rng.duration_below(gossip_interval));
         if !push_pull_interval.is_zero() {
             let phase = cx.rng.duration_below(push_pull_interval);
             self.timers.set(Timer::PushPull, cx.now + phase + self.push_pull_interval());
@@ -329,7 +329,7 @@ impl Swim {
         self.on_relay_refused(by, cx);
         self.on_probe_refused(by, cx);
         self.on_check_refused(by, cx);
-        self.roll_call.refused(by);
+        self.minority_check.refused(by);
         self.last_refusal = Some(cx.now);
     }
 
@@ -390,7 +390,7 @@ impl Swim {
         if broadcasts.is_empty() || !self.has_company() {
             return timer;
         }
-        let gossip = self.metronome.due().unwrap_or(now);
+        let gossip = self.gossip_timer.due().unwrap_or(now);
         let news = if broadcasts.is_urgent() { self.forward_deadline(now, broadcasts) } else { None };
         earlier(timer, earlier(Some(gossip), news))
     }
@@ -405,7 +405,7 @@ impl Swim {
     /// nodes are sorted by name, the [graph](Table::graph) is created quickly.
     pub(crate) fn meet(&mut self, nodes: &[Entry], now: Instant, rng: &mut Rng) {
         self.table = Table::new(rng.hash_key());
-        self.listeners = FirstTargets::default();
+        self.first_targets = FirstTargets::default();
         self.table.reserve(nodes.len());
         for node in nodes {
             self.table.insert(Entry { changed: now, ..node.clone() }, rng);
@@ -481,7 +481,7 @@ impl Swim {
     }
 
     /// A live member that does not speak the native dialect.
-    pub(crate) fn stranger(&self) -> Option<&[u8]> {
+    pub(crate) fn non_native_member(&self) -> Option<&[u8]> {
         let mut live = self.table.iter().filter(|(_, entry)| entry.state.is_live());
         let (_, entry) = live.find(|(_, entry)| !entry.identity.versions().are_native())?;
         Some(entry.identity.name())

@@ -25,28 +25,28 @@ const FORGOTTEN_AFTER: Duration = Duration::from_mins(10);
 
 /// Hosts that sent something that no key of this node decrypts.
 #[derive(Debug, Default)]
-pub(super) struct Strangers {
-    heard: BTreeMap<IpAddr, Stranger>,
+pub(super) struct KeyMismatches {
+    heard: BTreeMap<IpAddr, KeyMismatch>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Stranger {
+struct KeyMismatch {
     first: Instant,
     last: Instant,
-    is_told: bool,
+    is_reported: bool,
 }
 
-impl Strangers {
+impl KeyMismatches {
     /// Records a host. Returns whether it has just turned out to be a stranger. Without room, it is not remembered.
     fn hear(&mut self, from: IpAddr, now: Instant) -> bool {
-        self.heard.retain(|_, stranger| now <= stranger.last + FORGOTTEN_AFTER);
+        self.heard.retain(|_, mismatch| now <= mismatch.last + FORGOTTEN_AFTER);
         if self.heard.len() >= limits::STRANGERS && !self.heard.contains_key(&from) {
             return false;
         }
-        let new = Stranger { first: now, last: now, is_told: false };
-        let stranger = self.heard.entry(from).or_insert(new);
-        stranger.last = now;
-        now >= stranger.first + PATIENCE && !std::mem::replace(&mut stranger.is_told, true)
+        let new = KeyMismatch { first: now, last: now, is_reported: false };
+        let mismatch = self.heard.entry(from).or_insert(new);
+        mismatch.last = now;
+        now >= mismatch.first + PATIENCE && !std::mem::replace(&mut mismatch.is_reported, true)
     }
 }
 
@@ -55,8 +55,8 @@ impl Swim {
     /// that is alone says once that it may be the stranger itself.
     pub(crate) fn on_undecryptable(&mut self, from: SocketAddr, cx: &mut Cx<'_>) {
         let from = from.ip().to_canonical();
-        let is_first = self.strangers(cx.now).next().is_none();
-        if !self.strangers.hear(from, cx.now) {
+        let is_first = self.key_mismatches(cx.now).next().is_none();
+        if !self.key_mismatches.hear(from, cx.now) {
             return;
         }
         if self.others_live() {
@@ -67,14 +67,15 @@ impl Swim {
     }
 
     /// Forgets a stranger, because a member has joined from its address.
-    pub(crate) fn forget_stranger(&mut self, at: IpAddr) {
-        self.strangers.heard.remove(&at.to_canonical());
+    pub(crate) fn forget_key_mismatch(&mut self, at: IpAddr) {
+        self.key_mismatches.heard.remove(&at.to_canonical());
     }
 
     /// Hosts that go on sending what no key of this node decrypts.
-    pub(crate) fn strangers(&self, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
-        let goes_on = move |stranger: &Stranger| stranger.is_told && now <= stranger.last + FORGOTTEN_AFTER;
-        self.strangers.heard.iter().filter(move |(_, stranger)| goes_on(stranger)).map(|(from, _)| *from)
+    pub(crate) fn key_mismatches(&self, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
+        let goes_on =
+            move |mismatch: &KeyMismatch| mismatch.is_reported && now <= mismatch.last + FORGOTTEN_AFTER;
+        self.key_mismatches.heard.iter().filter(move |(_, mismatch)| goes_on(mismatch)).map(|(from, _)| *from)
     }
 
     /// Notice about a peer that joins with another installed key. The peer is found among the nodes of its own state: it
@@ -109,20 +110,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stranger_is_told_once() {
-        let mut strangers = Strangers::default();
+    fn key_mismatch_is_reported_once() {
+        let mut key_mismatches = KeyMismatches::default();
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
         let at = |seconds| Instant::ORIGIN + Duration::from_secs(seconds);
-        let told: Vec<u64> = (0..2000).filter(|second| strangers.hear(ip(1), at(*second))).collect();
-        assert_eq!(told, [5]);
+        let reported: Vec<u64> = (0..2000).filter(|second| key_mismatches.hear(ip(1), at(*second))).collect();
+        assert_eq!(reported, [5]);
         // One that was silent for long begins anew.
-        assert!(!strangers.hear(ip(1), at(3000)) && strangers.hear(ip(1), at(3005)));
+        assert!(!key_mismatches.hear(ip(1), at(3000)) && key_mismatches.hear(ip(1), at(3005)));
 
         for last in 2..=limits::STRANGERS as u8 {
-            assert!(!strangers.hear(ip(last), at(3005)));
+            assert!(!key_mismatches.hear(ip(last), at(3005)));
         }
-        assert!(!strangers.hear(ip(255), at(3005)) && !strangers.hear(ip(255), at(3010)), "there is no room");
-        assert!(strangers.hear(ip(2), at(3010)));
-        assert!(!strangers.hear(ip(255), at(4000)) && strangers.hear(ip(255), at(4005)));
+        assert!(
+            !key_mismatches.hear(ip(255), at(3005)) && !key_mismatches.hear(ip(255), at(3010)),
+            "there is no room"
+        );
+        assert!(key_mismatches.hear(ip(2), at(3010)));
+        assert!(!key_mismatches.hear(ip(255), at(4000)) && key_mismatches.hear(ip(255), at(4005)));
     }
 }

@@ -191,7 +191,7 @@ impl Swim {
     pub(super) fn on_ack(&mut self, from: Peer, ack: &Ack<'_>, cx: &mut Cx<'_>) {
         let Some(probe) = self.probe.take_if(|probe| probe.sequence == ack.seq) else {
             if !self.on_check_ack(ack.seq)
-                && !self.roll_call.hear(ack.seq)
+                && !self.minority_check.hear(ack.seq)
                 && !self.on_conflict_ack(ack.seq, cx)
             {
                 self.on_relayed_ack(from.addr, ack.seq, cx);

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_follows() {
+    fn lagging_node_adopts_the_later_round() {
         let second = Duration::from_secs(1);
         let at = |tenths: u64| Instant::from_nanos(tenths * 100_000_000);
         let (mut one, mut other) = (Rounds::new(second, at(0)), Rounds::new(second, at(0)));

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_claims_about_others() {
+    fn claims_about_others_follow_the_table() {
         let rows = [
             // alive
             (None, alive(1), Accept(Alive)),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_claims_about_oneself() {
+    fn claims_about_self_follow_the_table() {
         let rows = [
             (None, own(1), ME, Accept(Alive)),
             (known(Alive, 3), own(4), ME, Accept(Alive)),
@@ -324,7 +324,7 @@ mod tests {
 
     /// gossip.md 9.6, in verdicts and refutations.
     #[test]
-    fn the_worked_cases() {
+    fn worked_examples_hold() {
         // A node restarts while others know it as alive at 5. They ignore its new life, and a push/pull makes it
         // refute.
         assert_eq!(evaluate(known(Alive, 5), alive(1), Other), Ignore);
@@ -385,7 +385,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hearing_a_claim_twice_is_hearing_it_once(
+        fn claims_are_idempotent(
             state in any_state(), incarnation in 0u32..6, claim in any_claim(),
         ) {
             let once = after(known(state, incarnation), claim);
@@ -400,7 +400,7 @@ mod tests {
         }
 
         #[test]
-        fn incarnations_never_fall_and_nobody_rises_at_an_equal_one(
+        fn incarnations_never_fall_and_an_equal_one_never_revives(
             state in any_state(), incarnation in 0u32..6, claim in any_claim(),
         ) {
             let before = Known { state, incarnation, is_old: false };
@@ -420,7 +420,7 @@ mod tests {
         /// The order in which claims about a node arrive does not matter. The node is alive in the end exactly if its
         /// greatest alive incarnation exceeds every incarnation at which it was accused.
         #[test]
-        fn nobody_rises_at_an_incarnation_that_it_was_ever_accused_at(
+        fn accused_incarnation_never_revives_a_node(
             state in any_state(), incarnation in 1u32..6, claims in prop::collection::vec(any_claim(), 0..12),
         ) {
             let (mut lived, mut accused) = if state == Alive { (incarnation, 0) } else { (0, incarnation) };
@@ -438,7 +438,7 @@ mod tests {
         }
 
         #[test]
-        fn the_order_of_lives_and_one_accusation_does_not_matter(
+        fn order_of_alive_claims_and_one_accusation_is_irrelevant(
             lives in prop::collection::vec(1u32..9, 0..5), accusation in (1u32..9, 0u8..3), place in 0usize..5,
         ) {
             let accused = match accusation {
@@ -455,7 +455,7 @@ mod tests {
         }
 
         #[test]
-        fn oneself_is_never_held_for_gone_nor_loses_a_refutation(
+        fn claims_about_self_are_refuted_or_ignored(
             own_incarnation in 1u32..6, claim in any_claim(),
         ) {
             match evaluate(known(Alive, own_incarnation), claim, ME) {

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_time_is_the_reference_one() {
+    fn minimum_timeout_matches_serf() {
         for row in table("suspicion_min_ms") {
             let pace = Pace {
                 mult: number(&row, "mult"),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn confirmations_shrink_the_time_like_the_reference() {
+    fn confirmations_shorten_the_timeout_as_in_serf() {
         for row in table("suspicion_remaining_ms") {
             let whole = shrunk(
                 millis(&row, "min_ms"),

@@ -228,17 +228,17 @@ impl Table {
         self.graph().0.is_prompt()
     }
 
-    /// Puts the nodes to which this node, called `me`, sends new messages first into `told`; see
+    /// Puts the nodes to which this node, called `me`, sends new messages first into `targets`; see
     /// [`graph`](super::graph). Returns the number of nodes that send new messages to this one first.
     pub(super) fn first_targets(
         &mut self,
         me: &[u8],
         degree: usize,
         rng: &mut Rng,
-        told: &mut Vec<MemberIdx>,
+        targets: &mut Vec<MemberIdx>,
     ) -> usize {
         let (graph, slots) = self.graph();
-        graph.first_targets(slots, me, degree, rng, told)
+        graph.first_targets(slots, me, degree, rng, targets)
     }
 
     /// The node that the one called `me` tells on a spare way of the graph.
@@ -248,9 +248,9 @@ impl Table {
     }
 
     /// Whether the node called `me` is one of the `count` nodes that test this suspect.
-    pub(super) fn is_witness(&mut self, me: &[u8], suspect: MemberIdx, count: usize) -> bool {
+    pub(super) fn is_checker(&mut self, me: &[u8], suspect: MemberIdx, count: usize) -> bool {
         let (graph, slots) = self.graph();
-        graph.is_witness(slots, me, entry(slots, suspect).identity.name(), count)
+        graph.is_checker(slots, me, entry(slots, suspect).identity.name(), count)
     }
 
     /// Frees the memory of the graph until the graph is needed again.
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_to_probe_ends_the_search() {
+    fn probe_search_ends_without_a_target() {
         let mut rng = Rng::new([3; 32]);
         let mut table = Table::default();
         let when = (Instant::ORIGIN, Duration::from_secs(1));
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_dealt_once_before_anybody_is_dealt_twice() {
+    fn each_node_is_chosen_once_before_any_twice() {
         let mut rng = Rng::new([3; 32]);
         let mut table = Table::default();
         for name in ["me", "a", "b", "c", "d", "gone"] {

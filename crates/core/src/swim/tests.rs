@@ -12,7 +12,7 @@ use crate::io::{Action, Input, Outbox, StreamEvent, StreamId, StreamOp};
 use crate::limits;
 use crate::member::WireAddr;
 use crate::metric::Metrics;
-use crate::network::{Network, Parcel};
+use crate::network::{Delivery, Network};
 use crate::note::Note;
 use crate::rng::Rng;
 use crate::text::Text;
@@ -65,7 +65,7 @@ struct Peer {
     metrics: Metrics,
     notices: Vec<Notice>,
     /// Notices of the node, except requests for state.
-    told: Vec<String>,
+    reported: Vec<String>,
     notes: Vec<(Instant, Note)>,
     up: bool,
 }
@@ -84,7 +84,7 @@ impl Peer {
             coordinates: Coordinates::new(),
             metrics: Metrics::new(),
             notices: Vec::new(),
-            told: Vec::new(),
+            reported: Vec::new(),
             notes: Vec::new(),
             up: true,
         }
@@ -110,13 +110,13 @@ impl Peer {
                     Notice::StateWanted { stream, .. } => {
                         self.swim.send_state(stream, b"state", &mut cx);
                     }
-                    told => self.told.push(describe_notice(&self.swim, &told)),
+                    reported => self.reported.push(describe_notice(&self.swim, &reported)),
                 }
             }
         }
         self.swim.on_tick(&mut cx);
-        for told in cx.notices.drain(..) {
-            self.told.push(describe_notice(&self.swim, &told));
+        for reported in cx.notices.drain(..) {
+            self.reported.push(describe_notice(&self.swim, &reported));
         }
         assert!(self.out.batch.is_empty(), "a packet is sent before the next begins");
         self.out.end_input();
@@ -129,8 +129,8 @@ impl Peer {
         Some((entry.state, entry.incarnation))
     }
 
-    fn take_told(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.told)
+    fn take_reported(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.reported)
     }
 
     fn noted(&self, name: &str) -> usize {
@@ -184,7 +184,7 @@ impl Lab {
         lab.run(secs(10));
         for peer in &mut lab.peers {
             assert_eq!(peer.swim.live_nodes(), count);
-            peer.told.clear();
+            peer.reported.clear();
         }
         lab.sent.clear();
         lab
@@ -234,7 +234,7 @@ impl Lab {
         }
         self.sent.push((self.now, i, to, messages));
         if to < self.peers.len() && (self.datagram_passes)(i, to) {
-            self.network.post(self.now, to, Parcel::Datagram { from: addr(i), bytes: bytes.to_vec() });
+            self.network.post(self.now, to, Delivery::Datagram { from: addr(i), bytes: bytes.to_vec() });
         }
     }
 
@@ -257,10 +257,10 @@ impl Lab {
                 }
                 (_, Some(at)) => {
                     self.now = self.now.max(at);
-                    if let Some((to, parcel)) = self.network.take()
+                    if let Some((to, delivery)) = self.network.take()
                         && self.peers[to].up
                     {
-                        self.deliver(to, &parcel.input());
+                        self.deliver(to, &delivery.input());
                     }
                 }
                 _ => break,
@@ -300,9 +300,9 @@ impl Lab {
     }
 }
 
-fn describe_notice(swim: &Swim, told: &Notice) -> String {
+fn describe_notice(swim: &Swim, reported: &Notice) -> String {
     let name = |idx| Text::from(swim.table().get(idx).identity.name());
-    match told {
+    match reported {
         Notice::Joined(idx) => format!("joined {}", name(*idx)),
         Notice::Gone(idx) => format!("gone {}", name(*idx)),
         Notice::Updated(idx) => format!("updated {}", name(*idx)),
@@ -337,9 +337,9 @@ fn describe(message: &Message<'_>) -> String {
 }
 
 #[test]
-fn a_lone_node_finds_nobody_to_probe_and_sleeps() {
+fn lone_node_sleeps_without_probing() {
     let mut lab = Lab::new(1, Profile { push_pull_interval: Duration::ZERO, ..Profile::LAN });
-    assert_eq!(lab.peers[0].take_told(), ["joined a"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined a"]);
     assert_eq!(lab.state(0, "a"), Some((State::Alive, 1)));
     assert!(!lab.peers[0].broadcasts.is_empty(), "its announcement waits for somebody");
     let deadline = |lab: &Lab| lab.peers[0].swim.deadline(lab.now, &lab.peers[0].broadcasts);
@@ -351,7 +351,7 @@ fn a_lone_node_finds_nobody_to_probe_and_sleeps() {
 }
 
 #[test]
-fn who_met_somebody_after_a_sleep_probes_at_the_next_time_of_its_grid() {
+fn node_waking_from_idle_probes_on_its_grid() {
     let mut lab = Lab::new(2, Profile::LAN);
     let phase = lab.peers[1].swim.probe_due;
     lab.run(secs(100));
@@ -367,11 +367,11 @@ fn who_met_somebody_after_a_sleep_probes_at_the_next_time_of_its_grid() {
 #[test]
 fn a_join_makes_both_sides_known_and_gossips_each_four_times() {
     let mut lab = Lab::new(2, Profile::LAN);
-    lab.peers.iter_mut().for_each(|peer| peer.told.clear());
+    lab.peers.iter_mut().for_each(|peer| peer.reported.clear());
     lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Join(7), cx));
     lab.run(ms(20));
-    assert_eq!(lab.peers[0].take_told(), ["joined b", "state state true"]);
-    assert_eq!(lab.peers[1].take_told(), ["joined a", "state state true", "Join(7) Ok(())"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined b", "state state true"]);
+    assert_eq!(lab.peers[1].take_reported(), ["joined a", "state state true", "Join(7) Ok(())"]);
     lab.run(secs(10));
     for (from, to) in [(0, 1), (1, 0)] {
         let count = |message: &str| {
@@ -404,7 +404,7 @@ fn a_dead_node_is_probed_suspected_confirmed_declared_and_forgotten() {
     lab.run(secs(3));
     lab.peers[2].up = false;
     for i in [0, 1, 3] {
-        assert_eq!(lab.peers[i].take_told(), ["gone c"]);
+        assert_eq!(lab.peers[i].take_reported(), ["gone c"]);
     }
     lab.peers[3].up = false;
     let killed = lab.now;
@@ -435,8 +435,8 @@ fn a_dead_node_is_probed_suspected_confirmed_declared_and_forgotten() {
         "{first:?} {suspected:?}"
     );
     for i in [0, 1] {
-        let told = lab.peers[i].take_told();
-        assert_eq!(told.iter().filter(|told| *told == "gone d").count(), 1, "{told:?}");
+        let reported = lab.peers[i].take_reported();
+        assert_eq!(reported.iter().filter(|reported| *reported == "gone d").count(), 1, "{reported:?}");
         assert_eq!(lab.peers[i].noted("RefutedSuspect") + lab.peers[i].noted("RefutedDead"), 0);
         assert_eq!(lab.state(i, "c"), None, "left nodes are forgotten like dead ones");
     }
@@ -459,7 +459,7 @@ fn a_relay_keeps_a_node_alive_that_cannot_be_reached_directly() {
 }
 
 #[test]
-fn a_relay_says_at_once_that_nothing_listens() {
+fn relay_nacks_a_refused_port_at_once() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let target = WireAddr::from_ip(addr(9).ip());
     let asked = IndirectPing {
@@ -474,7 +474,7 @@ fn a_relay_says_at_once_that_nothing_listens() {
     lab.run(ms(100));
     let nacks = |lab: &Lab| lab.sent.iter().filter(|sent| sent.3[0] == "nack").count();
     assert_eq!(nacks(&lab), 0);
-    lab.network.post(lab.now, 0, Parcel::Refused { by: addr(9) });
+    lab.network.post(lab.now, 0, Delivery::Refused { by: addr(9) });
     lab.run(ms(100));
     assert_eq!(nacks(&lab), 1);
     lab.run(secs(1));
@@ -493,7 +493,7 @@ fn tcp_alone_keeps_a_node_alive_with_a_warning() {
 }
 
 #[test]
-fn failing_alone_costs_health_and_slows_probes() {
+fn isolated_probe_failures_lower_health_and_slow_probes() {
     let mut lab = Lab::joined(2, Profile::LAN);
     lab.peers[1].up = false;
     lab.run(secs(2));
@@ -507,7 +507,7 @@ fn failing_alone_costs_health_and_slows_probes() {
 }
 
 #[test]
-fn who_answers_a_probe_begins_that_of_the_interval() {
+fn answering_a_probe_starts_the_own_probe_of_the_interval() {
     let mut lab = Lab::joined(2, Profile { push_pull_interval: Duration::ZERO, ..Profile::LAN });
     lab.peers[1].up = false;
     lab.peers[0].swim.drop_probe();
@@ -597,18 +597,18 @@ fn a_suspected_node_refutes_with_a_greater_incarnation() {
     lab.message(0, &Message::Suspect(Accusation { incarnation: 1, node: b"b", from: b"x" }));
     assert_eq!(lab.state(0, "b"), Some((State::Suspect, 1)));
     lab.message(2, &Message::Dead(Accusation { incarnation: 9, node: b"b", from: b"x" }));
-    assert_eq!(lab.peers[2].take_told(), ["gone b"]);
+    assert_eq!(lab.peers[2].take_reported(), ["gone b"]);
     lab.run(secs(3));
     for i in 0..3 {
         assert_eq!(lab.state(i, "b"), Some((State::Alive, 10)), "at {i}");
     }
-    assert_eq!(lab.peers[2].take_told(), ["joined b"]);
-    assert_eq!(lab.peers[1].take_told(), [""; 0]);
+    assert_eq!(lab.peers[2].take_reported(), ["joined b"]);
+    assert_eq!(lab.peers[1].take_reported(), [""; 0]);
     assert!(lab.peers[1].noted("RefutedDead") >= 1);
 }
 
 #[test]
-fn a_restarted_node_catches_up_with_its_past() {
+fn restarted_node_exceeds_its_old_incarnation() {
     let mut lab = Lab::joined(2, Profile::LAN);
     lab.message(1, &Message::Suspect(Accusation { incarnation: 4, node: b"b", from: b"x" }));
     lab.run(secs(2));
@@ -619,7 +619,7 @@ fn a_restarted_node_catches_up_with_its_past() {
     lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Join(1), cx));
     lab.run(secs(2));
     assert_eq!((lab.state(0, "b"), lab.state(1, "b")), (Some((State::Alive, 6)), Some((State::Alive, 6))));
-    assert_eq!(lab.peers[0].take_told(), ["state state true"], "the others notice nothing");
+    assert_eq!(lab.peers[0].take_reported(), ["state state true"], "the others notice nothing");
     assert_eq!(lab.peers[1].noted("RefutedAlive"), 1);
 
     // The node was declared dead meanwhile.
@@ -630,12 +630,12 @@ fn a_restarted_node_catches_up_with_its_past() {
     lab.act(1, |swim, cx| swim.exchange(addr(0), Purpose::Reconnect, cx));
     lab.run(secs(2));
     assert_eq!(lab.state(0, "b"), Some((State::Alive, 7)));
-    assert_eq!(lab.peers[0].take_told(), ["gone b", "state state true", "joined b"]);
-    assert!(lab.peers[1].take_told().contains(&"Reconnect Ok(())".to_string()));
+    assert_eq!(lab.peers[0].take_reported(), ["gone b", "state state true", "joined b"]);
+    assert!(lab.peers[1].take_reported().contains(&"Reconnect Ok(())".to_string()));
 }
 
 #[test]
-fn an_older_life_does_not_bring_back_who_was_accused_at_a_later_one() {
+fn older_incarnation_does_not_revive_an_accused_node() {
     let mut lab = Lab::joined(2, Profile::LAN);
     lab.datagram_passes = Box::new(|_, _| false);
     let alive = |incarnation| Alive {
@@ -653,7 +653,7 @@ fn an_older_life_does_not_bring_back_who_was_accused_at_a_later_one() {
     lab.message(0, &Message::Alive(alive(4)));
     assert_eq!(lab.state(0, "b"), Some((State::Suspect, 4)));
     lab.message(0, &Message::Dead(accuse(4)));
-    assert_eq!(lab.peers[0].take_told(), ["gone b"]);
+    assert_eq!(lab.peers[0].take_reported(), ["gone b"]);
     let changed = |lab: &Lab| {
         let table = lab.peers[0].swim.table();
         table.get(table.find(b"b").unwrap()).changed
@@ -675,20 +675,20 @@ fn an_older_life_does_not_bring_back_who_was_accused_at_a_later_one() {
     }
     // The accusation is no news: it causes no notice and no gossip, and the node is forgotten at the same time as
     // before.
-    assert_eq!((lab.peers[0].take_told(), changed(&lab)), (vec![], died));
+    assert_eq!((lab.peers[0].take_reported(), changed(&lab)), (vec![], died));
     assert!(lab.peers[0].broadcasts.is_empty());
     lab.message(0, &Message::Alive(alive(11)));
     assert_eq!(lab.state(0, "b"), Some((State::Alive, 11)));
-    assert_eq!(lab.peers[0].take_told(), ["joined b"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined b"]);
 }
 
 /// Node b starts again and joins c, which has forgotten it, while a has not.
 #[test]
-fn who_is_held_for_gone_is_told_when_others_say_that_it_is_there() {
+fn dead_node_is_notified_when_others_report_it_alive() {
     let mut lab = Lab::joined(2, Profile::LAN);
     lab.peers[1].up = false;
     lab.message(0, &Message::Dead(Accusation { incarnation: 5, node: b"b", from: b"x" }));
-    lab.peers[0].take_told();
+    lab.peers[0].take_reported();
     lab.run(secs(1));
     let alive = |node: &'static [u8], incarnation| {
         let alive = Alive {
@@ -701,16 +701,17 @@ fn who_is_held_for_gone_is_told_when_others_say_that_it_is_there() {
         };
         Message::Alive(alive)
     };
-    let told = |lab: &Lab| lab.sent.iter().filter(|sent| sent.2 == 1 && sent.3 == ["suspect b 5 a"]).count();
+    let reported =
+        |lab: &Lab| lab.sent.iter().filter(|sent| sent.2 == 1 && sent.3 == ["suspect b 5 a"]).count();
     lab.sent.clear();
     lab.message(0, &alive(b"b", 1));
     lab.message(0, &alive(b"b", 2));
-    assert_eq!(told(&lab), 1, "once in the time of a probe");
+    assert_eq!(reported(&lab), 1, "once in the time of a probe");
     lab.run(secs(2));
     lab.peers[1] = Peer::new("b", 1, 77, |_| {});
     lab.act(1, Swim::start);
     lab.message(0, &alive(b"b", 1));
-    assert_eq!(told(&lab), 2);
+    assert_eq!(reported(&lab), 2);
     lab.run(ms(5));
     assert_eq!(lab.state(1, "b"), Some((State::Alive, 6)));
     assert_eq!(lab.peers[1].noted("RefutedSuspect"), 1);
@@ -723,7 +724,7 @@ fn who_is_held_for_gone_is_told_when_others_say_that_it_is_there() {
 }
 
 #[test]
-fn who_has_joined_asks_another_one_soon() {
+fn join_is_soon_followed_by_a_second_push_pull() {
     let mut lab = Lab::new(4, Profile::LAN);
     for i in 1..4 {
         lab.act(i, |swim, cx| swim.exchange(addr(0), Purpose::Join(1), cx));
@@ -738,7 +739,7 @@ fn who_has_joined_asks_another_one_soon() {
 }
 
 #[test]
-fn odd_names_are_refused_where_names_are_validated() {
+fn invalid_names_are_refused_when_validation_is_on() {
     let mut lab = Lab::new(1, Profile::LAN);
     let vsn = [1, 5, 2, 2, 5, 5];
     let alive = |node, addr| {
@@ -757,7 +758,7 @@ fn odd_names_are_refused_where_names_are_validated() {
         assert_eq!(lab.peers[0].swim.table().len(), 3 - refused);
         assert_eq!(lab.peers[0].noted("RefutedAlive"), 1);
         lab.run(secs(1));
-        assert!(lab.peers[0].take_told().contains(&"silent 10.9.9.9:7946".to_owned()));
+        assert!(lab.peers[0].take_reported().contains(&"silent 10.9.9.9:7946".to_owned()));
         let node = PushNode {
             incarnation: 1,
             name: b"$(x)",
@@ -769,7 +770,7 @@ fn odd_names_are_refused_where_names_are_validated() {
         };
         let mut state = Vec::new();
         encode_push_pull(true, [node].into_iter(), b"", &mut state);
-        Caller::call(&mut lab, 1).say(&mut lab, StreamEvent::Data(&state));
+        Caller::call(&mut lab, 1).feed(&mut lab, StreamEvent::Data(&state));
         assert_eq!(lab.state(0, "$(x)").is_none(), validate, "nor do they come with a state");
     }
 }
@@ -813,16 +814,16 @@ fn the_longest_claims_fit_into_a_packet_of_the_default_size() {
     small.broadcasts = Broadcasts::new(1);
     small.act(Instant::ORIGIN, |swim, cx| swim.on_message(at(addr(1)), &claims[0], cx));
     assert!(small.broadcasts.is_empty() && small.swim.table().find(&name).is_some());
-    let said = |action: &Action<'_>| matches!(action, Action::Note(Note::TooLongToGossip { .. }));
-    assert_eq!(small.out.actions().filter(|action| said(action)).count(), 1);
+    let stimulus = |action: &Action<'_>| matches!(action, Action::Note(Note::TooLongToGossip { .. }));
+    assert_eq!(small.out.actions().filter(|action| stimulus(action)).count(), 1);
 }
 
 #[test]
-fn leaving_is_told_gossiped_and_final() {
+fn leave_is_reported_gossiped_and_final() {
     let mut lab = Lab::joined(3, Profile::LAN);
     let token = lab.peers[1].broadcasts.token();
     lab.act(1, |swim, cx| swim.leave(token, cx));
-    assert_eq!(lab.peers[1].take_told(), ["gone b"]);
+    assert_eq!(lab.peers[1].take_reported(), ["gone b"]);
     assert_eq!(lab.peers[1].broadcasts.pop_finished(), None);
     lab.run(secs(2));
     assert_eq!(lab.peers[1].broadcasts.pop_finished(), Some(token));
@@ -858,37 +859,38 @@ fn leaving_is_told_gossiped_and_final() {
 }
 
 #[test]
-fn a_node_that_has_left_says_so_as_long_as_it_answers() {
+fn left_node_repeats_its_leave_while_it_responds() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let token = lab.peers[0].broadcasts.token();
     lab.act(0, |swim, cx| swim.leave(token, cx));
     lab.run(secs(120));
     assert_eq!(lab.state(1, "a"), None, "the others have forgotten it");
     let bytes = push_pull_bytes(3, &[1, 5, 2, 2, 5, 5]);
-    let (answer, _) = Caller::call(&mut lab, 1).say(&mut lab, StreamEvent::Data(&bytes));
+    let (answer, _) = Caller::call(&mut lab, 1).feed(&mut lab, StreamEvent::Data(&bytes));
     let mut reader = StreamReader::new(Side::Dialed);
     reader.push(&answer).unwrap();
     assert!(reader.poll(&mut codec()).unwrap());
     let Ok(StreamMessage::PushPull(ours)) = reader.message() else { panic!("{answer:?}") };
-    let said: Vec<_> = ours.nodes.iter().filter(|node| node.name == b"a").map(|node| node.state).collect();
-    assert_eq!(said, [State::Left as i64]);
+    let stimulus: Vec<_> =
+        ours.nodes.iter().filter(|node| node.name == b"a").map(|node| node.state).collect();
+    assert_eq!(stimulus, [State::Left as i64]);
 }
 
 #[test]
-fn new_metadata_reaches_everybody_under_a_new_incarnation() {
+fn new_metadata_reaches_all_under_a_new_incarnation() {
     let mut lab = Lab::joined(3, Profile::LAN);
     let token = lab.peers[0].broadcasts.token();
     lab.act(0, |swim, cx| swim.update_meta(b"\xff\x81\xa1a\xa1b", token, cx));
     lab.run(secs(2));
     assert_eq!(lab.peers[0].broadcasts.pop_finished(), Some(token));
     for i in 0..3 {
-        assert_eq!(lab.peers[i].take_told(), ["updated a"]);
+        assert_eq!(lab.peers[i].take_reported(), ["updated a"]);
         assert_eq!(lab.state(i, "a"), Some((State::Alive, 2)));
     }
 }
 
 #[test]
-fn claims_of_a_taken_name_conflict_and_odd_ones_are_refused() {
+fn taken_name_conflicts_and_invalid_claims_are_refused() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let vsn = [1, 5, 2, 2, 5, 5];
     let alive =
@@ -896,8 +898,8 @@ fn claims_of_a_taken_name_conflict_and_odd_ones_are_refused() {
     lab.message(0, &Message::Alive(alive.clone()));
     lab.message(1, &Message::Alive(alive.clone()));
     lab.run(secs(1));
-    assert_eq!(lab.peers[0].take_told(), ["conflict b 10.9.9.9:7946"]);
-    assert_eq!(lab.peers[1].take_told(), ["silent 10.9.9.9:7946"]);
+    assert_eq!(lab.peers[0].take_reported(), ["conflict b 10.9.9.9:7946"]);
+    assert_eq!(lab.peers[1].take_reported(), ["silent 10.9.9.9:7946"]);
     assert_eq!(lab.peers[0].noted("AddressConflict"), 1);
     let mapped = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 1];
 
@@ -913,12 +915,12 @@ fn claims_of_a_taken_name_conflict_and_odd_ones_are_refused() {
     let identity = &lab.peers[0].swim.table().get(idx).identity;
     assert_eq!((identity.addr_bytes(), identity.port()), (&mapped[..], 7946));
     lab.message(0, &Message::Alive(Alive { incarnation: 4, vsn: &[1, 5, 2, 2, 5, 4], ..other }));
-    assert_eq!(lab.peers[0].take_told(), ["joined z", "updated z"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined z", "updated z"]);
 }
 
 /// A host whose agent crashed and comes back with other settings may announce the same address in another form.
 #[test]
-fn an_address_is_the_same_in_both_forms_and_goes_on_as_it_came() {
+fn ipv4_and_mapped_addresses_are_equal_and_forwarded_unchanged() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let short: &[u8] = &[10, 0, 0, 1];
     let long: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 1];
@@ -928,14 +930,14 @@ fn an_address_is_the_same_in_both_forms_and_goes_on_as_it_came() {
         let vsn = &[1, 5, 2, 2, 5, 5];
         let alive = Alive { incarnation, node: b"b", addr, port: 7946, meta: b"\xff\x80", vsn };
         lab.message(0, &Message::Alive(alive));
-        assert_eq!(lab.peers[0].take_told(), ["gone b", "joined b"]);
+        assert_eq!(lab.peers[0].take_reported(), ["gone b", "joined b"]);
         let idx = lab.peers[0].swim.table().find(b"b").unwrap();
         assert_eq!(lab.peers[0].swim.table().get(idx).identity.addr_bytes(), addr);
     }
 }
 
 #[test]
-fn odd_claims_about_oneself_are_refuted_too() {
+fn invalid_claims_about_self_are_refuted_too() {
     let mut lab = Lab::joined(2, Profile::LAN);
     let alive = |incarnation, meta: &'static [u8], vsn: &'static [u8]| Alive {
         incarnation,
@@ -973,7 +975,7 @@ fn odd_claims_about_oneself_are_refuted_too() {
 }
 
 #[test]
-fn what_cannot_be_refuted_costs_no_health() {
+fn irrefutable_claim_does_not_lower_health() {
     let mut lab = Lab::joined(2, Profile::LAN);
     for _ in 0..5 {
         lab.message(1, &Message::Suspect(Accusation { incarnation: u32::MAX, node: b"b", from: b"x" }));
@@ -988,7 +990,7 @@ fn what_cannot_be_refuted_costs_no_health() {
 }
 
 #[test]
-fn an_ack_of_a_node_that_is_gone_teaches_nothing() {
+fn ack_from_a_gone_node_is_ignored() {
     for is_gone in [false, true] {
         let mut lab = Lab::joined(2, Profile::LAN);
         lab.datagram_passes = Box::new(|_, _| false);
@@ -1010,7 +1012,7 @@ fn an_ack_of_a_node_that_is_gone_teaches_nothing() {
 }
 
 #[test]
-fn what_fits_no_datagram_is_not_sent() {
+fn oversized_datagram_is_not_sent() {
     let mut peer = Peer::new("a", 0, 1, |_| {});
     peer.codec = Codec::new(Settings {
         label: vec![b'l'; 100],
@@ -1049,7 +1051,7 @@ impl Caller {
     }
 
     /// Gives the node a stream event. Returns the bytes that it wrote, and whether it closed the stream.
-    fn say(&self, lab: &mut Lab, event: StreamEvent<'_>) -> (Vec<u8>, bool) {
+    fn feed(&self, lab: &mut Lab, event: StreamEvent<'_>) -> (Vec<u8>, bool) {
         lab.peers[0].out.clear();
         lab.peers[0].act(lab.now, |swim, cx| swim.on_stream(self.id, event, cx));
         let (mut written, mut closed) = (Vec::new(), false);
@@ -1081,13 +1083,13 @@ fn push_pull_bytes(state: i64, vsn: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_asked_side_answers_before_it_learns() {
+fn push_pull_responder_answers_before_merging() {
     let mut lab = Lab::new(1, Profile::LAN);
-    lab.peers[0].told.clear();
+    lab.peers[0].reported.clear();
     let bytes = push_pull_bytes(0, &[1, 5, 2, 2, 5, 5]);
     let caller = Caller::call(&mut lab, 1);
-    assert_eq!(caller.say(&mut lab, StreamEvent::Data(&bytes[..20])), (Vec::new(), false));
-    let (answer, closed) = caller.say(&mut lab, StreamEvent::Data(&bytes[20..]));
+    assert_eq!(caller.feed(&mut lab, StreamEvent::Data(&bytes[..20])), (Vec::new(), false));
+    let (answer, closed) = caller.feed(&mut lab, StreamEvent::Data(&bytes[20..]));
     assert!(closed);
     let mut reader = StreamReader::new(Side::Dialed);
     reader.push(&answer).unwrap();
@@ -1095,58 +1097,58 @@ fn the_asked_side_answers_before_it_learns() {
     let Ok(StreamMessage::PushPull(ours)) = reader.message() else { panic!("{answer:?}") };
     assert_eq!((ours.join, ours.user_state, ours.nodes.len()), (true, &b"state"[..], 1));
     assert_eq!((ours.nodes[0].name, ours.nodes[0].incarnation), (&b"a"[..], 1));
-    assert_eq!(lab.peers[0].take_told(), ["joined z", "state theirs true"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined z", "state theirs true"]);
 
     // This node's state is sent even if the peer's cannot be merged.
     let (answer, closed) =
-        Caller::call(&mut lab, 2).say(&mut lab, StreamEvent::Data(&push_pull_bytes(0, &[])));
+        Caller::call(&mut lab, 2).feed(&mut lab, StreamEvent::Data(&push_pull_bytes(0, &[])));
     assert!(closed && answer[0] == 6);
-    assert_eq!((lab.peers[0].take_told(), lab.peers[0].noted("StreamRefused")), (vec![], 1));
+    assert_eq!((lab.peers[0].take_reported(), lab.peers[0].noted("StreamRefused")), (vec![], 1));
 }
 
 #[test]
-fn a_merged_death_is_only_a_suspicion_and_a_farewell_counts() {
+fn merged_death_is_a_suspicion_but_a_merged_leave_counts() {
     let mut lab = Lab::new(1, Profile::LAN);
-    let mut tell = |state| {
+    let mut notify = |state| {
         let bytes = push_pull_bytes(state, &[1, 5, 2, 2, 5, 5]);
-        Caller::call(&mut lab, 1).say(&mut lab, StreamEvent::Data(&bytes));
+        Caller::call(&mut lab, 1).feed(&mut lab, StreamEvent::Data(&bytes));
         lab.state(0, "z").map(|(state, _)| state)
     };
-    assert_eq!([tell(3), tell(2), tell(1)], [None; 3], "the unknown departed stay unknown");
-    assert_eq!(tell(0), Some(State::Alive));
-    assert_eq!(tell(7), Some(State::Alive));
-    assert_eq!(tell(2), Some(State::Suspect));
-    assert_eq!(tell(3), Some(State::Left));
-    assert_eq!(tell(0), Some(State::Left), "the incarnation is the same");
+    assert_eq!([notify(3), notify(2), notify(1)], [None; 3], "the unknown departed stay unknown");
+    assert_eq!(notify(0), Some(State::Alive));
+    assert_eq!(notify(7), Some(State::Alive));
+    assert_eq!(notify(2), Some(State::Suspect));
+    assert_eq!(notify(3), Some(State::Left));
+    assert_eq!(notify(0), Some(State::Left), "the incarnation is the same");
 }
 
 #[test]
-fn streams_answer_what_they_can_and_explain_what_they_cannot() {
+fn streams_answer_valid_requests_and_explain_errors() {
     let mut lab = Lab::new(1, Profile::LAN);
-    let (answer, closed) = Caller::call(&mut lab, 1).say(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
+    let (answer, closed) = Caller::call(&mut lab, 1).feed(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
     assert!(closed);
     let mut reader = StreamReader::new(Side::Dialed);
     reader.push(&answer).unwrap();
     assert!(reader.poll(&mut codec()).unwrap());
     assert!(matches!(reader.message(), Ok(StreamMessage::Ack(ack)) if ack.seq == 9 && ack.payload.is_none()));
 
-    let refused = Caller::call(&mut lab, 2).say(&mut lab, StreamEvent::Data(&ping_bytes(b"other")));
+    let refused = Caller::call(&mut lab, 2).feed(&mut lab, StreamEvent::Data(&ping_bytes(b"other")));
     assert_eq!(refused, (Vec::new(), true));
     // An unknown type is not a message, and closes the stream without an answer. A broken layer is explained.
-    assert_eq!(Caller::call(&mut lab, 3).say(&mut lab, StreamEvent::Data(b"GET /")), (Vec::new(), true));
-    let (answer, closed) = Caller::call(&mut lab, 4).say(&mut lab, StreamEvent::Data(&[10, 0, 0, 0, 0]));
+    assert_eq!(Caller::call(&mut lab, 3).feed(&mut lab, StreamEvent::Data(b"GET /")), (Vec::new(), true));
+    let (answer, closed) = Caller::call(&mut lab, 4).feed(&mut lab, StreamEvent::Data(&[10, 0, 0, 0, 0]));
     assert!(closed && answer[0] == 13, "{answer:?}");
     // A stream that ends without any data is not an error.
     assert_eq!(lab.peers[0].noted("StreamRefused"), 2);
-    assert_eq!(Caller::call(&mut lab, 5).say(&mut lab, StreamEvent::End), (Vec::new(), true));
+    assert_eq!(Caller::call(&mut lab, 5).feed(&mut lab, StreamEvent::End), (Vec::new(), true));
     assert_eq!(lab.peers[0].noted("StreamRefused"), 2);
     let halfway = Caller::call(&mut lab, 7);
-    assert_eq!(halfway.say(&mut lab, StreamEvent::Data(&[0, 0x82])), (Vec::new(), false));
-    assert_eq!(halfway.say(&mut lab, StreamEvent::End), (Vec::new(), true));
+    assert_eq!(halfway.feed(&mut lab, StreamEvent::Data(&[0, 0x82])), (Vec::new(), false));
+    assert_eq!(halfway.feed(&mut lab, StreamEvent::End), (Vec::new(), true));
     assert_eq!(lab.peers[0].noted("StreamRefused"), 3);
     let user = [&[8, 0x81, 0xaa], &b"UserMsgLen"[..], &[2, b'h', b'i']].concat();
-    assert_eq!(Caller::call(&mut lab, 6).say(&mut lab, StreamEvent::Data(&user)), (Vec::new(), true));
-    assert_eq!(lab.peers[0].take_told(), ["joined a", "user hi"]);
+    assert_eq!(Caller::call(&mut lab, 6).feed(&mut lab, StreamEvent::Data(&user)), (Vec::new(), true));
+    assert_eq!(lab.peers[0].take_reported(), ["joined a", "user hi"]);
 }
 
 #[test]
@@ -1163,15 +1165,15 @@ fn streams_are_bounded_in_number_and_time() {
     assert_eq!(lab.peers[0].noted("StreamRefused"), 0);
     lab.run(secs(2));
     assert_eq!(lab.peers[0].noted("StreamRefused"), limits::ACCEPTED_STREAMS);
-    assert_eq!(silent[0].say(&mut lab, StreamEvent::Data(&ping_bytes(b"a"))), (Vec::new(), false));
-    let (_, closed) = Caller::call(&mut lab, 1001).say(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
+    assert_eq!(silent[0].feed(&mut lab, StreamEvent::Data(&ping_bytes(b"a"))), (Vec::new(), false));
+    let (_, closed) = Caller::call(&mut lab, 1001).feed(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
     assert!(closed, "there is room again");
     lab.carry_out(0);
     assert_eq!(lab.peers[0].noted("StreamLimit"), 1);
 }
 
 #[test]
-fn who_holds_many_streams_keeps_nobody_out() {
+fn peer_with_many_streams_cannot_starve_others() {
     let mut lab = Lab::new(1, Profile::LAN);
     let most = limits::ACCEPTED_STREAMS as u64;
     let ping = ping_bytes(b"a");
@@ -1179,14 +1181,14 @@ fn who_holds_many_streams_keeps_nobody_out() {
     let newcomer = Caller::call_from(addr(98), &mut lab, most);
     lab.carry_out(0);
     lab.run(secs(1));
-    assert_eq!(crowd[1].say(&mut lab, StreamEvent::Data(&ping[..5])), (Vec::new(), false));
+    assert_eq!(crowd[1].feed(&mut lab, StreamEvent::Data(&ping[..5])), (Vec::new(), false));
     // One place belongs to the new peer, and one to the last peer that sent data. All other places change hands.
     for n in 1..most - 1 {
         Caller::call(&mut lab, most + n);
     }
     lab.carry_out(0);
     let mut is_served = |caller: &Caller, bytes| {
-        let (answer, closed) = caller.say(&mut lab, StreamEvent::Data(bytes));
+        let (answer, closed) = caller.feed(&mut lab, StreamEvent::Data(bytes));
         closed && !answer.is_empty()
     };
     assert!(is_served(&newcomer, &ping));
@@ -1196,33 +1198,33 @@ fn who_holds_many_streams_keeps_nobody_out() {
 }
 
 #[test]
-fn a_stream_that_ends_too_soon_is_called_what_it_is() {
+fn truncated_stream_is_reported_as_such() {
     let mut lab = Lab::new(1, Profile::LAN);
     let caller = Caller::call(&mut lab, 1);
-    caller.say(&mut lab, StreamEvent::Data(&ping_bytes(b"a")[..5]));
-    caller.say(&mut lab, StreamEvent::End);
+    caller.feed(&mut lab, StreamEvent::Data(&ping_bytes(b"a")[..5]));
+    caller.feed(&mut lab, StreamEvent::End);
     let why = lab.peers[0].notes.iter().find_map(|(_, note)| match note {
         Note::StreamRefused { why, .. } => Some(why.clone()),
         _ => None,
     });
     assert_eq!(why, Some(ExchangeError::CutOff.to_string()));
 
-    lab.peers[0].told.clear();
+    lab.peers[0].reported.clear();
     let answer = push_pull_bytes(0, &[1, 5, 2, 2, 5, 5]);
-    for (number, said) in [(1, &answer[..0]), (2, &answer[..20])] {
+    for (number, stimulus) in [(1, &answer[..0]), (2, &answer[..20])] {
         let id = StreamId::dialed(number);
         lab.peers[0].act(lab.now, |swim, cx| {
             swim.exchange(addr(5), Purpose::Join(number), cx);
             swim.on_stream(id, StreamEvent::Connected, cx);
         });
         lab.peers[0].act(lab.now, |swim, cx| {
-            if !said.is_empty() {
-                swim.on_stream(id, StreamEvent::Data(said), cx);
+            if !stimulus.is_empty() {
+                swim.on_stream(id, StreamEvent::Data(stimulus), cx);
             }
             swim.on_stream(id, StreamEvent::End, cx);
         });
     }
-    assert_eq!(lab.peers[0].take_told(), ["Join(1) Err(Closed)", "Join(2) Err(CutOff)"]);
+    assert_eq!(lab.peers[0].take_reported(), ["Join(1) Err(Closed)", "Join(2) Err(CutOff)"]);
 }
 
 /// A join with the longest allowed user state.
@@ -1241,23 +1243,23 @@ fn streams_are_bounded_in_bytes() {
     assert_eq!(fit, 3);
     let hogs: Vec<Caller> = (0..=fit as u64).map(|n| Caller::call(&mut lab, n)).collect();
     for hog in &hogs[..fit] {
-        assert_eq!(hog.say(&mut lab, StreamEvent::Data(most)), (Vec::new(), false));
+        assert_eq!(hog.feed(&mut lab, StreamEvent::Data(most)), (Vec::new(), false));
     }
     // The next one is cut off in the middle; small ones still find room.
-    let (_, closed) = hogs[fit].say(&mut lab, StreamEvent::Data(&most[..1 << 20]));
+    let (_, closed) = hogs[fit].feed(&mut lab, StreamEvent::Data(&most[..1 << 20]));
     assert!(!closed);
-    let (_, closed) = hogs[fit].say(&mut lab, StreamEvent::Data(&most[1 << 20..]));
+    let (_, closed) = hogs[fit].feed(&mut lab, StreamEvent::Data(&most[1 << 20..]));
     assert!(closed);
     let why = |note: &Note| matches!(note, Note::StreamRefused { why, .. } if *why == ExchangeError::NoRoom.to_string());
     assert_eq!(lab.peers[0].notes.iter().filter(|(_, note)| why(note)).count(), 1);
-    let (answer, closed) = Caller::call(&mut lab, 99).say(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
+    let (answer, closed) = Caller::call(&mut lab, 99).feed(&mut lab, StreamEvent::Data(&ping_bytes(b"a")));
     assert!(closed && !answer.is_empty());
     // Complete messages are released, and make room for as many again.
     for hog in &hogs[..fit] {
-        let (answer, closed) = hog.say(&mut lab, StreamEvent::Data(last));
+        let (answer, closed) = hog.feed(&mut lab, StreamEvent::Data(last));
         assert!(closed && !answer.is_empty());
     }
-    let (answer, closed) = Caller::call(&mut lab, 100).say(&mut lab, StreamEvent::Data(&bytes));
+    let (answer, closed) = Caller::call(&mut lab, 100).feed(&mut lab, StreamEvent::Data(&bytes));
     assert!(closed && !answer.is_empty());
     assert_eq!(lab.peers[0].noted("StreamRefused"), 1);
 }
@@ -1267,48 +1269,48 @@ fn callers_that_fill_the_memory_do_not_keep_a_node_from_joining() {
     let mut lab = Lab::new(2, Profile::LAN);
     let bytes = longest_push_pull_bytes();
     for n in 0..3 {
-        Caller::call(&mut lab, 1000 + n).say(&mut lab, StreamEvent::Data(&bytes[..bytes.len() - 1]));
+        Caller::call(&mut lab, 1000 + n).feed(&mut lab, StreamEvent::Data(&bytes[..bytes.len() - 1]));
     }
     let rest = limits::STREAMS_HELD - 3 * (bytes.len() - 1);
-    Caller::call(&mut lab, 1003).say(&mut lab, StreamEvent::Data(&bytes[..rest]));
-    lab.peers[0].told.clear();
+    Caller::call(&mut lab, 1003).feed(&mut lab, StreamEvent::Data(&bytes[..rest]));
+    lab.peers[0].reported.clear();
     lab.act(0, |swim, cx| swim.exchange(addr(1), Purpose::Join(1), cx));
     lab.run(secs(1));
-    assert_eq!(lab.peers[0].take_told(), ["joined b", "state state true", "Join(1) Ok(())"]);
+    assert_eq!(lab.peers[0].take_reported(), ["joined b", "state state true", "Join(1) Ok(())"]);
 }
 
 #[test]
-fn each_exchange_that_is_asked_for_ends_in_one_report() {
+fn each_requested_push_pull_ends_in_one_report() {
     let mut lab = Lab::new(2, Profile::LAN);
-    lab.peers[0].told.clear();
+    lab.peers[0].reported.clear();
     lab.peers[1].up = false;
     let asked = limits::DIALED_STREAMS as u64 + 20;
     for n in 0..asked {
         lab.act(0, |swim, cx| swim.exchange(addr(1), Purpose::Join(n), cx));
     }
-    assert!(lab.peers[0].told.is_empty());
+    assert!(lab.peers[0].reported.is_empty());
     lab.run(secs(1));
     let refused = ExchangeError::Connect("connect: connection refused".into());
     let expected: Vec<String> =
         (0..asked).map(|n| format!("Join({n}) {:?}", Err::<(), _>(&refused))).collect();
-    assert_eq!(lab.peers[0].take_told(), expected);
+    assert_eq!(lab.peers[0].take_reported(), expected);
 }
 
 #[test]
-fn a_silent_peer_times_out_and_a_broken_version_fails_the_join() {
+fn unresponsive_peer_times_out_and_a_bad_version_fails_the_join() {
     let mut lab = Lab::new(1, Profile::LAN);
-    lab.peers[0].told.clear();
+    lab.peers[0].reported.clear();
     lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(0), cx));
     lab.peers[0].out.clear();
     lab.run(secs(11));
-    assert_eq!(lab.peers[0].take_told(), ["Join(0) Err(ConnectTimedOut)"]);
+    assert_eq!(lab.peers[0].take_reported(), ["Join(0) Err(ConnectTimedOut)"]);
 
     lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(1), cx));
     lab.peers[0].out.clear();
     let id = StreamId::dialed(2);
     lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Connected, cx));
     lab.run(secs(11));
-    assert_eq!(lab.peers[0].take_told(), ["Join(1) Err(TimedOut)"]);
+    assert_eq!(lab.peers[0].take_reported(), ["Join(1) Err(TimedOut)"]);
 
     lab.peers[0].act(lab.now, |swim, cx| swim.exchange(addr(5), Purpose::Join(2), cx));
     lab.peers[0].out.clear();
@@ -1316,8 +1318,11 @@ fn a_silent_peer_times_out_and_a_broken_version_fails_the_join() {
     let id = StreamId::dialed(3);
     lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Connected, cx));
     lab.act(0, |swim, cx| swim.on_stream(id, StreamEvent::Data(&state), cx));
-    let told = lab.peers[0].take_told();
-    assert!(told.len() == 1 && told[0].contains("protocol version (0) is incompatible: [1, 5]"), "{told:?}");
+    let reported = lab.peers[0].take_reported();
+    assert!(
+        reported.len() == 1 && reported[0].contains("protocol version (0) is incompatible: [1, 5]"),
+        "{reported:?}"
+    );
     assert_eq!(lab.state(0, "z"), None, "nothing was merged");
 }
 
@@ -1329,14 +1334,14 @@ fn periodic_exchanges_heal_what_gossip_missed() {
     let token = Token(1);
     lab.act(0, |swim, cx| swim.update_meta(b"\xff\x81\xa1a\xa1c", token, cx));
     lab.run(secs(62));
-    assert!(lab.peers[1].take_told().contains(&"updated a".to_string()));
-    assert!(lab.peers[0].take_told().contains(&"state state false".to_string()));
+    assert!(lab.peers[1].take_reported().contains(&"updated a".to_string()));
+    assert!(lab.peers[0].take_reported().contains(&"state state false".to_string()));
     assert!(lab.peers[1].noted("StreamAccepted") + lab.peers[0].noted("StreamAccepted") > before);
 }
 
 /// A message of any node about any node; nodes and nonsense alike.
 #[derive(Clone, Debug)]
-enum Said {
+enum Stimulus {
     Alive { node: u8, incarnation: u32, addr: Vec<u8>, port: u16, vsn: Vec<u8> },
     Suspect { node: u8, incarnation: u32, from: u8 },
     Dead { node: u8, incarnation: u32, from: u8 },
@@ -1346,29 +1351,29 @@ enum Said {
     Wait(u64),
 }
 
-fn said() -> impl Strategy<Value = Said> {
+fn stimulus() -> impl Strategy<Value = Stimulus> {
     let incarnation = || prop_oneof![0u32..6, prop::sample::select(vec![u32::MAX - 1, u32::MAX])];
     let good_vsn =
         prop::sample::select(vec![vec![1, 5, 2, 2, 5, 5], vec![1, 5, 2, 2, 5, 4], vec![1, 5], vec![]]);
     let addr = prop::sample::select(vec![vec![10, 0, 0, 9], vec![10, 0, 0, 8], vec![0; 16], vec![1]]);
     prop_oneof![
         6 => (0u8..5, incarnation(), addr, 0u16..2, good_vsn)
-            .prop_map(|(node, incarnation, addr, port, vsn)| Said::Alive { node, incarnation, addr, port, vsn }),
+            .prop_map(|(node, incarnation, addr, port, vsn)| Stimulus::Alive { node, incarnation, addr, port, vsn }),
         4 => (0u8..5, incarnation(), 0u8..5)
-            .prop_map(|(node, incarnation, from)| Said::Suspect { node, incarnation, from }),
+            .prop_map(|(node, incarnation, from)| Stimulus::Suspect { node, incarnation, from }),
         2 => (0u8..5, incarnation(), 0u8..5)
-            .prop_map(|(node, incarnation, from)| Said::Dead { node, incarnation, from }),
-        1 => (0u32..20).prop_map(Said::Ack),
-        1 => (0u32..20).prop_map(Said::Nack),
-        1 => (any::<u32>(), any::<bool>()).prop_map(|(seq, nack)| Said::Indirect { seq, nack }),
-        4 => (0u64..5000).prop_map(Said::Wait),
+            .prop_map(|(node, incarnation, from)| Stimulus::Dead { node, incarnation, from }),
+        1 => (0u32..20).prop_map(Stimulus::Ack),
+        1 => (0u32..20).prop_map(Stimulus::Nack),
+        1 => (any::<u32>(), any::<bool>()).prop_map(|(seq, nack)| Stimulus::Indirect { seq, nack }),
+        4 => (0u64..5000).prop_map(Stimulus::Wait),
     ]
 }
 
-fn hear(lab: &mut Lab, said: &Said) {
+fn hear(lab: &mut Lab, stimulus: &Stimulus) {
     let name = |node: u8| [b'a' + node];
-    match said {
-        Said::Alive { node, incarnation, addr, port, vsn } => {
+    match stimulus {
+        Stimulus::Alive { node, incarnation, addr, port, vsn } => {
             let alive = Alive {
                 incarnation: *incarnation,
                 node: &name(*node),
@@ -1379,7 +1384,7 @@ fn hear(lab: &mut Lab, said: &Said) {
             };
             lab.message(0, &Message::Alive(alive));
         }
-        Said::Suspect { node, incarnation, from } => lab.message(
+        Stimulus::Suspect { node, incarnation, from } => lab.message(
             0,
             &Message::Suspect(Accusation {
                 incarnation: *incarnation,
@@ -1387,39 +1392,39 @@ fn hear(lab: &mut Lab, said: &Said) {
                 from: &name(*from),
             }),
         ),
-        Said::Dead { node, incarnation, from } => lab.message(
+        Stimulus::Dead { node, incarnation, from } => lab.message(
             0,
             &Message::Dead(Accusation { incarnation: *incarnation, node: &name(*node), from: &name(*from) }),
         ),
-        Said::Ack(seq) => {
+        Stimulus::Ack(seq) => {
             lab.message(0, &Message::Ack(Ack { seq: *seq, payload: Some(b"x"), ..Ack::default() }));
         }
-        Said::Nack(seq) => lab.message(0, &Message::Nack(Nack { seq: *seq })),
-        Said::Indirect { seq, nack } => {
+        Stimulus::Nack(seq) => lab.message(0, &Message::Nack(Nack { seq: *seq })),
+        Stimulus::Indirect { seq, nack } => {
             let source = Source { addr: &[10, 0, 0, 9], port: 1, node: b"x" };
             let ping =
                 IndirectPing { seq: *seq, target: &[10, 0, 0, 8], port: 0, node: b"y", nack: *nack, source };
             lab.message(0, &Message::IndirectPing(ping));
         }
-        Said::Wait(milliseconds) => lab.run(ms(*milliseconds)),
+        Stimulus::Wait(milliseconds) => lab.run(ms(*milliseconds)),
     }
 }
 
 proptest! {
     #[test]
-    fn whatever_is_said_the_node_stays_sane(script in prop::collection::vec(said(), 1..60), seed: u8) {
+    fn arbitrary_messages_preserve_invariants(script in prop::collection::vec(stimulus(), 1..60), seed: u8) {
         let mut lab = Lab::new(1, Profile::LAN);
         lab.peers[0].rng = Rng::new([seed; 32]);
-        let mut told = BTreeMap::from([("a".to_string(), true)]);
+        let mut reported = BTreeMap::from([("a".to_string(), true)]);
         for step in &script {
             hear(&mut lab, step);
             let peer = &mut lab.peers[0];
             // Joins and departures of a name alternate. The layer above relies on that.
-            for line in peer.take_told() {
+            for line in peer.take_reported() {
                 let (what, name) = line.split_once(' ').unwrap();
                 match what {
-                    "joined" if name != "a" => prop_assert!(told.insert(name.into(), true) != Some(true)),
-                    "gone" => prop_assert_eq!(told.insert(name.into(), false), Some(true)),
+                    "joined" if name != "a" => prop_assert!(reported.insert(name.into(), true) != Some(true)),
+                    "gone" => prop_assert_eq!(reported.insert(name.into(), false), Some(true)),
                     _ => {}
                 }
             }
@@ -1427,7 +1432,7 @@ proptest! {
             for (idx, entry) in swim.table().iter() {
                 let name = Text::from(entry.identity.name()).to_string();
                 prop_assert_eq!(swim.suspicions.contains_key(&idx), entry.state == State::Suspect);
-                prop_assert_eq!(entry.state.is_live(), told[&name]);
+                prop_assert_eq!(entry.state.is_live(), reported[&name]);
                 prop_assert_eq!(entry.identity.versions().memberlist_max(), 5);
             }
             let live = swim.table().iter().filter(|(_, entry)| entry.state.is_live()).count();

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_nodes_are_not_admitted() {
+    fn invalid_nodes_are_not_admitted() {
         let v4: &[u8] = &[127, 0, 0, 1];
         assert!(admit(&alive(v4, &GOOD)).is_ok());
         assert!(admit(&alive(&[0; 16], &[1, 5, 2, 2, 5, 2])).is_ok());
@@ -163,7 +163,7 @@ mod tests {
 
     /// Two nodes that agree with this one need not agree with each other. All admitted nodes do.
     #[test]
-    fn whoever_is_admitted_agrees_with_all_others() {
+    fn admitted_nodes_have_compatible_versions() {
         let mut admitted = Vec::new();
         for memberlist in
             [[0, 0, 0], [1, 2, 2], [1, 5, 2], [1, 6, 2], [2, 2, 2], [1, 255, 2], [1, 5, 3], [3, 5, 3]]
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn one_odd_vector_fails_the_exchange() {
+    fn one_invalid_version_vector_fails_the_push_pull() {
         let table = table();
         assert_eq!(verify(&[], &table), Ok(()));
         assert_eq!(verify(&[remote(0, &GOOD), remote(2, &GOOD)], &table), Ok(()));

@@ -233,7 +233,7 @@ mod tests {
 
     /// Other releases must be able to read these bytes.
     #[test]
-    fn the_bytes_are_these() {
+    fn encoding_is_stable() {
         let view = View { members: 1, event_ltime: 2, events: 3 };
         let event = UserEvent { ltime: 300, name: b"deploy", payload: Some(b"1"), coalesce: true };
         let rows: [(Message<'_>, &[u8]); 5] = [
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_serf_cannot_say_is_refused() {
+    fn values_that_serf_cannot_encode_are_refused() {
         let long = vec![b'x'; limits::NAME + 1];
         let alive = |node| Message::Alive(Alive { node, ..Alive::default() });
         assert_eq!(serf::decode(&encoded(&alive(&long[1..]))), Ok(alive(&long[1..])));
@@ -302,7 +302,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_message_or_none(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_decode_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(message) = decode(&bytes) {
                 let again = encoded(&message);
                 prop_assert_eq!(&serf::decode(&again).unwrap(), &message);
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_testimony_follows_the_list_that_earlier_releases_read() {
+    fn failure_report_follows_the_list_that_earlier_releases_read() {
         let testimony = FailureReport { failed: vec![b"a"], restarting: Vec::new() };
         let mut bytes = Vec::new();
         encode_trailer(&Absentees::default(), &testimony, &mut bytes);

@@ -1,9 +1,9 @@
 //! A few nodes in memory. Their packets take a millisecond, and their time is a number.
 //!
 //! The lab is a driver like any other: it uses only the public interface, and performs every action. It can do to the
-//! nodes what happens to real ones (stop them, pause them, cut them off).
+//! nodes what happens to real ones (stop them, pause them, partition them).
 
-use crate::network::{End, Network, News, Parcel};
+use crate::network::{Delivery, End, Network, StreamUpdate};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::Node;
@@ -84,7 +84,7 @@ struct Host {
     disk: Disk,
     addr: SocketAddr,
     running: bool,
-    paused: Vec<Parcel>,
+    paused: Vec<Delivery>,
     is_paused: bool,
     /// The node understands only Serf's dialect.
     is_foreign: bool,
@@ -210,7 +210,7 @@ impl Lab {
         let streams = self.network.ends.extract_if(.., |(node, _), _| *node == index);
         for peer in streams.map(|(_, peer)| peer).collect::<Vec<End>>() {
             if self.network.ends.remove(&peer).is_some() {
-                self.network.tell(self.now, peer, News::Failed("connection reset by peer"));
+                self.network.notify(self.now, peer, StreamUpdate::Failed("connection reset by peer"));
             }
         }
     }
@@ -222,8 +222,8 @@ impl Lab {
 
     pub(crate) fn resume(&mut self, index: usize) {
         self.hosts[index].is_paused = false;
-        for parcel in std::mem::take(&mut self.hosts[index].paused) {
-            self.network.post(self.now, index, parcel);
+        for delivery in std::mem::take(&mut self.hosts[index].paused) {
+            self.network.post(self.now, index, delivery);
         }
     }
 
@@ -419,7 +419,7 @@ impl Lab {
             .filter_map(|(index, host)| Some((host.node.deadline()?, index)))
             .min();
         match (tick, self.network.next()) {
-            (Some((at, index)), parcel) if parcel.is_none_or(|due| at < due) => {
+            (Some((at, index)), delivery) if delivery.is_none_or(|due| at < due) => {
                 if at > end {
                     return false;
                 }
@@ -431,8 +431,8 @@ impl Lab {
                     return false;
                 }
                 self.now = self.now.max(due);
-                if let Some((index, parcel)) = self.network.take() {
-                    self.deliver(index, parcel);
+                if let Some((index, delivery)) = self.network.take() {
+                    self.deliver(index, delivery);
                 }
             }
             _ => return false,
@@ -440,22 +440,22 @@ impl Lab {
         true
     }
 
-    fn deliver(&mut self, index: usize, parcel: Parcel) {
+    fn deliver(&mut self, index: usize, delivery: Delivery) {
         if !self.hosts[index].running {
             return;
         }
         if self.hosts[index].is_paused {
-            self.hosts[index].paused.push(parcel);
+            self.hosts[index].paused.push(delivery);
             return;
         }
-        match &parcel {
-            Parcel::Datagram { bytes, .. } if self.hosts[index].is_foreign && is_native(bytes) => {}
-            Parcel::Stream { id, news: News::Data(bytes) }
+        match &delivery {
+            Delivery::Datagram { bytes, .. } if self.hosts[index].is_foreign && is_native(bytes) => {}
+            Delivery::Stream { id, update: StreamUpdate::Data(bytes) }
                 if self.hosts[index].is_foreign && is_native(bytes) =>
             {
                 self.network.perform(self.now, (index, *id), StreamOp::Close);
             }
-            parcel => self.input(index, parcel.input()),
+            delivery => self.input(index, delivery.input()),
         }
     }
 
@@ -471,9 +471,9 @@ impl Lab {
                     self.hosts[index].sent += 1;
                     let from = self.hosts[index].addr;
                     if let Some(peer) = self.peer(index, to) {
-                        self.network.post(self.now, peer, Parcel::Datagram { from, bytes: bytes.to_vec() });
+                        self.network.post(self.now, peer, Delivery::Datagram { from, bytes: bytes.to_vec() });
                     } else if self.refuses && !self.is_dark(index, to) {
-                        self.network.post(self.now, index, Parcel::Refused { by: to });
+                        self.network.post(self.now, index, Delivery::Refused { by: to });
                     }
                 }
                 Action::Stream { op: StreamOp::Connect { to }, .. } if self.is_dark(index, to) => {}

@@ -13,14 +13,14 @@ const PIECE: usize = 700;
 
 /// Packet or event of a stream on its way to a node.
 #[derive(Clone, Debug)]
-pub(crate) enum Parcel {
+pub(crate) enum Delivery {
     Datagram {
         from: SocketAddr,
         bytes: Vec<u8>,
     },
     Stream {
         id: StreamId,
-        news: News,
+        update: StreamUpdate,
     },
     /// Nothing listens at this address.
     Refused {
@@ -30,7 +30,7 @@ pub(crate) enum Parcel {
 
 /// Event of a stream, with its data.
 #[derive(Clone, Debug)]
-pub(crate) enum News {
+pub(crate) enum StreamUpdate {
     Accepted(SocketAddr),
     Connected,
     Data(Vec<u8>),
@@ -38,19 +38,19 @@ pub(crate) enum News {
     Failed(&'static str),
 }
 
-impl Parcel {
+impl Delivery {
     /// Input for the node.
     pub(crate) fn input(&self) -> Input<'_> {
         match self {
-            Parcel::Datagram { from, bytes } => Input::Datagram { from: *from, bytes },
-            Parcel::Refused { by } => Input::Refused { by: *by },
-            Parcel::Stream { id, news } => {
-                let event = match news {
-                    News::Accepted(from) => StreamEvent::Accepted { from: *from },
-                    News::Connected => StreamEvent::Connected,
-                    News::Data(bytes) => StreamEvent::Data(bytes),
-                    News::End => StreamEvent::End,
-                    News::Failed(why) => StreamEvent::Failed(why),
+            Delivery::Datagram { from, bytes } => Input::Datagram { from: *from, bytes },
+            Delivery::Refused { by } => Input::Refused { by: *by },
+            Delivery::Stream { id, update } => {
+                let event = match update {
+                    StreamUpdate::Accepted(from) => StreamEvent::Accepted { from: *from },
+                    StreamUpdate::Connected => StreamEvent::Connected,
+                    StreamUpdate::Data(bytes) => StreamEvent::Data(bytes),
+                    StreamUpdate::End => StreamEvent::End,
+                    StreamUpdate::Failed(why) => StreamEvent::Failed(why),
                 };
                 Input::Stream { id: *id, event }
             }
@@ -65,7 +65,7 @@ pub(crate) type End = (usize, StreamId);
 pub(crate) struct Network {
     latency: Duration,
     /// By the time of arrival, and by the order of sending.
-    under_way: BTreeMap<(Instant, u64), (usize, Parcel)>,
+    under_way: BTreeMap<(Instant, u64), (usize, Delivery)>,
     /// The other end of each end that is not closed.
     pub(crate) ends: BTreeMap<End, End>,
     /// Number of parcels and accepted streams so far.
@@ -80,26 +80,26 @@ impl Network {
     }
 
     /// Sends a parcel to a node.
-    pub(crate) fn post(&mut self, now: Instant, to: usize, parcel: Parcel) {
+    pub(crate) fn post(&mut self, now: Instant, to: usize, delivery: Delivery) {
         self.count += 1;
-        self.under_way.insert((now + self.latency, self.count), (to, parcel));
+        self.under_way.insert((now + self.latency, self.count), (to, delivery));
     }
 
     /// Sends an event to one end of a stream.
-    pub(crate) fn tell(&mut self, now: Instant, (to, id): End, news: News) {
-        self.post(now, to, Parcel::Stream { id, news });
+    pub(crate) fn notify(&mut self, now: Instant, (to, id): End, update: StreamUpdate) {
+        self.post(now, to, Delivery::Stream { id, update });
     }
 
     /// Connects a stream to `peer`; `None` refuses the connection. `from` is the address of the node that opens it.
     pub(crate) fn connect(&mut self, now: Instant, from: SocketAddr, here: End, peer: Option<usize>) {
         let Some(peer) = peer else {
-            return self.tell(now, here, News::Failed("connect: connection refused"));
+            return self.notify(now, here, StreamUpdate::Failed("connect: connection refused"));
         };
         self.connections += 1;
         let there = (peer, self.accept());
         self.ends.extend([(here, there), (there, here)]);
-        self.tell(now, there, News::Accepted(from));
-        self.tell(now, here, News::Connected);
+        self.notify(now, there, StreamUpdate::Accepted(from));
+        self.notify(now, here, StreamUpdate::Connected);
     }
 
     /// Returns a new id for a node that accepts a stream.
@@ -115,12 +115,12 @@ impl Network {
             StreamOp::Write(bytes) => {
                 let Some(&there) = self.ends.get(&here) else { return };
                 for piece in bytes.chunks(PIECE) {
-                    self.tell(now, there, News::Data(piece.to_vec()));
+                    self.notify(now, there, StreamUpdate::Data(piece.to_vec()));
                 }
             }
             StreamOp::Close | StreamOp::Abort => {
                 if let Some(there) = self.ends.remove(&here) {
-                    self.tell(now, there, News::End);
+                    self.notify(now, there, StreamUpdate::End);
                 }
             }
         }
@@ -132,14 +132,14 @@ impl Network {
     }
 
     /// Takes the next parcel. `None` if it belongs to a stream that its receiver has closed.
-    pub(crate) fn take(&mut self) -> Option<(usize, Parcel)> {
-        let (_, (to, parcel)) = self.under_way.pop_first()?;
-        let is_there = match &parcel {
-            Parcel::Datagram { .. }
-            | Parcel::Refused { .. }
-            | Parcel::Stream { news: News::Failed(_), .. } => true,
-            Parcel::Stream { id, .. } => self.ends.contains_key(&(to, *id)),
+    pub(crate) fn take(&mut self) -> Option<(usize, Delivery)> {
+        let (_, (to, delivery)) = self.under_way.pop_first()?;
+        let is_there = match &delivery {
+            Delivery::Datagram { .. }
+            | Delivery::Refused { .. }
+            | Delivery::Stream { update: StreamUpdate::Failed(_), .. } => true,
+            Delivery::Stream { id, .. } => self.ends.contains_key(&(to, *id)),
         };
-        is_there.then_some((to, parcel))
+        is_there.then_some((to, delivery))
     }
 }

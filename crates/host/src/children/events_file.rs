@@ -96,8 +96,8 @@ struct Store {
     children: BTreeMap<ChildId, (Vec<u8>, bool)>,
     /// Whether nothing may be written.
     is_closed: bool,
-    /// Why the file could not be written, until the agent is told.
-    trouble: Option<String>,
+    /// Why the file could not be written, until that is reported to the agent.
+    failure: Option<String>,
 }
 
 impl Store {
@@ -141,7 +141,7 @@ impl Store {
 
     fn give_up(&mut self, why: String) {
         self.is_closed = true;
-        self.trouble = Some(why);
+        self.failure = Some(why);
         // On a disk that takes nothing at all, the next agent cannot use the file either.
         let _ = self.file.restart(b"");
     }
@@ -179,7 +179,7 @@ impl Events {
         let Known { file, traces, .. } = known;
         let (path, beginning, children) = (file.path().to_owned(), Vec::new(), BTreeMap::new());
         let store =
-            Arc::new(Mutex::new(Store { file, traces, beginning, children, is_closed: true, trouble: None }));
+            Arc::new(Mutex::new(Store { file, traces, beginning, children, is_closed: true, failure: None }));
         let (shared, is_spoilt) = (store.clone(), Arc::<AtomicBool>::default());
         let spoilt = is_spoilt.clone();
         let worker = Worker::start(thread_named("events"), limits::STORE_JOBS, move |jobs| {
@@ -244,13 +244,13 @@ fn write_all(store: &Shared, jobs: &Jobs<Job>, is_spoilt: &AtomicBool, inbox: &S
             Job::Append(records, _) => store.append(records),
             Job::Replace(records) => store.replace(records),
         }
-        let trouble = store.trouble.take();
+        let failure = store.failure.take();
         drop(store);
         if let Job::Append(_, Some(go)) = job {
             // A child that has waited for too long has started already.
             let _ = go.send(());
         }
-        if let Some(why) = trouble {
+        if let Some(why) = failure {
             // This fails only when the driver is gone.
             let _ = inbox.put_blocking(Arrival::KeepFailed(why));
         }

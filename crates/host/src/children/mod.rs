@@ -16,7 +16,7 @@ mod next;
 mod orphans;
 mod output;
 mod probe;
-mod program;
+pub(crate) mod program;
 mod shell;
 
 use self::next::NextChild;
@@ -205,10 +205,10 @@ impl Children {
         self.shared.waited.settle();
     }
 
-    /// Tells the process group of a child to end. Has no effect on a child that has ended or has no group of its own.
+    /// Asks the process group of a child to stop. Has no effect on a child that has ended or has no group of its own.
     pub fn kill(&self, id: ChildId, how: Kill) {
         if let Some(group) = self.shared.groups.lock().get_mut(&id) {
-            group.told = Some(how);
+            group.kill_request = Some(how);
             if let Some(leader) = group.leader {
                 signal_group(leader, how);
             }
@@ -216,7 +216,7 @@ impl Children {
     }
 }
 
-/// Process groups that can be told to end.
+/// Process groups that can be asked to stop.
 #[derive(Clone, Debug, Default)]
 struct Groups(Arc<Mutex<BTreeMap<ChildId, GroupState>>>);
 
@@ -226,7 +226,7 @@ struct GroupState {
     /// Process that leads the group. `None` before it is started.
     leader: Option<Pid>,
     /// Last order to end. It may come before the leader is started.
-    told: Option<Kill>,
+    kill_request: Option<Kill>,
 }
 
 impl Groups {
@@ -240,7 +240,7 @@ impl Groups {
     }
 }
 
-/// Process group of a child that is not reaped. The group can be told to end for as long as this value exists.
+/// Process group of a child that is not reaped. The group can be asked to stop for as long as this value exists.
 #[derive(Debug)]
 struct Group {
     id: ChildId,
@@ -252,15 +252,15 @@ impl Group {
         let mut groups = self.groups.lock();
         let group = groups.entry(self.id).or_default();
         group.leader = Some(leader);
-        if let Some(how) = group.told {
+        if let Some(how) = group.kill_request {
             signal_group(leader, how);
         }
     }
 
-    /// Waits until a group that was told to end has no process left, or is killed. Its leader has exited.
+    /// Waits until a group that was asked to stop has no process left, or is killed. Its leader has exited.
     fn wait_for_others(&self, leader: Pid) {
         let is_asked =
-            || self.groups.lock().get(&self.id).is_some_and(|led| led.told == Some(Kill::Politely));
+            || self.groups.lock().get(&self.id).is_some_and(|led| led.kill_request == Some(Kill::Politely));
         while is_asked() && has_processes(leader) {
             thread::sleep(limits::GROUP_POLL);
         }
@@ -296,7 +296,7 @@ struct Script {
 }
 
 impl Script {
-    /// Notes a child that has been started. From now on its group can be told to end.
+    /// Notes a child that has been started. From now on its group can be asked to stop.
     fn new(
         pid: Pid,
         group: Option<Group>,
@@ -355,21 +355,21 @@ impl Shared {
 
     /// Reports the end of a child, and waits until all of its descriptors are closed.
     fn report(&self, id: ChildId, seen: (ChildStatus, BoundedOutput, Option<OpenPipes>), place: Arc<()>) {
-        let (status, said, held) = seen;
-        let (first, last, total) = said.into_parts();
+        let (status, captured, held) = seen;
+        let (first, last, total) = captured.into_parts();
         let held = held.filter(|held| !held.is_free());
         if held.is_none() {
             // The place must be free before the agent hears of the end, because it may then start another child.
             drop(place);
         }
-        let tell = |arrival| {
+        let report = |arrival| {
             // This fails only when the driver ended before its children, which is fine.
             let _ = self.inbox.put_blocking(arrival);
         };
         if !first.is_empty() {
-            tell(Arrival::ChildOutput { id, beginning: first });
+            report(Arrival::ChildOutput { id, beginning: first });
         }
-        tell(Arrival::ChildExited { id, status, output: last, output_total: total });
+        report(Arrival::ChildExited { id, status, output: last, output_total: total });
         if let Some(held) = held {
             held.wait();
         }
@@ -385,20 +385,20 @@ fn wait_with_output(
         Ok(running) => running,
         Err(error) => return (ChildStatus::NotStarted(os_words(&error)), BoundedOutput::default(), None),
     };
-    let mut said = BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT);
+    let mut captured = BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT);
     let has_exited = || {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
         waitid(Id::Pid(pid), flags) != Ok(wait::WaitStatus::StillAlive)
     };
-    let is_closed = collect_output(exit_of(pid).as_ref(), has_exited, &mut output, &mut said);
+    let is_closed = collect_output(exit_of(pid).as_ref(), has_exited, &mut output, &mut captured);
     let status = wait_for_end(pid, group, waited);
     if let Some(entry) = entry {
         entry.ended();
     }
-    (status, said, Some(OpenPipes { output: (!is_closed).then_some(output), feeder }))
+    (status, captured, Some(OpenPipes { output: (!is_closed).then_some(output), feeder }))
 }
 
-/// Waits until a child has exited and its group is empty if it was told to end, and only then reaps it.
+/// Waits until a child has exited and its group is empty if it was asked to stop, and only then reaps it.
 fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatus {
     while waitid(Id::Pid(child), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) == Err(Errno::EINTR) {}
     if let Some(group) = group {
@@ -409,18 +409,18 @@ fn wait_for_end(child: Pid, group: Option<Group>, waited: &Waited) -> ChildStatu
 
 /// Waits for the end of a process that is no child of this agent, and gathers its output.
 fn wait_for_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOutput, Option<OpenPipes>) {
-    let (pid, mut said) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
+    let (pid, mut captured) = (Pid::from_raw(process.pid), BoundedOutput::new(CHILD_BEGINNING, CHILD_OUTPUT));
     // The descriptor is of this process if the process still runs afterwards.
     let exit = exit_of(pid);
     if !process::runs(process) {
         let has_ended = events_file::take_proof(process) == Some(true);
-        return (if has_ended { ChildStatus::Unknown } else { ChildStatus::Gone }, said, None);
+        return (if has_ended { ChildStatus::Unknown } else { ChildStatus::Gone }, captured, None);
     }
     if process::leads_group(process) {
         group.is_led_by(pid);
     }
     let held = process::output(process).and_then(|mut output| {
-        let is_closed = collect_output(exit.as_ref(), || !process::runs(process), &mut output, &mut said);
+        let is_closed = collect_output(exit.as_ref(), || !process::runs(process), &mut output, &mut captured);
         (!is_closed).then_some(OpenPipes { output: Some(output), feeder: None })
     });
     while process::runs(process) {
@@ -431,10 +431,10 @@ fn wait_for_adopted(process: &Process, group: &Group) -> (ChildStatus, BoundedOu
     }
     group.wait_for_others(pid);
     let was_killed = events_file::take_proof(process) == Some(false);
-    (if was_killed { ChildStatus::Gone } else { ChildStatus::Unknown }, said, held)
+    (if was_killed { ChildStatus::Gone } else { ChildStatus::Unknown }, captured, held)
 }
 
-/// Descriptor that tells when a process has exited. Without one (Linux before 5.3) it has to be checked now and then.
+/// Descriptor that signals when a process has exited. Without one (Linux before 5.3) it has to be checked now and then.
 fn exit_of(process: Pid) -> Option<OwnedFd> {
     let pid = rustix::process::Pid::from_raw(process.as_raw())?;
     pidfd_open(pid, PidfdFlags::empty()).ok()
@@ -446,7 +446,7 @@ fn collect_output(
     exit: Option<&OwnedFd>,
     has_exited: impl Fn() -> bool,
     output: &mut PipeReader,
-    said: &mut BoundedOutput,
+    captured: &mut BoundedOutput,
 ) -> bool {
     if let Some(exit) = exit {
         // Most children end soon. Waiting for the end first saves a wake-up for the output, and so the next child
@@ -473,7 +473,7 @@ fn collect_output(
         // An interrupted wait counts as a wait without a result.
         let _ = poll(&mut watched, patience.as_ref());
         let has_output = !watched[0].revents().is_empty();
-        if has_output && !output::read(output, |bytes| said.push(bytes)) {
+        if has_output && !output::read(output, |bytes| captured.push(bytes)) {
             return true;
         }
     }
@@ -490,7 +490,7 @@ fn end_of(status: WaitStatus) -> ChildStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::inbox::{Inbox, inbox};
     use crate::os::machine;
     use nix::fcntl::{FcntlArg, FdFlag, fcntl};
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_child() {
+    fn child_exit_is_reported() {
         let cases = [
             ("", ChildStatus::Exited(0), ""),
             ("exit 3", ChildStatus::Exited(3), ""),
@@ -570,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queued_child_starts_once_after_its_predecessor() {
+    fn queued_child_starts_once_after_predecessor() {
         let (children, mut inbox) = queued(|_| ());
         assert_eq!(end(&mut inbox), (ChildId(2), ChildStatus::Exited(0), "queued\n".to_owned(), 7));
         children.spawn(ChildId(2), &shell("echo again")).expect("it has run already");
@@ -578,14 +578,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_child_does_not_start() {
+    fn cancelled_child_does_not_start() {
         let (children, mut inbox) = queued(|children| children.cancel(ChildId(2)));
         children.spawn(ChildId(2), &shell("echo direct")).expect("there is room");
         assert_eq!(end(&mut inbox).2, "direct\n");
     }
 
     #[test]
-    fn environment_and_input() {
+    fn child_gets_environment_and_input() {
         let mut spawn = shell("echo \"$SERF_EVENT|${HOME-none}\"; cat; pwd >/dev/null");
         spawn.env = vec![(b"SERF_EVENT".to_vec(), b"user".to_vec())];
         spawn.unset = vec![b"HOME".to_vec()];
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn input_that_nobody_reads_is_nothing() {
+    fn unread_input_is_no_error() {
         for length in [limits::CHILD_PIPE, limits::CHILD_PIPE + 1] {
             let mut spawn = shell("exit 0");
             spawn.stdin = vec![b'x'; length].into();
@@ -605,7 +605,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_and_the_last_bytes_of_much_output_are_kept() {
+    fn long_output_keeps_head_and_tail() {
         const ALL: usize = CHILD_BEGINNING + CHILD_OUTPUT;
         for (length, beginning) in
             [(CHILD_OUTPUT, 0), (CHILD_OUTPUT + 1, 1), (ALL, CHILD_BEGINNING), (ALL + 5000, CHILD_BEGINNING)]
@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn a_descendant_with_the_output_in_its_hands_is_not_waited_for() {
+    fn descendant_holding_output_is_not_awaited() {
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         children.spawn(ChildId(1), &shell("sleep 30 & echo $!")).expect("there is room");
@@ -643,7 +643,7 @@ mod tests {
     }
 
     #[test]
-    fn a_descendant_that_keeps_much_input_to_itself_holds_its_place() {
+    fn descendant_holding_input_keeps_its_slot() {
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         let mut spawn = shell("exec 3<&0; sleep 30 <&3 >/dev/null 2>&1 & echo $!");
@@ -659,7 +659,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_bounded() {
+    fn child_slots_are_bounded() {
         let (sender, mut inbox) = inbox();
         let mut children = Children::new(sender);
         let taken: Vec<Arc<()>> = (0..limits::CHILDREN).map(|_| children.places.clone()).collect();
@@ -690,12 +690,12 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_group_dies_with_its_descendants() {
-        let folder = Folder::new();
+    fn group_kill_includes_descendants() {
+        let dir = TempDir::new();
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         for (number, how, signal) in [(1, Kill::Politely, 15), (2, Kill::AtOnce, 9)] {
-            let ready = folder.at(&number.to_string());
+            let ready = dir.at(&number.to_string());
             let command = format!("(sleep 1000; echo survived) & echo $! >{}; wait", ready.display());
             let spawn = Spawn { own_group: true, ..shell(&command) };
             children.spawn(ChildId(number), &spawn).expect("there is room");
@@ -710,9 +710,9 @@ mod tests {
     }
 
     #[test]
-    fn a_script_may_clean_up_after_its_shell_has_gone() {
-        let folder = Folder::new();
-        let (ready, cleaned) = (folder.at("ready"), folder.at("cleaned"));
+    fn script_cleans_up_after_shell_exits() {
+        let dir = TempDir::new();
+        let (ready, cleaned) = (dir.at("ready"), dir.at("cleaned"));
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         let script = format!(
@@ -733,9 +733,9 @@ mod tests {
     }
 
     #[test]
-    fn a_descendant_that_ignores_the_end_of_its_group_is_killed_after_the_child() {
-        let folder = Folder::new();
-        let ready = folder.at("ready");
+    fn descendant_ignoring_sigterm_is_killed() {
+        let dir = TempDir::new();
+        let ready = dir.at("ready");
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         let ready_shown = ready.display();
@@ -762,7 +762,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_can_be_killed_before_it_runs() {
+    fn child_killed_before_it_runs() {
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         let group = children.shared.groups.expect(ChildId(1));
@@ -776,9 +776,9 @@ mod tests {
 
     /// Waits for a process that these tests have started as another agent would.
     #[test]
-    fn a_process_of_an_earlier_agent_is_waited_for() {
-        let folder = Folder::new();
-        let (go, trace) = (folder.at("go"), folder.at("trace"));
+    fn process_of_earlier_agent_is_awaited() {
+        let dir = TempDir::new();
+        let (go, trace) = (dir.at("go"), dir.at("trace"));
         let command = format!("while [ ! -e {} ]; do sleep 0.01; done; echo said", go.display());
         for (is_killed, proof, expected) in [
             (false, None, ChildStatus::Unknown),
@@ -819,9 +819,9 @@ mod tests {
     }
 
     #[test]
-    fn a_child_without_a_group_is_left_alone() {
-        let folder = Folder::new();
-        let (ready, go) = (folder.at("ready"), folder.at("go"));
+    fn child_without_group_is_left_alone() {
+        let dir = TempDir::new();
+        let (ready, go) = (dir.at("ready"), dir.at("go"));
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
         let command = format!(
@@ -837,7 +837,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_that_of_the_child_only_if_wanted() {
+    fn process_group_is_optional() {
         let group = "cut -d' ' -f5 /proc/$$/stat; echo $$";
         for own_group in [false, true] {
             let (status, output, _) = result(&Spawn { own_group, ..shell(group) });
@@ -848,7 +848,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_has_nothing_open_that_it_was_not_given() {
+    fn child_inherits_no_extra_descriptors() {
         let (inherited, _writer) = io::pipe().expect("a pipe");
         // Descriptors that the agent inherits do not have the flag either.
         fcntl(&inherited, FcntlArg::F_SETFD(FdFlag::empty())).expect("it is open");

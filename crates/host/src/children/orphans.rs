@@ -97,7 +97,7 @@ mod tests {
     use villein_agent::io::Spawn;
 
     #[test]
-    fn what_is_known_is_left_to_whoever_waits() {
+    fn reaper_skips_known_children() {
         let waited = Waited { known: Some(Arc::default()), ..Waited::default() };
         let spawn = Spawn {
             command: b"exit 3".to_vec(),

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_tells_who_listens() {
+    fn probe_finds_listener_through_kernel() {
         let (tcp, udp) = (
             TcpListener::bind("127.61.0.1:0").expect("it is free"),
             UdpSocket::bind("127.61.0.2:0").expect("it is free"),
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_is_closed_without_a_word_is_no_server() {
+    fn probe_fails_on_silent_close() {
         let listener = TcpListener::bind("127.61.0.5:0").expect("it is free");
         let addr = listener.local_addr().expect("it is bound");
         assert_eq!(accepts(addr, Duration::from_mins(3)), Ok(()), "a server may wait for its client");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_gets_its_final_status_line_or_an_error() {
+    fn http_probe_returns_final_status_or_error() {
         let listener = TcpListener::bind("127.61.0.3:0").expect("it is free");
         let port = listener.local_addr().expect("it is bound").port();
         let probe = |host: &str, longest| Probe::Connect {

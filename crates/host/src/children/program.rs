@@ -39,9 +39,9 @@ impl Output {
     /// Reads until nobody holds the output any more. Until then the program keeps its `place`.
     fn read(mut pipe: PipeReader, place: Arc<()>) -> io::Result<Output> {
         let heard = Arc::new(Mutex::new(BoundedOutput::new(PROGRAM_OUTPUT, PROGRAM_OUTPUT)));
-        let told = heard.clone();
+        let sender = heard.clone();
         let reader = thread_named("child output").spawn(move || {
-            while output::read(&mut pipe, |bytes| lock(&told).push(bytes)) {}
+            while output::read(&mut pipe, |bytes| lock(&sender).push(bytes)) {}
             drop(place);
         })?;
         Ok(Output { heard, reader })
@@ -141,47 +141,34 @@ fn become_user(command: &mut Command, uid: Uid, gid: Gid, groups: Vec<Gid>) {
     }
 }
 
+/// Runs a program for a test. Returns its outputs and its exit status.
+#[cfg(any(test, feature = "conformance"))]
+pub fn run_to_end(
+    words: &[&str],
+    user: Option<&str>,
+    stdin: &[u8],
+) -> io::Result<(String, String, Option<i32>)> {
+    let words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+    let user = user.map(|user| user.as_bytes().to_vec());
+    let waited = Waited::default();
+    let program = Program { words, user, env: Vec::new(), prints: false, stdin: Arc::from(stdin) };
+    let running = start(&program, &waited, &Arc::default())?;
+    let status = waited.reap(running.pid)?.exit_status();
+    let [output, errors] = running.printed().map(|(_, last, _)| String::from_utf8(last).expect("it is text"));
+    Ok((output, errors, status))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Runs a program. Returns its outputs and its exit status.
-    fn run(words: &[&str], user: Option<&str>, stdin: &[u8]) -> io::Result<(String, String, Option<i32>)> {
-        let words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-        let user = user.map(|user| user.as_bytes().to_vec());
-        let waited = Waited::default();
-        let program = Program { words, user, env: Vec::new(), prints: false, stdin: Arc::from(stdin) };
-        let running = start(&program, &waited, &Arc::default())?;
-        let status = waited.reap(running.pid)?.exit_status();
-        let [output, errors] =
-            running.printed().map(|(_, last, _)| String::from_utf8(last).expect("it is text"));
-        Ok((output, errors, status))
-    }
-
     #[test]
-    fn words_stay_words_and_outputs_apart() {
+    fn program_keeps_arguments_and_outputs_apart() {
         let script = "cat; printf '%s,' \"$@\"; echo oh >&2; exit 3";
         let (output, errors, status) =
-            run(&["sh", "-c", script, "sh", "a b", "$HOME;", ""], None, b"in ").expect("it starts");
+            run_to_end(&["sh", "-c", script, "sh", "a b", "$HOME;", ""], None, b"in ").expect("it starts");
         assert_eq!((&output[..], &errors[..], status), ("in a b,$HOME;,,", "oh\n", Some(3)));
-        assert!(run(&["no/such/program"], None, b"").is_err());
-        assert!(run(&[], None, b"").is_err());
-    }
-
-    #[test]
-    fn another_user_has_none_of_the_rights_of_this_one() {
-        assert!(run(&["id"], Some("nobody at all"), b"").is_err());
-        if !Uid::effective().is_root() {
-            eprintln!("SKIPPED: only root can run programs for others");
-            return;
-        }
-        let script = "id -u; id -G; echo $HOME $USER >/dev/stdout; cat /etc/shadow";
-        let (output, errors, _) = run(&["sh", "-c", script], Some("nobody"), b"").expect("it starts");
-        let user = crate::os::accounts::user_named("nobody")
-            .expect("users can be read")
-            .expect("every system has it");
-        let home = user.dir.display();
-        assert_eq!(output, format!("{}\n{}\n{home} nobody\n", user.uid, user.gid));
-        assert!(errors.contains("denied"), "{errors}");
+        assert!(run_to_end(&["no/such/program"], None, b"").is_err());
+        assert!(run_to_end(&[], None, b"").is_err());
     }
 }

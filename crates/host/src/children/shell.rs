@@ -149,7 +149,7 @@ pub(crate) fn feed(mut pipe: PipeWriter, bytes: Arc<[u8]>) -> io::Result<Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use std::io::Read;
 
     fn spawn(command: &str) -> Spawn {
@@ -164,8 +164,8 @@ mod tests {
 
     /// Runs a script whose output loses its only reader before it prints. Returns its exit status.
     fn status_without_reader(command: &str) -> Option<i32> {
-        let folder = Folder::new();
-        let go = folder.at("go");
+        let dir = TempDir::new();
+        let go = dir.at("go");
         let command = format!("while [ ! -e {} ]; do sleep 0.01; done; {command}", go.display());
         let waited = Waited::default();
         let (pid, ends) = start(&spawn(&command), &waited, &[]).expect("it starts");
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_may_print_when_nobody_reads() {
+    fn shell_output_without_reader_succeeds() {
         let much = limits::CHILD_PIPE - 100;
         let commands = [
             "echo a; /bin/echo b >&2 && exit 7".to_owned(),
@@ -189,19 +189,19 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_inside_a_script_still_breaks() {
+    fn shell_pipeline_still_gets_sigpipe() {
         // 141 is how a shell shows SIGPIPE.
         let command = "{ (yes; echo $? >&3) | head -n 1 >/dev/null; } 3>&1";
         let waited = Waited::default();
         let (pid, mut ends) = start(&spawn(command), &waited, &[]).expect("it starts");
-        let mut said = String::new();
-        ends.output.read_to_string(&mut said).expect("it is text");
-        assert_eq!(said, "141\n");
+        let mut printed = String::new();
+        ends.output.read_to_string(&mut printed).expect("it is text");
+        assert_eq!(printed, "141\n");
         assert_eq!(waited.reap(pid).expect("its status is there").exit_status(), Some(0));
     }
 
     #[test]
-    fn input_is_whole_even_without_the_agent() {
+    fn shell_input_survives_agent_exit() {
         for (length, is_written) in
             [(4096, true), (limits::CHILD_PIPE, true), (limits::CHILD_PIPE + 1, false)]
         {

@@ -1,8 +1,10 @@
 //! Functions and trait implementations of earlier releases, in terms of their successors.
 
 use crate::children::Children;
+use crate::driver::writers::Writers;
 use crate::fs::config_dir::Listing;
 use crate::fs::files::ConfigRead;
+use crate::inbox::Arrival;
 use crate::net::advertise::{default_route_of, is_private};
 use crate::net::interface::InterfaceAddr;
 use std::cmp::Reverse;
@@ -10,7 +12,7 @@ use std::net::IpAddr;
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::{fs, slice, vec};
-use villein_agent::io::{ChildId, ConfigFile, Spawn};
+use villein_agent::io::{ChildId, Clock, ConfigFile, Input, Spawn};
 
 /// Name of the interface with the default IPv4 route. From release 0.1.0; the successor is
 /// [`Network`](crate::net::advertise::Network).
@@ -94,17 +96,24 @@ impl Children {
     }
 }
 
+impl Writers {
+    /// Records the next input of the agent. Returns the arrival that reports the end of the recording, if it ends here.
+    pub fn record_input(&mut self, clock: Clock, input: &Input<'_>) -> Option<Arrival> {
+        self.record(clock, &input.clone().into())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::compat::adapters::{default_route, private_address};
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::fs::files::{config_files, read_config};
     use crate::net::advertise::Network;
     use crate::net::interface::InterfaceAddr;
     use std::path::PathBuf;
 
     #[test]
-    fn the_private_address_is_chosen_as_in_0_1_0() {
+    fn private_address_matches_0_1_0() {
         let addrs = [
             ("eth0", true, "192.0.2.1", 30),
             ("eth1", false, "10.1.0.1", 30),
@@ -127,17 +136,17 @@ mod tests {
     }
 
     #[test]
-    fn the_default_route_agrees_with_its_successor() {
+    fn default_route_matches_successor() {
         // Only the successor falls back to IPv6.
         let (old, new) = (default_route(), Network::of_machine().default_route);
         assert!(old.is_none() || old == new, "{old:?} {new:?}");
     }
 
     #[test]
-    fn configuration_files_work_as_vectors() {
-        let folder = Folder::new();
-        let paths = [folder.with("a.json", "{}"), folder.with("b.json", "null")];
-        let mut listed = config_files(&folder.0).expect("it is readable");
+    fn config_files_work_as_vectors() {
+        let dir = TempDir::new();
+        let paths = [dir.with("a.json", "{}"), dir.with("b.json", "null")];
+        let mut listed = config_files(&dir.0).expect("it is readable");
         assert!(paths.iter().eq(&listed));
         assert_eq!(listed.pop().as_ref(), Some(&paths[1]));
         assert_eq!(Vec::<PathBuf>::from(listed), paths[..1]);

@@ -25,7 +25,8 @@ pub mod address {
     }
 
     pub mod place {
-        pub use crate::net::bind_plan::{Advertised, BindPlan as Place, hindrances, is_without_members};
+        pub use crate::compat::config::{hindrances, is_without_members};
+        pub use crate::net::bind_plan::{Advertised, BindPlan as Place};
     }
 }
 
@@ -107,7 +108,8 @@ pub mod outlets {
 
 #[doc(hidden)]
 pub mod place {
-    pub use crate::net::bind_plan::{Advertised, BindPlan as Place, hindrances, is_without_members};
+    pub use crate::compat::config::{hindrances, is_without_members};
+    pub use crate::net::bind_plan::{Advertised, BindPlan as Place};
 }
 
 #[doc(hidden)]

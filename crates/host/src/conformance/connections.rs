@@ -25,8 +25,8 @@ pub(super) const CHECKS: &[Check] = &[
     ("garbage ends its own connection only", garbage_from_a_client),
     ("a refused join ends the start", a_refused_join),
     ("connects that hang, and connections without an answer, come to an end", connects_that_hang),
-    ("so many peers are served, and a new one takes the place of a silent one", places_of_peers),
-    ("so many clients are served, and a new one takes the place of an idle one", places_of_clients),
+    ("so many peers are served, and a new one takes the place of a silent one", peer_slots),
+    ("so many clients are served, and a new one takes the place of an idle one", client_slots),
     ("a thousand connections leave nothing behind", a_thousand_connections),
     ("without free descriptors nothing is accepted, and everything else goes on", without_descriptors),
 ];
@@ -104,11 +104,12 @@ fn garbage_from_a_client(run: Run) {
 
 pub(super) fn a_refused_join(run: Run) {
     // The socket is bound but does not listen: no other program gets the port, and connections are refused.
-    let nobody = UdpSocket::bind((LOOPBACK, 0)).and_then(|socket| socket.local_addr()).expect("a free port");
-    let agent = AgentThread::start(run, "alpha", |config| config.start_join = vec![nobody.to_string()]);
+    let closed_port =
+        UdpSocket::bind((LOOPBACK, 0)).and_then(|socket| socket.local_addr()).expect("a free port");
+    let agent = AgentThread::start(run, "alpha", |config| config.start_join = vec![closed_port.to_string()]);
     let (status, text) = agent.end();
     assert_eq!(status, 1);
-    assert!(text.contains(&format!("dial tcp {nobody}: connect: connection refused")), "{text}");
+    assert!(text.contains(&format!("dial tcp {closed_port}: connect: connection refused")), "{text}");
 }
 
 /// Address at which connections are neither established nor refused, because too many wait to be accepted.
@@ -175,7 +176,7 @@ fn are_served(crowd: &mut [TcpStream]) {
     }
 }
 
-fn places_of_peers(run: Run) {
+fn peer_slots(run: Run) {
     let agent = AgentThread::ready_with(run, "alpha", patient);
     let held = Resources::at_rest();
     let mut first = crowd(&agent);
@@ -196,7 +197,7 @@ fn places_of_peers(run: Run) {
     agent.stop();
 }
 
-fn places_of_clients(run: Run) {
+fn client_slots(run: Run) {
     const CLIENTS: usize = RPC_CONNECTIONS + 2 * (limits::RPC_CONNECTIONS - RPC_CONNECTIONS);
     let agent = AgentThread::ready(run, "alpha");
     let held = Resources::at_rest();
@@ -220,49 +221,49 @@ fn places_of_clients(run: Run) {
 }
 
 /// Behaviour of one of the thousand clients.
-type Deed = fn(&AgentThread, &[u8]);
+type Behaviour = fn(&AgentThread, &[u8]);
 
 /// Everything that a peer or a client may do with a connection before it drops it.
-const DEEDS: &[Deed] = &[
+const BEHAVIOURS: &[Behaviour] = &[
     |agent, _| drop(agent.peer()),
     |agent, _| drop(agent.client()),
     |agent, _| reset(agent.peer()),
     |agent, _| reset(agent.client()),
-    |agent, state| drop(said(agent.peer(), &state[..state.len() / 2])),
-    |agent, state| reset(said(agent.peer(), &state[..state.len() / 2])),
-    |agent, _| drop(said(agent.client(), &handshake()[..9])),
-    |agent, _| reset(said(agent.client(), &handshake()[..9])),
-    |agent, state| drop(said(agent.peer(), state)),
-    |agent, state| reset(said(agent.peer(), state)),
+    |agent, state| drop(sent(agent.peer(), &state[..state.len() / 2])),
+    |agent, state| reset(sent(agent.peer(), &state[..state.len() / 2])),
+    |agent, _| drop(sent(agent.client(), &handshake()[..9])),
+    |agent, _| reset(sent(agent.client(), &handshake()[..9])),
+    |agent, state| drop(sent(agent.peer(), state)),
+    |agent, state| reset(sent(agent.peer(), state)),
     |agent, state| assert_eq!(ask(agent.peer(), state), state),
     |agent, state| {
-        let mut peer = said(agent.peer(), state);
+        let mut peer = sent(agent.peer(), state);
         peer.shutdown(Shutdown::Write).expect("the connection is there");
         assert_eq!(read_to_end(&mut peer), state);
     },
     |agent, state| {
-        let mut peer = said(agent.peer(), state);
+        let mut peer = sent(agent.peer(), state);
         read(&mut peer, 1);
         reset(peer);
     },
-    |agent, _| drop(said(agent.greeted(), &STATS.repeat(50))),
-    |agent, _| reset(said(agent.greeted(), &STATS.repeat(50))),
+    |agent, _| drop(sent(agent.greeted(), &STATS.repeat(50))),
+    |agent, _| reset(sent(agent.greeted(), &STATS.repeat(50))),
     |agent, _| {
-        let mut client = said(agent.greeted(), &STATS.repeat(50));
+        let mut client = sent(agent.greeted(), &STATS.repeat(50));
         read(&mut client, HELLO.len());
         reset(client);
     },
     |agent, _| {
-        let mut client = said(agent.client(), &handshake());
+        let mut client = sent(agent.client(), &handshake());
         client.shutdown(Shutdown::Write).expect("the connection is there");
         assert_eq!(read_to_end(&mut client), HELLO);
     },
-    |agent, _| see_the_end(&mut said(agent.client(), b"\xc1\xc1\xc1\xc1")),
-    |agent, _| see_the_end(&mut said(agent.peer(), b"\xc1\xc1\xc1\xc1")),
+    |agent, _| see_the_end(&mut sent(agent.client(), b"\xc1\xc1\xc1\xc1")),
+    |agent, _| see_the_end(&mut sent(agent.peer(), b"\xc1\xc1\xc1\xc1")),
 ];
 
-fn said(mut stream: TcpStream, words: &[u8]) -> TcpStream {
-    stream.write_all(words).expect("the agent listens");
+fn sent(mut stream: TcpStream, request: &[u8]) -> TcpStream {
+    stream.write_all(request).expect("the agent listens");
     stream
 }
 
@@ -279,7 +280,7 @@ fn a_thousand_connections(run: Run) {
             let (agent, state) = (&agent, &state);
             scope.spawn(move || {
                 for number in (hand..CONNECTIONS).step_by(HANDS) {
-                    DEEDS[number % DEEDS.len()](agent, state);
+                    BEHAVIOURS[number % BEHAVIOURS.len()](agent, state);
                 }
             });
         }
@@ -337,7 +338,7 @@ fn without_descriptors(run: Run) {
     read_answers(&mut other, OK, 1);
     drop(exhausted);
     let [client, peer] = clients.map(|(_, socket)| TcpStream::from(socket));
-    assert_eq!(read(&mut said(client, &handshake()), HELLO.len()), HELLO);
+    assert_eq!(read(&mut sent(client, &handshake()), HELLO.len()), HELLO);
     assert_eq!(ask(peer, &stream_ping(4)), stream_ack(4));
     held.comes_back();
     agent.stop();

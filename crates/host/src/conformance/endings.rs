@@ -25,8 +25,8 @@ pub(super) const CHECKS: &[Check] = &[
     ("a signal ends the agent, and its last words are read", a_signal_ends_the_agent),
     ("a graceful leave ends with 0", a_graceful_leave),
     ("the answer to a leave is delivered before the end", a_leave_over_rpc),
-    ("after a leave the next agent has its addresses and files at once", what_the_next_one_needs),
-    ("what is to be kept is on the disk at the end", what_is_kept),
+    ("after a leave the next agent has its addresses and files at once", state_for_next_run),
+    ("what is to be kept is on the disk at the end", stored_state),
     ("an agent ends in the middle of work, and leaves nothing behind", work_in_flight),
 ];
 
@@ -57,7 +57,7 @@ fn a_leave_over_rpc(run: Run) {
 }
 
 /// The check gives the agent no extra time, because a script that starts an agent after `leave` does not either.
-fn what_the_next_one_needs(run: Run) {
+fn state_for_next_run(run: Run) {
     let path = temporary("handed-over");
     for round in 0..50 {
         let (snapshot, _) = Snapshot::open(&path).expect("nobody has it any more");
@@ -86,7 +86,7 @@ fn what_the_next_one_needs(run: Run) {
     fs::remove_file(&path).expect("it was there");
 }
 
-fn what_is_kept(run: Run) {
+fn stored_state(run: Run) {
     let path = temporary("snapshot");
     let (snapshot, _) = Snapshot::open(&path).expect("the directory can be written");
     let extras = Extras { kept: Kept { snapshot: Some(snapshot), ..Kept::default() }, ..Extras::default() };

@@ -17,15 +17,15 @@ const CONN: Conn = Conn::Rpc(1);
 /// Runs every check, one after the other, on the event loop that runs this future. Panics at the first failure.
 pub async fn connections<L: EventLoop>() {
     let _alone = crate::conformance::alone();
-    a_closed_connection_delivers_what_was_written::<L>().await;
-    a_closed_connection_does_not_listen_for_ever::<L>().await;
-    who_asks_hears_when_everything_is_written::<L>().await;
-    the_last_words_and_the_end_come_together::<L>().await;
-    an_aborted_connection_forgets_what_was_written::<L>().await;
-    too_much_for_one_peer_is_a_failure::<L>().await;
-    a_connection_that_cannot_be_made_is_a_failure::<L>().await;
-    a_reader_has_one_piece_of_bytes_on_its_way::<L>().await;
-    the_connection_closed_first_makes_room::<L>().await;
+    close_delivers_pending_writes::<L>().await;
+    close_lingers_for_a_limited_time::<L>().await;
+    flush_is_reported::<L>().await;
+    last_bytes_arrive_with_eof::<L>().await;
+    abort_discards_pending_writes::<L>().await;
+    write_overflow_fails::<L>().await;
+    refused_connect_fails::<L>().await;
+    reader_has_one_chunk_in_flight::<L>().await;
+    oldest_closed_connection_is_evicted::<L>().await;
 }
 
 struct Lab<L: EventLoop> {
@@ -60,9 +60,9 @@ impl<L: EventLoop> Lab<L> {
     }
 
     /// Connects to a port on which no program listens; the failure arrives soon.
-    fn call_nobody(&self) {
-        let nobody = UdpSocket::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
-        self.links.connect(Conn::Gossip(StreamId::dialed(1)), nobody);
+    fn connect_to_closed_port(&self) {
+        let closed_port = UdpSocket::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
+        self.links.connect(Conn::Gossip(StreamId::dialed(1)), closed_port);
     }
 
     async fn flush(&self) {
@@ -78,7 +78,7 @@ fn read_to_end(mut peer: TcpStream) -> thread::JoinHandle<usize> {
     })
 }
 
-async fn a_closed_connection_delivers_what_was_written<L: EventLoop>() {
+async fn close_delivers_pending_writes<L: EventLoop>() {
     let lab = lab::<L>();
     let large = vec![1; 8 << 20];
     lab.links.write(CONN, &large);
@@ -91,7 +91,7 @@ async fn a_closed_connection_delivers_what_was_written<L: EventLoop>() {
     assert_eq!(lab.links.unwritten.bytes.get(), 0);
 }
 
-async fn a_closed_connection_does_not_listen_for_ever<L: EventLoop>() {
+async fn close_lingers_for_a_limited_time<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.links.close(CONN);
     let mut peer = lab.peer.try_clone().expect("a socket can be shared");
@@ -100,7 +100,7 @@ async fn a_closed_connection_does_not_listen_for_ever<L: EventLoop>() {
     writer.join().expect("its connection ends");
 }
 
-async fn who_asks_hears_when_everything_is_written<L: EventLoop>() {
+async fn flush_is_reported<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.links.write(CONN, &vec![1; 8 << 20]);
     assert!(!lab.links.drain(CONN), "nobody reads so much at once");
@@ -113,7 +113,7 @@ async fn who_asks_hears_when_everything_is_written<L: EventLoop>() {
     assert_eq!(lab.next().await, ConnArrival::End);
 }
 
-async fn the_last_words_and_the_end_come_together<L: EventLoop>() {
+async fn last_bytes_arrive_with_eof<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.peer.write_all(b"bye").expect("the connection is there");
     lab.peer.shutdown(Shutdown::Write).expect("the connection is there");
@@ -121,7 +121,7 @@ async fn the_last_words_and_the_end_come_together<L: EventLoop>() {
     assert_eq!(lab.next().await, ConnArrival::End);
 }
 
-async fn an_aborted_connection_forgets_what_was_written<L: EventLoop>() {
+async fn abort_discards_pending_writes<L: EventLoop>() {
     let lab = lab::<L>();
     lab.links.write(CONN, &vec![1; 8 << 20]);
     lab.links.abort(CONN);
@@ -130,24 +130,24 @@ async fn an_aborted_connection_forgets_what_was_written<L: EventLoop>() {
     assert_eq!(lab.links.unwritten.bytes.get(), 0);
 }
 
-async fn too_much_for_one_peer_is_a_failure<L: EventLoop>() {
+async fn write_overflow_fails<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.links.write(CONN, &vec![1; limits::WRITE_BUFFER]);
     lab.links.write(CONN, b"x");
     assert_eq!(lab.next().await, ConnArrival::Failed("the write buffer is full".to_owned()));
 }
 
-async fn a_connection_that_cannot_be_made_is_a_failure<L: EventLoop>() {
+async fn refused_connect_fails<L: EventLoop>() {
     let mut lab = lab::<L>();
-    lab.call_nobody();
+    lab.connect_to_closed_port();
     assert_eq!(lab.next().await, ConnArrival::Failed("connection refused".to_owned()));
 }
 
-async fn a_reader_has_one_piece_of_bytes_on_its_way<L: EventLoop>() {
+async fn reader_has_one_chunk_in_flight<L: EventLoop>() {
     let mut lab = lab::<L>();
     lab.peer.write_all(&vec![1; 2 * limits::READ]).expect("the connection is there");
     let ConnArrival::Data { bytes, credit } = lab.next().await else { panic!("bytes come first") };
-    lab.call_nobody();
+    lab.connect_to_closed_port();
     let failed = ConnArrival::Failed("connection refused".to_owned());
     assert_eq!(lab.next().await, failed, "no more bytes come before these are handled");
     drop(credit);
@@ -159,7 +159,7 @@ async fn a_reader_has_one_piece_of_bytes_on_its_way<L: EventLoop>() {
     assert_eq!(length, 2 * limits::READ);
 }
 
-async fn the_connection_closed_first_makes_room<L: EventLoop>() {
+async fn oldest_closed_connection_is_evicted<L: EventLoop>() {
     let mut lab = lab::<L>();
     let places = ConnectionSlots::new(2);
     lab.links.close(CONN);
@@ -174,9 +174,9 @@ async fn the_connection_closed_first_makes_room<L: EventLoop>() {
         if number > 3 {
             lab.links.close(Conn::Rpc(number));
         }
-        let mut said = [0; 3];
+        let mut received = [0; 3];
         assert_eq!(lab.next().await, ConnArrival::Drained);
-        (&peer).read_exact(&mut said).expect("it was written");
+        (&peer).read_exact(&mut received).expect("it was written");
         peers.push(peer);
         if number == 3 {
             let none = lab.executor.run(lab.links.place(Port::Rpc, &places)).await;

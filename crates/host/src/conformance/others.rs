@@ -113,9 +113,9 @@ fn children_in_turn(run: Run) {
     let expected: Vec<String> = (0..EVENTS).map(|number| format!("event-{number} payload")).collect();
     let text = || fs::read_to_string(&path).unwrap_or_default();
     let is_there = eventually(|| text().lines().eq(&expected));
-    let said = text();
+    let log = text();
     fs::remove_file(&path).expect("it was written");
-    assert!(is_there, "{said}");
+    assert!(is_there, "{log}");
     agent.stop();
 }
 

@@ -182,7 +182,7 @@ mod tests {
     use std::sync::Mutex;
 
     #[test]
-    fn everything_is_written_before_the_end() {
+    fn console_flushes_before_exit() {
         let (sender, _inbox) = inbox();
         let (mut reader, writer) = io::pipe().expect("a pipe");
         let mut console = Console::new(writer, sender).expect("a thread");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_writes_never_block_and_keep_the_order() {
+    fn direct_writes_are_nonblocking_and_ordered() {
         let (sender, _inbox) = inbox();
         let (mut reader, writer) = UnixStream::pair().expect("a socket pair");
         let mut console = Console::direct(writer, sender).expect("a thread");
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_sleeps_costs_output_and_nothing_else() {
+    fn slow_reader_only_loses_output() {
         for (format, said) in
             [(LogFormat::Text, " messages were dropped here\n"), (LogFormat::Json, " here\"}\n")]
         {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_that_does_not_wait_is_tried_again() {
+    fn nonblocking_output_is_retried() {
         let (sender, mut inbox) = inbox();
         let out = Reluctant::default();
         let mut console = Console::new(out.clone(), sender).expect("a thread");
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_is_gone_is_told_once() {
+    fn closed_output_is_reported_once() {
         alone(|| {
             let (sender, mut inbox) = inbox();
             let (reader, writer) = io::pipe().expect("a pipe");

@@ -5,12 +5,12 @@ use super::console::Console;
 use super::users::Users;
 use super::writers::Writers;
 use crate::children::Children;
-use crate::inbox::{AnyArrival, Arrival, ConnArrival, Credit};
+use crate::inbox::{Arrival, ConnArrival, Credit, Queued};
 use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::internal::io::{AnyAction, ExtAction};
-use villein_agent::io::{Action, ChildId, ChildStatus, Conn, ConnOp};
+use villein_agent::internal::io::Action;
+use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp};
 use villein_rpc::system::os_words;
 
 /// Everything that actions work on, except the network.
@@ -30,15 +30,20 @@ pub(super) struct Machine {
 
 /// Queue of arrivals that the driver itself produces.
 #[derive(Debug, Default)]
-pub(super) struct Answers(pub(super) VecDeque<AnyArrival>);
+pub(super) struct Answers(pub(super) VecDeque<Queued>);
 
 impl Answers {
-    pub(super) fn push(&mut self, arrival: impl Into<AnyArrival>) {
+    pub(super) fn push(&mut self, arrival: impl Into<Queued>) {
         self.0.push_back(arrival.into());
     }
 
-    pub(super) fn extend(&mut self, arrivals: impl IntoIterator<Item = Arrival>) {
-        self.0.extend(arrivals.into_iter().map(AnyArrival::from));
+    pub(super) fn extend(&mut self, arrivals: impl IntoIterator<Item: Into<Queued>>) {
+        self.0.extend(arrivals.into_iter().map(Into::into));
+    }
+
+    /// Reports the end of a child at once if it could not start.
+    fn expect_exit(&mut self, id: ChildId, started: Result<(), String>) {
+        self.extend(started.err().map(|why| without_output(id, ChildStatus::NotStarted(why))));
     }
 }
 
@@ -58,34 +63,7 @@ fn without_output(id: ChildId, status: ChildStatus) -> Arrival {
 }
 
 impl Machine {
-    pub(super) fn perform(&mut self, action: &AnyAction<'_>, net: &mut impl Net) -> Option<u8> {
-        match *action {
-            AnyAction::Released(ref action) => self.perform_released(action, net),
-            AnyAction::Extension(action) => {
-                self.perform_extension(action);
-                None
-            }
-        }
-    }
-
-    fn perform_extension(&mut self, action: &ExtAction) {
-        let (id, started) = match action {
-            ExtAction::ListListeners { id, ports } => (id, self.children.list_listeners(*id, ports.clone())),
-            ExtAction::ProbeAccepts { id, addr, longest } => {
-                (id, self.children.probe_accepts(*id, *addr, *longest))
-            }
-            ExtAction::CheckWritable(paths) => return self.writers.check_writable(paths.clone()),
-            ExtAction::UnixRequest { id, socket, request } => {
-                return self.answers.0.extend(self.unix.start(*id, socket, request).map(AnyArrival::from));
-            }
-            ExtAction::UnixClose(id) => return self.unix.close(*id),
-        };
-        if let Err(why) = started {
-            self.answers.push(without_output(*id, ChildStatus::NotStarted(why)));
-        }
-    }
-
-    pub(super) fn perform_released(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
+    pub(super) fn perform(&mut self, action: &Action<'_>, net: &mut impl Net) -> Option<u8> {
         match *action {
             Action::Send { socket, to, bytes } => {
                 if let Err(error) = net.send(socket, to, bytes) {
@@ -100,9 +78,7 @@ impl Machine {
             }
             Action::Spawn { id, spawn } => {
                 let entry = self.writers.take_entry(id);
-                if let Err(why) = self.children.spawn_with(id, spawn, entry) {
-                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
-                }
+                self.answers.expect_exit(id, self.children.spawn_with(id, spawn, entry));
             }
             Action::Run { id, program } => {
                 if let Err(why) = self.children.run(id, program) {
@@ -117,11 +93,18 @@ impl Machine {
                     self.answers.push(without_output(id, ChildStatus::Gone));
                 }
             }
-            Action::Probe { id, probe } => {
-                if let Err(why) = self.children.probe(id, probe) {
-                    self.answers.push(without_output(id, ChildStatus::NotStarted(why)));
-                }
+            Action::Probe { id, probe } => self.answers.expect_exit(id, self.children.probe(id, probe)),
+            Action::ListListeners { id, ports } => {
+                self.answers.expect_exit(id, self.children.list_listeners(id, ports.to_vec()));
             }
+            Action::ProbeAccepts { id, addr, longest } => {
+                self.answers.expect_exit(id, self.children.probe_accepts(id, addr, longest));
+            }
+            Action::UnixRequest { id, socket, request } => {
+                self.answers.extend(self.unix.start(id, socket, request));
+            }
+            Action::UnixClose(id) => self.unix.close(id),
+            Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),
             Action::Save { id, path, bytes } => self.answers.extend(self.writers.save(id, path, bytes.0)),

@@ -17,7 +17,7 @@ use self::machine::{Answers, Machine, Reading};
 use self::users::Users;
 use self::writers::Writers;
 use crate::children::Children;
-use crate::inbox::{AnyArrival, Arrival, ConnArrival, Inbox, Sender};
+use crate::inbox::{Arrival, ConnArrival, Inbox, Queued, Sender};
 use crate::limits;
 use crate::net::listener::Listener;
 use crate::net::resolve::Resolver;
@@ -40,8 +40,8 @@ use std::sync::{
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::internal::agent;
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtInput, all_actions};
-use villein_agent::io::{Action, Conn, ConnEvent, Input, Outbox, Printed, ProcessEnv, Socket};
+use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, Socket};
 use villein_core::time::Instant as Virtual;
 use villein_rpc::system::os_words;
 
@@ -197,8 +197,8 @@ impl Driver {
         self.process_env = process_env;
     }
 
-    /// Has the agent hear these remarks about its settings right after its start.
-    pub(crate) fn remark(&mut self, remarks: Vec<String>) {
+    /// Gives the agent these warnings about its settings right after its start.
+    pub(crate) fn add_warnings(&mut self, remarks: Vec<String>) {
         self.machine.answers.extend((!remarks.is_empty()).then_some(Arrival::Remarks(remarks)));
     }
 
@@ -211,8 +211,8 @@ impl Driver {
             self.started = true;
             self.listen(net);
             let process_env = std::mem::take(&mut self.process_env);
-            // The clock of leases is told first too, so that the agent never counts on another one.
-            ended = (self.dispatch(ExtInput::Enable, net))
+            // The clock of leases is reported first too, so that the agent never counts on another one.
+            ended = (self.dispatch(Input::Enable, net))
                 .or_else(|| self.dispatch(Input::Surroundings(process_env), net))
                 .or_else(|| self.dispatch(Input::Started, net));
             if let Some(events) = self.machine.writers.take_known_events().filter(|_| ended.is_none()) {
@@ -228,16 +228,16 @@ impl Driver {
             if ended.is_some() || taken > 0 && overdue == 0 && self.clock.now() >= end {
                 break;
             }
-            let datagram = if overdue > 0 { self.inbox.take_datagram().map(AnyArrival::from) } else { None };
+            let datagram = if overdue > 0 { self.inbox.take_datagram().map(Queued::from) } else { None };
             let answer = datagram.or_else(|| self.machine.answers.0.pop_front());
-            let Some(arrival) = answer.or_else(|| self.inbox.take_any()) else { break };
+            let Some(arrival) = answer.or_else(|| self.inbox.next()) else { break };
             overdue = overdue.saturating_sub(1);
-            if let AnyArrival::Released(Arrival::AddressLost { .. } | Arrival::Listening { .. }) = arrival {
+            if let Queued::Arrival(Arrival::AddressLost { .. } | Arrival::Listening { .. }) = arrival {
                 self.listen(net);
             }
             ended = match arrival {
-                AnyArrival::Released(arrival) => self.on_arrival(arrival, net),
-                AnyArrival::Extension(input) => self.dispatch(input, net),
+                Queued::Arrival(arrival) => self.on_arrival(arrival, net),
+                Queued::Input(input) => self.dispatch(input, net),
             };
         }
         let now = self.clock.now();
@@ -430,12 +430,10 @@ impl Driver {
     }
 
     /// Gives the agent one input and performs its actions. `Some` when the agent ends.
-    fn dispatch<'a>(&mut self, input: impl Into<AnyInput<'a>>, net: &mut impl Net) -> Option<u8> {
-        let input = input.into();
+    fn dispatch(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
         let is_preamble = matches!(
             input,
-            AnyInput::Extension(ExtInput::Enable)
-                | AnyInput::Released(Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. })
+            Input::Enable | Input::Surroundings(_) | Input::EventsRead(_) | Input::Boottime { .. }
         );
         if self.started
             && !is_preamble
@@ -445,7 +443,7 @@ impl Driver {
             return Some(status);
         }
         let clock = self.clock.read();
-        self.machine.answers.extend(self.machine.writers.record_any(clock, &input));
+        self.machine.answers.extend(self.machine.writers.record(clock, &input));
         agent::begin(&mut self.agent, clock, input, &mut self.outbox);
         // A client gets the answer to its request before the agent goes on.
         let ended = self.perform(net);
@@ -457,7 +455,7 @@ impl Driver {
         self.machine.writers.record_actions(&self.outbox);
         let is_last = self.outbox.has_exit();
         // The agent's last messages to clients wait until its sockets and files are free.
-        let waits = |action: &AnyAction<'_>| is_last && is_for_client(action);
+        let waits = |action: &Action<'_>| is_last && is_for_client(action);
         let ended = all_actions(&self.outbox)
             .filter(|action| !waits(action))
             .find_map(|action| self.machine.perform(&action, net));
@@ -468,15 +466,15 @@ impl Driver {
     }
 }
 
-fn is_for_client(action: &AnyAction<'_>) -> bool {
-    matches!(action, AnyAction::Released(Action::Conn { conn: Conn::Rpc(_), .. }))
+fn is_for_client(action: &Action<'_>) -> bool {
+    matches!(action, Action::Conn { conn: Conn::Rpc(_), .. })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::conformance::{Screen, config};
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::fs::snapshot::Snapshot;
     use crate::inbox::inbox;
     use crate::net::sinks::Sinks;
@@ -567,13 +565,13 @@ mod tests {
     }
 
     #[test]
-    fn signals_and_a_closed_output_end_the_agent() {
+    fn signal_or_closed_output_stops_agent() {
         assert_eq!(lab(None).arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
         assert_eq!(lab(None).arrive(Arrival::OutputClosed), Turn::Exit(OUTPUT_CLOSED_STATUS));
     }
 
     #[test]
-    fn the_agent_hears_nothing_of_a_connection_that_is_over() {
+    fn closed_connection_yields_no_input() {
         let mut lab = lab(None);
         let conn = Conn::Rpc(5);
         assert!(lab.on_data(conn, b"\xc1"));
@@ -587,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_failed_is_forgotten_by_the_runtime() {
+    fn failed_connection_is_released() {
         let mut lab = lab(None);
         let conn = Conn::Rpc(6);
         lab.on_conn(conn, ConnArrival::Accepted { from: peer() });
@@ -596,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reader_of_a_client_that_does_not_read_waits() {
+    fn slow_client_pauses_its_reader() {
         let mut lab = lab(None);
         let conn = Conn::Rpc(7);
         lab.on_conn(conn, ConnArrival::Accepted { from: peer() });
@@ -615,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_that_is_not_sent_is_told() {
+    fn unsent_datagram_is_reported() {
         let families = vec![Family::V4];
         let discover = Discover { cluster: "demo".to_owned(), host_name: "vm".to_owned(), families };
         let mut lab = lab(Some(discover));
@@ -629,9 +627,9 @@ mod tests {
     }
 
     #[test]
-    fn what_the_agent_wants_of_the_machine_is_answered_once() {
-        let folder = Folder::new();
-        let (path, kept, snapshot) = (folder.with("c.json", "{}"), folder.at("tags"), folder.at("s"));
+    fn machine_requests_are_answered_once() {
+        let dir = TempDir::new();
+        let (path, kept, snapshot) = (dir.with("c.json", "{}"), dir.at("tags"), dir.at("s"));
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
         lab.driver.machine.writers =
@@ -652,7 +650,7 @@ mod tests {
             Action::Store(StoreOp::Append(b"clock: 1\n")),
         ];
         for action in actions {
-            assert_eq!(lab.driver.machine.perform_released(&action, &mut lab.net), None);
+            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
         }
         assert!(lab.driver.machine.answers.0.is_empty(), "all of it takes time");
         let mut arrived = Vec::new();
@@ -677,17 +675,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_kept_is_on_the_disk_at_the_end() {
+    fn state_is_on_disk_after_shutdown() {
         const LINES: usize = 500;
-        let folder = Folder::new();
-        let snapshot = folder.at("s");
+        let dir = TempDir::new();
+        let snapshot = dir.at("s");
         let mut lab = lab(None);
         let (opened, _) = Snapshot::open(&snapshot).expect("nobody else has it");
         lab.driver.machine.writers =
             Writers::new(Some(opened), Sinks::default(), lab.sender.clone()).expect("threads");
         for _ in 0..LINES {
             let action = Action::Store(StoreOp::Append(b"clock: 1\n"));
-            assert_eq!(lab.driver.machine.perform_released(&action, &mut lab.net), None);
+            assert_eq!(lab.driver.machine.perform(&action, &mut lab.net), None);
         }
         assert_eq!(lab.arrive(Arrival::Signal(Signal::Terminate)), Turn::Exit(1));
         lab.driver.finish();
@@ -696,7 +694,7 @@ mod tests {
     }
 
     #[test]
-    fn one_turn_takes_so_many_arrivals() {
+    fn arrivals_per_turn_are_bounded() {
         let mut lab = lab(None);
         for _ in 0..=limits::ARRIVALS_PER_TURN {
             lab.sender.datagram(Socket::Mdns(Via::Group), peer(), b"?");
@@ -709,7 +707,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_datagrams_are_told() {
+    fn dropped_datagrams_are_reported() {
         let mut lab = lab(None);
         for _ in 0..limits::INBOX_DATAGRAMS + 5 {
             lab.sender.datagram(Socket::Gossip, peer(), b"?");

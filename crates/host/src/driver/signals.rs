@@ -51,7 +51,7 @@ mod tests {
     use crate::inbox::inbox;
 
     #[test]
-    fn what_is_ignored_is_known() {
+    fn ignored_signals_are_detected() {
         let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000011000\nSigCgt:\t0000000000000002\n";
         for (signal, expected) in [(SIGCHLD, true), (SIGINT, false), (SIGTERM, false)] {
             assert_eq!(is_ignored(signal, status), expected, "{signal}");
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_arrives_unless_it_means_nothing() {
+    fn signals_arrive_unless_meaningless() {
         let (sender, mut inbox) = inbox();
         watch(sender).expect("signals can be watched");
         for (raised, signal) in

@@ -71,7 +71,7 @@ mod tests {
     use crate::inbox::inbox;
 
     #[test]
-    fn users_have_names_and_others_have_none() {
+    fn user_ids_resolve_to_names() {
         let (sender, mut inbox) = inbox();
         let mut users = Users::new(sender);
         for (number, user, name) in [(1, 0, "root"), (2, 65_534, "nobody"), (3, 3_999_999_999, "")] {

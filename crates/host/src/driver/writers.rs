@@ -25,11 +25,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
-use villein_agent::config::File;
-use villein_agent::internal::io::{AnyInput, ExtInput};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::io::Input;
 use villein_agent::io::{
-    ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
-    Sink, StoreOp,
+    ChildId, Clock, FileContents, FileId, FileOp, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState, Sink,
+    StoreOp,
 };
 use villein_agent::recording::Header;
 use villein_core::text::Secret;
@@ -59,13 +59,13 @@ pub struct Writers {
     /// Ends of closed workers that still write to the disk.
     closed: Vec<Ending>,
     /// Flags of the agent, which override the configuration files.
-    pub(crate) flags: Arc<File>,
+    pub(crate) flags: Arc<RawConfig>,
 }
 
 #[derive(Debug)]
 enum FileJob {
     Save(SaveId, PathBuf, Secret),
-    ReadConfig(Vec<PathBuf>, Arc<File>),
+    ReadConfig(Vec<PathBuf>, Arc<RawConfig>),
     Shared(FileId, PathBuf, OwnedFileOp),
 }
 
@@ -76,7 +76,7 @@ impl FileJob {
         let result = self.run();
         let files = if let Arrival::ConfigRead(Ok(files)) = &result { Some(files.clone()) } else { None };
         let _ = inbox.put_blocking(result);
-        // Remarks come second, so that a slow disk or database of users does not hold up the reload.
+        // Warnings come second, so that a slow disk or database of users does not hold up the reload.
         let lines = files.zip(flags).map(|(files, flags)| lints::lines(&files, &flags));
         if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
             let _ = inbox.put_blocking(Arrival::Remarks(lines));
@@ -166,9 +166,8 @@ impl Writers {
         let start = || {
             Worker::<Vec<Vec<u8>>>::start(thread_named("files"), limits::FILE_JOBS, move |jobs| {
                 while let Some(paths) = jobs.next() {
-                    let _ = inbox.put_any_blocking(ExtInput::Unwritable(
-                        paths.into_iter().filter_map(error).collect(),
-                    ));
+                    let _ = inbox
+                        .queue_blocking(Input::Unwritable(paths.into_iter().filter_map(error).collect()));
                 }
             })
         };
@@ -230,7 +229,7 @@ impl Writers {
         None
     }
 
-    /// Tells the service manager, if there is one. A failure arrives later, or is returned at once.
+    /// Notifies the service manager, if there is one. A failure arrives later, or is returned at once.
     pub fn notify(&mut self, states: &[ServiceState]) -> Option<Arrival> {
         self.report(Sink::ServiceManager, notify::text(states).as_bytes())
     }
@@ -250,11 +249,7 @@ impl Writers {
     }
 
     /// Records the next input of the agent. Returns the arrival that reports the end of the recording, if it ends here.
-    pub fn record_input(&mut self, clock: Clock, input: &Input<'_>) -> Option<Arrival> {
-        self.record_any(clock, &input.clone().into())
-    }
-
-    pub(crate) fn record_any(&mut self, clock: Clock, input: &AnyInput<'_>) -> Option<Arrival> {
+    pub(crate) fn record(&mut self, clock: Clock, input: &Input<'_>) -> Option<Arrival> {
         let why = self.recorder.as_mut()?.on_input(clock, input).err()?;
         self.stop_recording();
         Some(Arrival::RecordingEnded(why))
@@ -338,7 +333,7 @@ fn started<T>(place: &mut Option<T>, start: impl FnOnce() -> io::Result<T>) -> i
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::inbox::{Inbox, inbox};
     use nix::sys::stat::Mode;
     use nix::unistd::mkfifo;
@@ -367,16 +362,16 @@ mod tests {
     }
 
     #[test]
-    fn files_are_saved_and_read_in_the_order_of_the_wishes() {
-        let folder = Folder::new();
-        let (path, bad) = (folder.at("c.json"), folder.at("nodir/c.json"));
+    fn file_operations_run_in_request_order() {
+        let dir = TempDir::new();
+        let (path, bad) = (dir.at("c.json"), dir.at("nodir/c.json"));
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         assert_eq!(outlets.save(SaveId(1), &path, b"{}"), None);
         assert_eq!(outlets.save(SaveId(2), &bad, b"{}"), None);
         assert_eq!(next(&mut inbox), Arrival::Saved { id: SaveId(1), result: Ok(()) });
         let why = format!("open {}: no such file or directory", bad.display());
         assert_eq!(next(&mut inbox), Arrival::Saved { id: SaveId(2), result: Err(why.clone()) });
-        assert_eq!(outlets.read_config(std::slice::from_ref(&folder.0)), None);
+        assert_eq!(outlets.read_config(std::slice::from_ref(&dir.0)), None);
         assert_eq!(outlets.read_config(std::slice::from_ref(&bad)), None);
         let file = ConfigFile { path: path.display().to_string(), bytes: b"{}".to_vec() };
         assert_eq!(next(&mut inbox), Arrival::ConfigRead(Ok(vec![file])));
@@ -385,11 +380,11 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_names_interfaces_that_are_there() {
-        let folder = Folder::new();
+    fn config_interfaces_must_exist() {
+        let dir = TempDir::new();
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         let mut read = |outlets: &mut Writers, text: &str| {
-            let path = folder.with("c.json", text);
+            let path = dir.with("c.json", text);
             assert_eq!(outlets.read_config(&[path]), None);
             match next(&mut inbox) {
                 Arrival::ConfigRead(result) => result.map(|files| files.len()),
@@ -402,14 +397,14 @@ mod tests {
         let discovery = r#"{"interface": "lo", "mdns": {"interface": "nosuch0"}}"#;
         assert_eq!(read(&mut outlets, discovery), refused("mDNS network interface"));
         assert_eq!(read(&mut outlets, "{bad"), Ok(1), "the agent says what is wrong");
-        outlets.flags = Arc::new(File { interface: Some("lo".into()), ..File::default() });
+        outlets.flags = Arc::new(RawConfig { interface: Some("lo".into()), ..RawConfig::default() });
         assert_eq!(read(&mut outlets, wrong), Ok(1), "the flag counts");
     }
 
     #[test]
-    fn a_configuration_that_nobody_writes_holds_up_nothing_else() {
-        let folder = Folder::new();
-        let (pipe, path) = (folder.at("pipe"), folder.at("tags"));
+    fn blocked_config_read_delays_nothing_else() {
+        let dir = TempDir::new();
+        let (pipe, path) = (dir.at("pipe"), dir.at("tags"));
         mkfifo(&pipe, Mode::S_IRWXU).expect("the directory can be written");
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         assert_eq!(outlets.read_config(std::slice::from_ref(&pipe)), None);
@@ -421,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_answered_at_once() {
+    fn full_queue_is_answered_at_once() {
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         outlets.saves = Some(full());
         outlets.reads = Some(full());
@@ -439,9 +434,9 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_where_it_belongs_at_the_end() {
-        let folder = Folder::new();
-        let (snapshot, _) = Snapshot::open(&folder.at("s")).expect("nobody else has it");
+    fn writers_flush_on_shutdown() {
+        let dir = TempDir::new();
+        let (snapshot, _) = Snapshot::open(&dir.at("s")).expect("nobody else has it");
         let server = UdpSocket::bind("127.42.3.1:0").expect("the loopback is there");
         server.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
         let statsd = server.local_addr().expect("it is bound").to_string();
@@ -451,14 +446,14 @@ mod tests {
             assert_eq!(outlets.store(StoreOp::Append(format!("{number}\n").as_bytes())), None);
         }
         for id in 0..10 {
-            assert_eq!(outlets.save(SaveId(id), &folder.at(&id.to_string()), b"x"), None);
+            assert_eq!(outlets.save(SaveId(id), &dir.at(&id.to_string()), b"x"), None);
         }
         assert_eq!(outlets.report(Sink::Statsd, b"a:1|c\n"), None);
         assert_eq!(outlets.report(Sink::Statsite, b"a:1|c\n"), None, "nobody wants it");
         outlets.finish();
-        let lines = fs::read_to_string(folder.at("s")).expect("it is text");
+        let lines = fs::read_to_string(dir.at("s")).expect("it is text");
         assert_eq!(lines.lines().count(), 100);
-        assert!((0..10).all(|id| folder.at(&id.to_string()).exists()));
+        assert!((0..10).all(|id| dir.at(&id.to_string()).exists()));
         let mut buffer = [0; 100];
         assert_eq!(server.recv(&mut buffer).map(|length| &buffer[..length]).ok(), Some(&b"a:1|c\n"[..]));
         let saved = std::iter::from_fn(|| inbox.take());
@@ -467,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_wants_nothing_has_no_threads_for_it() {
+    fn unused_writers_start_no_threads() {
         let (mut outlets, mut inbox) = outlets(None, Sinks::default());
         assert_eq!(outlets.store(StoreOp::Append(b"x\n")), None);
         assert_eq!(outlets.report(Sink::Statsd, b"x"), None);

@@ -188,7 +188,7 @@ impl AtomicWrite {
     pub(crate) fn put(mut self, target: &Path) -> Result<File, Failure> {
         fs::rename(&self.path, target).map_err(Failure::of("rename"))?;
         // Some file systems cannot sync a directory. The new content is there in any case.
-        let _ = File::open(parent_dir(target)).and_then(|folder| folder.sync_all());
+        let _ = File::open(parent_dir(target)).and_then(|dir| dir.sync_all());
         Ok(self.file.take().expect("a draft has its file until it is put"))
     }
 
@@ -204,7 +204,7 @@ impl AtomicWrite {
             exchange().map_err(|errno| Failure::of("rename")(errno.into()))?;
             return Err(changed);
         }
-        let _ = File::open(parent_dir(target)).and_then(|folder| folder.sync_all());
+        let _ = File::open(parent_dir(target)).and_then(|dir| dir.sync_all());
         Ok(())
     }
 
@@ -251,23 +251,23 @@ fn write_in_place(target: &Path, bytes: &[u8]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::fs::files::{exchange, read};
 
     #[test]
-    fn lines_that_others_add_meanwhile_stay() {
-        let folder = Folder::new();
-        let path = folder.with("hosts", "one\n");
+    fn concurrent_appends_survive() {
+        let dir = TempDir::new();
+        let path = dir.with("hosts", "one\n");
         let exchanged =
             |old: Option<&str>, new: &str| exchange(&path, old.map(str::as_bytes), new.as_bytes(), 0o644);
         assert_eq!(exchanged(Some("one\n"), "two\n"), Ok(None));
         assert_eq!(exchanged(Some("one\n"), "three\n"), Ok(Some(b"two\n".to_vec())));
         assert_eq!(exchanged(None, "three\n"), Ok(Some(b"two\n".to_vec())));
         // The last moment: the file was looked at, and then a line came.
-        let draft = AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+        let draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
         let changed = draft.exchange(&path, Known::Holds(Some(b"")));
         assert!(matches!(changed, Err(Unsaved::Changed(Some(now))) if now == b"two\n"));
-        assert_eq!((folder.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
+        assert_eq!((dir.names(), read(&path)), (vec!["hosts".to_owned()], Ok(Some(b"two\n".to_vec()))));
         fs::remove_file(&path).expect("it is there");
         assert!(
             exchanged(Some("two\n"), "x")
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_takes_no_new_file_may_still_have_one_that_can_be_written() {
+    fn read_only_directory_allows_overwrite() {
         for (errno, is_about_the_place) in [
             (Errno::EACCES, true),
             (Errno::EPERM, true),
@@ -290,27 +290,26 @@ mod tests {
             let failure = Failure { verb: "open", error: errno.into() };
             assert_eq!(failure.is_unreplaceable(), is_about_the_place, "{errno}");
         }
-        let folder = Folder::new();
-        let path = folder.with("tags.json", "a longer text");
+        let dir = TempDir::new();
+        let path = dir.with("tags.json", "a longer text");
         write_in_place(&path, b"short").expect("it is ours");
         assert_eq!(read(&path), Ok(Some(b"short".to_vec())));
     }
 
     #[test]
-    fn a_draft_that_is_not_put_leaves_nothing() {
-        let folder = Folder::new();
-        let target = folder.with("target", "old");
-        let mut draft =
-            AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
+    fn abandoned_draft_is_removed() {
+        let dir = TempDir::new();
+        let target = dir.with("target", "old");
+        let mut draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
         draft.fill(b"new").expect("there is room");
         drop(draft);
-        assert_eq!(folder.names(), ["target"]);
-        let draft = AtomicWrite::create(folder.at("draft"), PRIVATE).expect("the directory can be written");
-        let failure = draft.put(&folder.at("nodir/x")).expect_err("there is no such directory");
+        assert_eq!(dir.names(), ["target"]);
+        let draft = AtomicWrite::create(dir.at("draft"), PRIVATE).expect("the directory can be written");
+        let failure = draft.put(&dir.at("nodir/x")).expect_err("there is no such directory");
         assert_eq!(
             failure.message(&target),
             format!("rename {}: no such file or directory", target.display())
         );
-        assert_eq!((folder.names(), read(&target)), (vec!["target".to_owned()], Ok(Some(b"old".to_vec()))));
+        assert_eq!((dir.names(), read(&target)), (vec!["target".to_owned()], Ok(Some(b"old".to_vec()))));
     }
 }

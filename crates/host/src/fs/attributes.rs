@@ -40,38 +40,3 @@ fn read_buffer(call: impl FnOnce(&mut [u8]) -> Result<usize, Errno>) -> Result<V
     buffer.truncate(length);
     Ok(buffer)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fs::files::tests::{Folder, mode};
-    use crate::fs::files::{exchange, save};
-    use rustix::fs::setxattr;
-
-    /// The owner and user 1234 may read and write, the group and others nothing: kind, rights and user of each entry.
-    fn acl() -> Vec<u8> {
-        let entries =
-            [(1, 6, u32::MAX), (2, 6, 1234), (4, 0, u32::MAX), (16, 6, u32::MAX), (32, 0, u32::MAX)];
-        let entries =
-            entries.into_iter().flat_map(|(kind, rights, user)| [[kind, 0, rights, 0], user.to_le_bytes()]);
-        [[2, 0, 0, 0]].into_iter().chain(entries).flatten().collect()
-    }
-
-    #[test]
-    fn a_file_keeps_its_attributes_and_gets_no_others() {
-        let folder = Folder::new();
-        let (marked, plain) = (folder.with("marked", "old"), folder.with("plain", "old"));
-        let set = |path: &Path, name: &[u8], value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
-        if let Err(why) = set(&marked, ACL, &acl()).and_then(|()| set(&marked, b"user.note", b"mine")) {
-            return eprintln!("SKIPPED: {} has no extended attributes: {why}", folder.0.display());
-        }
-        let get = |path: &Path, name: &[u8]| read_buffer(|buffer| getxattr(path, name, buffer));
-        assert_eq!(exchange(&marked, Some(b"old"), b"new", 0o644), Ok(None));
-        assert_eq!(save(&marked, b"newer"), Ok(()));
-        assert_eq!((get(&marked, ACL), mode(&marked)), (Ok(acl()), 0o660));
-        assert_eq!(get(&marked, b"user.note"), Ok(b"mine".to_vec()));
-        set(&folder.0, b"system.posix_acl_default", &acl()).expect("there are ACLs");
-        assert_eq!(save(&plain, b"new"), Ok(()));
-        assert_eq!(get(&plain, ACL), Err(Errno::NODATA));
-    }
-}

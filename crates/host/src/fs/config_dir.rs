@@ -21,7 +21,7 @@ const LIKELY: [&str; 11] =
     [".json", ".json.txt", ".jsonc", ".json5", ".yaml", ".yml", ".conf", ".cfg", ".ini", ".toml", ".hcl"];
 
 /// Number of names that are reported for one directory.
-const TOLD: usize = 5;
+const NAMES_SHOWN: usize = 5;
 
 /// Files that a path of the configuration stands for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,11 +35,11 @@ pub struct Listing {
 impl Listing {
     /// Lists the files in this directory, without directories, devices and the like. Whether they can be read shows
     /// later.
-    pub(crate) fn of(folder: &Path) -> Result<Listing, String> {
-        let failed = |error: io::Error| path_error("open", folder, &error);
-        let shown: PathBuf = folder.components().filter(|part| *part != Component::CurDir).collect();
+    pub(crate) fn of(dir: &Path) -> Result<Listing, String> {
+        let failed = |error: io::Error| path_error("open", dir, &error);
+        let shown: PathBuf = dir.components().filter(|part| *part != Component::CurDir).collect();
         let (mut read, mut left, mut likely) = (Vec::new(), Vec::new(), Vec::new());
-        for entry in fs::read_dir(folder).map_err(failed)? {
+        for entry in fs::read_dir(dir).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
             let path = shown.join(&name);
             if !name.as_bytes().ends_with(b".json") {
@@ -61,12 +61,12 @@ impl Listing {
         read.retain(|path| fs::metadata(path).map_or(true, |found| found.is_file()));
         left.sort_unstable();
         likely.sort_unstable();
-        let folder = folder.display();
+        let dir = dir.display();
         if read.is_empty() {
-            left.push(format!("{folder}: no file in this directory ends in .json"));
+            left.push(format!("{dir}: no file in this directory ends in .json"));
         }
         if !likely.is_empty() {
-            left.push(format!("{folder}: {} not read, because only names in .json count", several(&likely)));
+            left.push(format!("{dir}: {} not read, because only names in .json count", several(&likely)));
         }
         Ok(Listing { files: read, passed_over: left })
     }
@@ -80,63 +80,63 @@ fn is_likely(name: &str) -> bool {
 
 /// Formats names as in `'a', 'b' and 3 more are`.
 fn several(names: &[String]) -> String {
-    let told: Vec<String> = names.iter().take(TOLD).map(|name| format!("'{name}'")).collect();
-    let told = told.join(", ");
-    match names.len().saturating_sub(TOLD) {
-        0 if names.len() == 1 => format!("{told} is"),
-        0 => format!("{told} are"),
-        more => format!("{told} and {more} more are"),
+    let shown: Vec<String> = names.iter().take(NAMES_SHOWN).map(|name| format!("'{name}'")).collect();
+    let shown = shown.join(", ");
+    match names.len().saturating_sub(NAMES_SHOWN) {
+        0 if names.len() == 1 => format!("{shown} is"),
+        0 => format!("{shown} are"),
+        more => format!("{shown} and {more} more are"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use std::os::unix::fs::symlink;
 
-    fn listed(folder: &Folder) -> (Vec<String>, Vec<String>) {
-        let Listing { files, passed_over } = Listing::of(&folder.0).expect("it can be read");
-        let base = folder.0.display().to_string();
+    fn listed(dir: &TempDir) -> (Vec<String>, Vec<String>) {
+        let Listing { files, passed_over } = Listing::of(&dir.0).expect("it can be read");
+        let base = dir.0.display().to_string();
         let short = |text: String| text.replace(&format!("{base}/"), "").replace(&base, "DIR");
         let files = files.iter().map(|path| short(path.display().to_string())).collect();
         (files, passed_over.into_iter().map(short).collect())
     }
 
     #[test]
-    fn what_other_programs_leave_is_not_read() {
-        let folder = Folder::new();
+    fn editor_and_backup_files_are_ignored() {
+        let dir = TempDir::new();
         for name in
             ["agent.json", ".hidden.json", "._agent.json", "agent.json~", ".agent.json.swp", "a.json.bak"]
         {
-            folder.with(name, "{}");
+            dir.with(name, "{}");
         }
-        symlink("me@host.1:2", folder.at(".#agent.json")).expect("a link can be made");
+        symlink("me@host.1:2", dir.at(".#agent.json")).expect("a link can be made");
         let expected = [
             ".#agent.json: skipped: it is an editor's lock file",
             "._agent.json: skipped: it is a macOS metadata file",
         ];
-        let (files, passed_over) = listed(&folder);
+        let (files, passed_over) = listed(&dir);
         assert_eq!(files, [".hidden.json", "agent.json"]);
         assert_eq!(passed_over, expected);
     }
 
     #[test]
-    fn what_may_be_meant_is_told() {
-        let folder = Folder::new();
+    fn likely_config_files_are_reported() {
+        let dir = TempDir::new();
         let none = "DIR: no file in this directory ends in .json";
-        assert_eq!(listed(&folder), (Vec::new(), vec![none.to_owned()]));
-        fs::create_dir(folder.at("d.conf")).expect("a directory can be made");
+        assert_eq!(listed(&dir), (Vec::new(), vec![none.to_owned()]));
+        fs::create_dir(dir.at("d.conf")).expect("a directory can be made");
         for name in ["gone.sh", "notes.txt", ".x.yaml", "agent.JSON"] {
-            folder.with(name, "{}");
+            dir.with(name, "{}");
         }
         let one = "DIR: 'agent.JSON' is not read, because only names in .json count";
-        assert_eq!(listed(&folder).1, [none, one]);
+        assert_eq!(listed(&dir).1, [none, one]);
         for name in ["a.json", "agent.json.txt", "b.yml", "c.conf", "d.json ", "e.toml", "f.HCL"] {
-            folder.with(name, "{}");
+            dir.with(name, "{}");
         }
         let seven = "DIR: 'agent.JSON', 'agent.json.txt', 'b.yml', 'c.conf', 'd.json ' and 2 more are not read, \
                      because only names in .json count";
-        assert_eq!(listed(&folder), (vec!["a.json".to_owned()], vec![seven.to_owned()]));
+        assert_eq!(listed(&dir), (vec!["a.json".to_owned()], vec![seven.to_owned()]));
     }
 }

@@ -54,20 +54,20 @@ fn read_locked(path: &Path) -> Result<Option<Vec<u8>>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::os::alone::alone;
     use std::fs;
 
     #[test]
-    fn a_file_is_taken_once_and_shows_whether_its_owner_lives() {
+    fn file_lock_is_exclusive_and_shows_live_owner() {
         alone(|| {
-            let folder = Folder::new();
-            let path = folder.at("f");
+            let dir = TempDir::new();
+            let path = dir.at("f");
             assert_eq!(
                 [work_on(&path, FileOp::Take), work_on(&path, FileOp::ReadLocked)],
                 [Ok(None), Ok(None)]
             );
-            fs::write(&path, "x").expect("the folder can be written");
+            fs::write(&path, "x").expect("the directory can be written");
             assert_eq!(work_on(&path, FileOp::ReadLocked), Ok(None));
             let owner = File::open(&path).expect("it is there");
             owner.lock().expect("nobody else has one");

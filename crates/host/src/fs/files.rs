@@ -57,10 +57,10 @@ pub fn config_files(path: &Path) -> Result<Listing, String> {
 }
 
 /// Whether every user of this host may read a file.
-pub(crate) fn is_for_everybody(path: &Path) -> bool {
+pub(crate) fn is_world_readable(path: &Path) -> bool {
     let Ok(path) = fs::canonicalize(path) else { return false };
     let allows = |path: &Path, bit| fs::metadata(path).is_ok_and(|found| found.mode() & bit != 0);
-    allows(&path, 0o004) && path.ancestors().skip(1).all(|folder| allows(folder, 0o001))
+    allows(&path, 0o004) && path.ancestors().skip(1).all(|dir| allows(dir, 0o001))
 }
 
 fn read_error(path: &Path, why: &str) -> String {
@@ -199,8 +199,8 @@ fn follow(path: &Path) -> io::Result<PathBuf> {
 
 pub(crate) fn parent_dir(path: &Path) -> &Path {
     match path.parent() {
-        Some(folder) if folder.as_os_str().is_empty() => Path::new("."),
-        Some(folder) => folder,
+        Some(dir) if dir.as_os_str().is_empty() => Path::new("."),
+        Some(dir) => dir,
         None => path,
     }
 }
@@ -220,15 +220,15 @@ pub(crate) mod tests {
     use std::{env, process};
 
     /// Directory for a single test, removed at the end.
-    pub(crate) struct Folder(pub(crate) PathBuf);
+    pub(crate) struct TempDir(pub(crate) PathBuf);
 
-    impl Folder {
-        pub(crate) fn new() -> Folder {
+    impl TempDir {
+        pub(crate) fn new() -> TempDir {
             static COUNT: AtomicU32 = AtomicU32::new(0);
             let number = COUNT.fetch_add(1, Ordering::Relaxed);
             let path = env::temp_dir().join(format!("villein-host-{}-{number}", process::id()));
             fs::create_dir(&path).expect("there is no such directory yet");
-            Folder(path)
+            TempDir(path)
         }
 
         pub(crate) fn at(&self, name: &str) -> PathBuf {
@@ -250,7 +250,7 @@ pub(crate) mod tests {
         }
     }
 
-    impl Drop for Folder {
+    impl Drop for TempDir {
         fn drop(&mut self) {
             let _ = fs::remove_dir_all(&self.0);
         }
@@ -265,20 +265,20 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn configuration_is_read_in_the_order_of_the_paths_and_of_the_names() {
-        let folder = Folder::new();
-        let single = folder.with("single", "0");
-        fs::create_dir_all(folder.at("d/sub.json")).expect("a directory can be made");
+    fn config_is_read_in_path_and_name_order() {
+        let dir = TempDir::new();
+        let single = dir.with("single", "0");
+        fs::create_dir_all(dir.at("d/sub.json")).expect("a directory can be made");
         for name in ["b.json", "B.json", ".hidden.json", "a.json", "c.JSON", "ignored.txt", "json", "é.json"]
         {
-            folder.with(&format!("d/{name}"), name);
+            dir.with(&format!("d/{name}"), name);
         }
-        symlink("../single", folder.at("d/link.json")).expect("a link can be made");
-        symlink("sub.json", folder.at("d/linked-sub.json")).expect("a link can be made");
-        symlink("/dev/null", folder.at("d/masked.json")).expect("a link can be made");
-        let paths = [single.clone(), folder.at("d/./"), folder.at("d/a.json")];
+        symlink("../single", dir.at("d/link.json")).expect("a link can be made");
+        symlink("sub.json", dir.at("d/linked-sub.json")).expect("a link can be made");
+        symlink("/dev/null", dir.at("d/masked.json")).expect("a link can be made");
+        let paths = [single.clone(), dir.at("d/./"), dir.at("d/a.json")];
         let files = read_config(&paths).expect("all can be read").files;
-        let base = folder.0.display();
+        let base = dir.0.display();
         let shown: Vec<_> = files.iter().map(|file| file.path.replace(&format!("{base}/"), "")).collect();
         let sorted = ["d/.hidden.json", "d/B.json", "d/a.json", "d/b.json", "d/link.json", "d/é.json"];
         assert_eq!(shown[0], "single");
@@ -286,20 +286,20 @@ pub(crate) mod tests {
         assert_eq!(shown[7..], ["d/a.json"]);
         assert_eq!(files[5].bytes, b"0");
         assert_eq!(files[2].bytes, b"B.json");
-        assert_eq!(read_config(&[folder.at("d/sub.json")]).map(|read| read.files), Ok(Vec::new()));
+        assert_eq!(read_config(&[dir.at("d/sub.json")]).map(|read| read.files), Ok(Vec::new()));
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
-        let folder = Folder::new();
-        let (absent, below) = (folder.at("absent"), folder.with("file", "").join("x"));
-        symlink("nowhere", folder.at("x.json")).expect("a link can be made");
-        symlink("loop", folder.at("loop")).expect("a link can be made");
+    fn unreadable_path_is_named() {
+        let dir = TempDir::new();
+        let (absent, below) = (dir.at("absent"), dir.with("file", "").join("x"));
+        symlink("nowhere", dir.at("x.json")).expect("a link can be made");
+        symlink("loop", dir.at("loop")).expect("a link can be made");
         let cases = [
             (absent.clone(), &absent, "no such file or directory"),
             (below.clone(), &below, "not a directory"),
-            (folder.at("loop"), &folder.at("loop"), "too many levels of symbolic links"),
-            (folder.0.clone(), &folder.at("x.json"), "no such file or directory"),
+            (dir.at("loop"), &dir.at("loop"), "too many levels of symbolic links"),
+            (dir.0.clone(), &dir.at("x.json"), "no such file or directory"),
         ];
         for (path, shown, why) in cases {
             let shown = shown.display();
@@ -308,66 +308,66 @@ pub(crate) mod tests {
         let words = "Error reading '': open : no such file or directory";
         assert_eq!(read_config(&[PathBuf::new()]), Err(words.to_owned()));
         assert_eq!(read(&absent), Ok(None));
-        assert_eq!(read(&folder.0), Err(format!("read {}: is a directory", folder.0.display())));
+        assert_eq!(read(&dir.0), Err(format!("read {}: is a directory", dir.0.display())));
     }
 
     #[test]
-    fn configuration_is_bounded() {
-        let folder = Folder::new();
-        let large = folder.with("large", vec![b' '; limits::FILE + 1]);
+    fn config_size_is_bounded() {
+        let dir = TempDir::new();
+        let large = dir.with("large", vec![b' '; limits::FILE + 1]);
         let why = read_config(&[large]).expect_err("it is too large");
         assert!(why.ends_with("larger than 4194304 bytes"), "{why}");
-        let full = folder.with("full", vec![b' '; limits::FILE]);
+        let full = dir.with("full", vec![b' '; limits::FILE]);
         let few = vec![full; limits::CONFIG_BYTES / limits::FILE];
         assert_eq!(read_config(&few).map(|read| read.files.len()), Ok(few.len()));
-        let why = read_config(&[few, vec![folder.with("more", "1")]].concat()).expect_err("it is too much");
+        let why = read_config(&[few, vec![dir.with("more", "1")]].concat()).expect_err("it is too much");
         assert!(why.contains("more': the files exceed"), "{why}");
-        fs::create_dir(folder.at("d")).expect("a directory can be made");
+        fs::create_dir(dir.at("d")).expect("a directory can be made");
         for number in 0..=limits::CONFIG_FILES {
-            folder.with(&format!("d/{number}.json"), "");
+            dir.with(&format!("d/{number}.json"), "");
         }
-        let why = read_config(&[folder.at("d")]).expect_err("there are too many");
+        let why = read_config(&[dir.at("d")]).expect_err("there are too many");
         assert!(why.contains("more than 1000 configuration files"), "{why}");
     }
 
     #[test]
-    fn a_saved_file_is_new_and_alone() {
-        let folder = Folder::new();
-        let path = folder.at("tags.json");
+    fn save_creates_new_file_without_leftovers() {
+        let dir = TempDir::new();
+        let path = dir.at("tags.json");
         save(&path, b"one").expect("the directory can be written");
         assert_eq!((read(&path), mode(&path)), (Ok(Some(b"one".to_vec())), 0o600));
         chmod(&path, 0o640);
         let mut reader = File::open(&path).expect("it is there");
         // A crash in the middle of the last save leaves such a file.
-        folder.with(".tags.json.villein", "half of someth");
+        dir.with(".tags.json.villein", "half of someth");
         save(&path, b"two").expect("the directory can be written");
         assert_eq!((read(&path), mode(&path)), (Ok(Some(b"two".to_vec())), 0o640));
         let mut text = String::new();
         reader.read_to_string(&mut text).expect("it was text");
         assert_eq!(text, "one", "who reads the old file gets all of it");
-        assert_eq!(folder.names(), ["tags.json"]);
+        assert_eq!(dir.names(), ["tags.json"]);
     }
 
     #[test]
-    fn links_stay_and_lead_to_the_new_file() {
-        let folder = Folder::new();
-        fs::create_dir(folder.at("d")).expect("a directory can be made");
-        folder.with("d/real", "old");
-        symlink("d/second", folder.at("link")).expect("a link can be made");
-        symlink("real", folder.at("d/second")).expect("a link can be made");
-        symlink("d/new", folder.at("dangling")).expect("a link can be made");
+    fn save_follows_symlinks() {
+        let dir = TempDir::new();
+        fs::create_dir(dir.at("d")).expect("a directory can be made");
+        dir.with("d/real", "old");
+        symlink("d/second", dir.at("link")).expect("a link can be made");
+        symlink("real", dir.at("d/second")).expect("a link can be made");
+        symlink("d/new", dir.at("dangling")).expect("a link can be made");
         for (link, real) in [("link", "d/real"), ("dangling", "d/new")] {
-            save(&folder.at(link), b"new").expect("the directory can be written");
-            assert_eq!(read(&folder.at(real)), Ok(Some(b"new".to_vec())));
-            assert!(folder.at(link).is_symlink() && !folder.at(real).is_symlink());
+            save(&dir.at(link), b"new").expect("the directory can be written");
+            assert_eq!(read(&dir.at(real)), Ok(Some(b"new".to_vec())));
+            assert!(dir.at(link).is_symlink() && !dir.at(real).is_symlink());
         }
     }
 
     #[test]
-    fn what_cannot_be_saved_is_named_and_left_alone() {
-        let folder = Folder::new();
-        symlink("loop", folder.at("loop")).expect("a link can be made");
-        symlink("/dev/null", folder.at("null")).expect("a link can be made");
+    fn failed_save_is_named_and_changes_nothing() {
+        let dir = TempDir::new();
+        symlink("loop", dir.at("loop")).expect("a link can be made");
+        symlink("/dev/null", dir.at("null")).expect("a link can be made");
         let cases = [
             ("nodir/tags.json", "no such file or directory"),
             ("", "is a directory"),
@@ -375,21 +375,21 @@ pub(crate) mod tests {
             ("null", "not a regular file"),
         ];
         for (name, why) in cases {
-            let path = folder.at(name);
+            let path = dir.at(name);
             let expected = Err(format!("open {}: {why}", path.display()));
             assert_eq!(save(&path, b"x"), expected);
             assert_eq!(check_savable(&path), expected);
         }
-        assert_eq!(folder.names(), ["loop", "null"]);
-        assert_eq!(check_savable(&folder.at("tags.json")), Ok(()));
-        assert_eq!(folder.names(), ["loop", "null"], "a check changes nothing");
+        assert_eq!(dir.names(), ["loop", "null"]);
+        assert_eq!(check_savable(&dir.at("tags.json")), Ok(()));
+        assert_eq!(dir.names(), ["loop", "null"], "a check changes nothing");
     }
 
     #[test]
-    fn a_protected_file_stays_as_it_is() {
-        let folder = Folder::new();
-        chmod(&folder.0, 0o777);
-        let path = folder.with("keys.json", "old");
+    fn protected_file_is_unchanged() {
+        let dir = TempDir::new();
+        chmod(&dir.0, 0o777);
+        let path = dir.with("keys.json", "old");
         chmod(&path, 0o400);
         let (root, other) = (Uid::from_raw(0), Uid::from_raw(65534));
         // Root may write everything. For this thread the system now checks the rights of another user.
@@ -400,6 +400,6 @@ pub(crate) mod tests {
         }
         let refused = Err(format!("open {}: permission denied", path.display()));
         assert_eq!(results, [refused.clone(), refused]);
-        assert_eq!((folder.names(), read(&path)), (vec!["keys.json".to_owned()], Ok(Some(b"old".to_vec()))));
+        assert_eq!((dir.names(), read(&path)), (vec!["keys.json".to_owned()], Ok(Some(b"old".to_vec()))));
     }
 }

@@ -19,7 +19,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use villein_agent::internal::io::AnyInput;
+use villein_agent::internal::io::Input;
 use villein_agent::internal::recording::put_input;
 use villein_agent::io::{Clock, Outbox};
 use villein_agent::recording::{Build, End, Event, Header, MAGIC, Scribe};
@@ -60,8 +60,8 @@ impl Recording {
             let Some(file) = open(path)? else { break };
             check_beginning(&file, path)?;
         }
-        let folder = access(parent_dir(path), AccessFlags::W_OK | AccessFlags::X_OK);
-        folder.map_err(|errno| path_error("open", path, &errno.into()))
+        let dir = access(parent_dir(path), AccessFlags::W_OK | AccessFlags::X_OK);
+        dir.map_err(|errno| path_error("open", path, &errno.into()))
     }
 }
 
@@ -173,7 +173,7 @@ impl Recorder {
     }
 
     /// Records the next input of the agent. `Err` says why the recording ends here.
-    pub(crate) fn on_input(&mut self, clock: Clock, input: &AnyInput<'_>) -> Result<(), String> {
+    pub(crate) fn on_input(&mut self, clock: Clock, input: &Input<'_>) -> Result<(), String> {
         self.clock = clock;
         put_input(&self.scribe, clock, input.clone(), &mut self.frame);
         let length = self.length + self.frame.len() as u64;
@@ -236,7 +236,7 @@ pub fn build() -> io::Result<Build> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::inbox::{Inbox, inbox};
     use crate::os::alone::alone;
     use crate::os::machine::machine;
@@ -246,7 +246,6 @@ mod tests {
     use std::thread;
     use std::time::{Duration, Instant};
     use villein_agent::config::{HostFacts, RecordedConfig, Sources};
-    use villein_agent::io::Input;
     use villein_agent::recording::{self, Reader};
     use villein_core::time::Instant as Virtual;
 
@@ -270,7 +269,7 @@ mod tests {
         loop {
             match Recording::create(path, 1) {
                 Err(why) if why.contains("another agent") && Instant::now() < give_up => thread::yield_now(),
-                created => return created.expect("the folder can be written"),
+                created => return created.expect("the directory can be written"),
             }
         }
     }
@@ -289,9 +288,9 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_keeps_the_recording_of_the_one_before() {
-        let folder = Folder::new();
-        let (path, earlier) = (folder.at("r"), folder.at("r.1"));
+    fn restart_keeps_previous_recording() {
+        let dir = TempDir::new();
+        let (path, earlier) = (dir.at("r"), dir.at("r.1"));
         for life in 1..=3 {
             let recording = create(&path);
             let mode = fs::metadata(&path).expect("it is there").permissions().mode();
@@ -303,7 +302,7 @@ mod tests {
             );
             let (mut recorder, _inbox) = start(recording);
             for _ in 0..life {
-                recorder.on_input(CLOCK, &Input::Tick.into()).expect("there is room");
+                recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
             }
             recorder.close().wait(Instant::now() + Duration::from_mins(1));
             assert_eq!(read(&path), (life, recording::Ending::Proper(End::Exit)));
@@ -312,10 +311,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_recording_stays_where_it_is() {
+    fn foreign_file_is_not_replaced() {
         alone(|| {
-            let folder = Folder::new();
-            let (path, earlier) = (folder.with("r", "{}"), folder.at("r.1"));
+            let dir = TempDir::new();
+            let (path, earlier) = (dir.with("r", "{}"), dir.at("r.1"));
             let refused = |path: &Path| {
                 let path = path.display();
                 format!(
@@ -332,23 +331,23 @@ mod tests {
             fs::write(&earlier, "notes").expect("it can be written");
             assert_eq!(create(&path), Err(refused(&earlier)));
             assert_eq!(fs::read(&path).expect("it is there"), MAGIC);
-            let nowhere = folder.at("none/r");
+            let nowhere = dir.at("none/r");
             let why = format!("open {}: no such file or directory", nowhere.display());
             assert_eq!(create(&nowhere), Err(why));
-            assert_eq!(folder.names(), ["r", "r.1"]);
+            assert_eq!(dir.names(), ["r", "r.1"]);
         });
     }
 
     #[test]
-    fn a_full_recording_ends_properly_and_says_so() {
-        let folder = Folder::new();
-        let path = folder.at("r");
+    fn full_recording_ends_and_is_reported() {
+        let dir = TempDir::new();
+        let path = dir.at("r");
         let (mut recorder, _inbox) = start(create(&path));
         let why = "x".repeat(1000);
         let input = Input::StoreFailed { why: &why };
         let mut count = 0;
         let ended = loop {
-            match recorder.on_input(CLOCK, &input.clone().into()) {
+            match recorder.on_input(CLOCK, &input.clone()) {
                 Ok(()) => count += 1,
                 Err(why) => break why,
             }
@@ -360,14 +359,14 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_does_not_keep_up_ends_a_recording() {
+    fn slow_disk_ends_recording() {
         // The pipe is never read, so everything written has to wait.
         let (_reader, writer) = io::pipe().expect("there are descriptors");
         let file = File::from(OwnedFd::from(writer));
         let (mut recorder, _inbox) = start(Recording { file, path: "pipe".into(), limit: 1000 });
         let why = "x".repeat(100_000);
         let ended = loop {
-            if let Err(why) = recorder.on_input(CLOCK, &Input::StoreFailed { why: &why }.into()) {
+            if let Err(why) = recorder.on_input(CLOCK, &Input::StoreFailed { why: &why }) {
                 break why;
             }
         };
@@ -376,12 +375,12 @@ mod tests {
     }
 
     #[test]
-    fn who_panics_writes_the_last_input_first() {
+    fn panic_flushes_last_input() {
         alone(|| {
-            let folder = Folder::new();
-            let path = folder.at("r");
+            let dir = TempDir::new();
+            let path = dir.at("r");
             let (mut recorder, _inbox) = start(create(&path));
-            recorder.on_input(CLOCK, &Input::Tick.into()).expect("there is room");
+            recorder.on_input(CLOCK, &Input::Tick).expect("there is room");
             let panicked = panic::catch_unwind(|| panic!("on purpose"));
             assert!(panicked.is_err());
             assert_eq!(read(&path), (1, recording::Ending::Cut));
@@ -389,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fails_is_told() {
+    fn disk_failure_is_reported() {
         let file = OpenOptions::new().write(true).open("/dev/full").expect("Linux has it");
         let (_recorder, mut inbox) = start(Recording { file, path: "/dev/full".into(), limit: 1 });
         let give_up = Instant::now() + Duration::from_mins(1);

@@ -347,14 +347,14 @@ impl Writer {
 }
 
 fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
-    let tell = |why: String| {
+    let report = |why: String| {
         // This fails only when the driver is gone. Everything queued is still written.
         let _ = inbox.put_blocking(Arrival::StoreFailed(why));
     };
-    let (mut told, mut is_cut) = (false, snapshot.ends_within_line());
+    let (mut reported, mut is_cut) = (false, snapshot.ends_within_line());
     if let Hold::Unfit(_, why) = &snapshot.hold {
-        told = true;
-        tell(why.clone());
+        reported = true;
+        report(why.clone());
     }
     while let Some(job) = jobs.next() {
         let (result, is_whole) = match job {
@@ -368,11 +368,11 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
         };
         let failed = result.is_err();
         if let Err(why) = result
-            && (is_whole || !told)
+            && (is_whole || !reported)
         {
-            tell(why);
+            report(why);
         }
-        told = failed || (told && !is_whole);
+        reported = failed || (reported && !is_whole);
     }
     // Everything is written, so the next agent may use the file, even while the disk still works.
     snapshot.unlock();
@@ -383,7 +383,7 @@ fn write_all(mut snapshot: Snapshot, jobs: &Jobs<Job>, inbox: &Sender) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::{Folder, mode};
+    use crate::fs::files::tests::{TempDir, mode};
     use crate::inbox::{Inbox, inbox};
     use crate::os::alone::alone;
     use std::os::unix::fs::symlink;
@@ -427,9 +427,9 @@ mod tests {
     }
 
     #[test]
-    fn no_line_continues_one_that_was_cut() {
-        let folder = Folder::new();
-        let path = folder.at("snapshot");
+    fn truncated_line_is_not_continued() {
+        let dir = TempDir::new();
+        let path = dir.at("snapshot");
         fs::write(&path, "alive: a 10.0.0.1:79").expect("the directory can be written");
         let (snapshot, _) = Snapshot::open(&path).expect("it can be opened");
         let appends = [&b"alive: b 10.0.0.2:7946\n"[..], b"\nleave\n", b"clock: 2\n"].map(StoreOp::Append);
@@ -441,9 +441,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_there_in_its_order() {
-        let folder = Folder::new();
-        let path = folder.at("s");
+    fn stored_lines_keep_their_order() {
+        let dir = TempDir::new();
+        let path = dir.at("s");
         let (snapshot, bytes) = open(&path);
         assert_eq!(bytes, b"");
         let ops = [
@@ -458,30 +458,30 @@ mod tests {
         let (snapshot, bytes) = open(&path);
         assert_eq!(bytes, b"b\nc\nd\n");
         assert_eq!(written(snapshot, &[StoreOp::Append(b"e\n")]), []);
-        assert_eq!((read(&path), folder.names()), ("b\nc\nd\ne\n".to_owned(), vec!["s".to_owned()]));
+        assert_eq!((read(&path), dir.names()), ("b\nc\nd\ne\n".to_owned(), vec!["s".to_owned()]));
     }
 
     #[test]
-    fn a_look_changes_nothing_and_locks_nothing() {
-        let folder = Folder::new();
-        fs::create_dir(folder.at("d")).expect("a directory can be made");
-        let path = folder.with("s", "alive: a 10.0.0.1:7946\n");
+    fn inspection_neither_writes_nor_locks() {
+        let dir = TempDir::new();
+        fs::create_dir(dir.at("d")).expect("a directory can be made");
+        let path = dir.with("s", "alive: a 10.0.0.1:7946\n");
         let (_open, bytes) = Snapshot::open(&path).expect("it can be opened");
         assert_eq!(Snapshot::look(&path), Ok(bytes));
-        assert_eq!(Snapshot::look(&folder.at("new")), Ok(Vec::new()));
+        assert_eq!(Snapshot::look(&dir.at("new")), Ok(Vec::new()));
         for (name, why) in [("none/s", "no such file or directory"), ("d", "is a directory")] {
-            let path = folder.at(name);
+            let path = dir.at(name);
             let expected = format!("open {}: {why}", path.display());
             assert_eq!(Snapshot::look(&path), Err(expected.clone()));
             assert_eq!(Snapshot::open(&path).map(|(_, bytes)| bytes), Err(expected));
         }
-        assert_eq!(folder.names(), ["d", "s"]);
+        assert_eq!(dir.names(), ["d", "s"]);
     }
 
     #[test]
-    fn one_agent_has_it_before_and_after_a_replacement() {
-        let folder = Folder::new();
-        let path = folder.at("s");
+    fn lock_survives_replacement() {
+        let dir = TempDir::new();
+        let path = dir.at("s");
         let refusal = format!("open {}: another agent is using this file", path.display());
         let (mut snapshot, _) = open(&path);
         for _ in 0..2 {
@@ -494,14 +494,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_replaced_before_it_was_locked_is_opened_again() {
-        let folder = Folder::new();
-        let path = folder.with("s", "old\n");
+    fn file_replaced_before_lock_is_reopened() {
+        let dir = TempDir::new();
+        let path = dir.with("s", "old\n");
         let replaced = std::cell::Cell::new(false);
         let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, |target| {
             let file = OpenOptions::new().read(true).append(true).open(target)?;
             if !replaced.replace(true) {
-                fs::rename(folder.with("new", "new\n"), target)?;
+                fs::rename(dir.with("new", "new\n"), target)?;
             }
             Ok(file)
         })
@@ -511,36 +511,36 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_keeps_the_mode_and_the_links() {
+    fn replacement_keeps_mode_and_links() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = Folder::new();
-        let (real, link) = (folder.at("real"), folder.at("link"));
+        let dir = TempDir::new();
+        let (real, link) = (dir.at("real"), dir.at("link"));
         symlink("real", &link).expect("a link can be made");
         let (mut snapshot, _) = open(&link);
         let umask = 0o644 & !mode(&real);
         assert_eq!(mode(&real) | umask, SNAPSHOT.mode);
         fs::set_permissions(&real, fs::Permissions::from_mode(0o640)).expect("it is ours");
         // A crash in the middle of a replacement leaves such a file.
-        folder.with("real.compact", "half of a l");
+        dir.with("real.compact", "half of a l");
         snapshot.replace(b"a\n").expect("there is room");
         assert_eq!((read(&real), mode(&real), link.is_symlink()), ("a\n".to_owned(), 0o640, true));
         drop(snapshot);
-        folder.with("real.compact", "half of a l");
+        dir.with("real.compact", "half of a l");
         open(&link);
-        assert_eq!(folder.names(), ["link", "real"]);
+        assert_eq!(dir.names(), ["link", "real"]);
     }
 
     #[test]
-    fn what_cannot_be_opened_ends_the_start() {
-        let folder = Folder::new();
+    fn open_failure_aborts_start() {
+        let dir = TempDir::new();
         for (name, why) in [("nodir/s", "no such file or directory"), ("", "is a directory")] {
-            let path = folder.at(name);
+            let path = dir.at(name);
             let error = Snapshot::open(&path).expect_err("it cannot be opened");
             assert_eq!(error, format!("open {}: {why}", path.display()));
         }
         let why = Snapshot::open(Path::new("/dev/null")).expect_err("it is no file");
         assert_eq!(why, "open /dev/null: not a regular file");
-        let path = folder.at("huge");
+        let path = dir.at("huge");
         File::create(&path)
             .and_then(|file| file.set_len(limits::SNAPSHOT as u64 + 1))
             .expect("a file of holes");
@@ -549,25 +549,25 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_cannot_be_written_is_told_and_waited_for() {
+    fn unwritable_disk_is_reported_and_retried() {
         alone(|| {
-            let folder = Folder::new();
-            let path = folder.with("s", "a\n");
+            let dir = TempDir::new();
+            let path = dir.with("s", "a\n");
             for errno in [30, 28] {
                 let refused = |_: &Path| Err(io::Error::from_raw_os_error(errno));
                 let (snapshot, bytes) = Snapshot::open_by(&path, SNAPSHOT, refused).expect("it can be read");
                 assert_eq!(bytes, b"a\n");
                 assert!(Snapshot::open(&path).is_err(), "it is locked all the same");
-                let why = os_words_of(&path, errno);
+                let why = error_text(&path, errno);
                 assert_eq!(
                     written(snapshot, &[StoreOp::Append(b"x\n"), StoreOp::Sync]),
                     [Arrival::StoreFailed(why)]
                 );
-                let absent = folder.at("absent");
+                let absent = dir.at("absent");
                 let (snapshot, bytes) =
                     Snapshot::open_by(&absent, SNAPSHOT, refused).expect("there is nothing to read");
                 assert_eq!(bytes, b"");
-                let why = os_words_of(&absent, errno);
+                let why = error_text(&absent, errno);
                 let ops = [StoreOp::Append(b"x\n"), StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n")];
                 assert_eq!(written(snapshot, &ops), [Arrival::StoreFailed(why)]);
                 assert_eq!(read(&absent), "b\nc\n", "the disk can be written again");
@@ -581,19 +581,19 @@ mod tests {
         });
     }
 
-    fn os_words_of(path: &Path, errno: i32) -> String {
+    fn error_text(path: &Path, errno: i32) -> String {
         path_error("open", path, &io::Error::from_raw_os_error(errno))
     }
 
     #[test]
-    fn of_failures_in_a_row_the_first_is_told_and_every_failed_replacement() {
-        let folder = Folder::new();
-        let path = folder.with("s", "a\n");
+    fn repeated_failures_report_first_and_replacements() {
+        let dir = TempDir::new();
+        let path = dir.with("s", "a\n");
         let failed = Arrival::StoreFailed(format!("write {}: bad file descriptor", path.display()));
         let lost = [StoreOp::Append(b"b\n"), StoreOp::Append(b"c\n"), StoreOp::Sync];
         assert_eq!(written(without_room(&path), &lost), [failed]);
         assert_eq!(read(&path), "a\n");
-        fs::create_dir_all(folder.at("s.compact/x")).expect("it is in the way");
+        fs::create_dir_all(dir.at("s.compact/x")).expect("it is in the way");
         let in_the_way = || Arrival::StoreFailed(format!("open {}.compact: file exists", path.display()));
         let ops = [StoreOp::Replace(b"b\n"), StoreOp::Append(b"c\n"), StoreOp::Replace(b"d\n")];
         assert_eq!(written(open(&path).0, &ops), [in_the_way(), in_the_way()]);
@@ -601,9 +601,9 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_or_removed_is_told_and_made_again() {
-        let folder = Folder::new();
-        let (path, aside) = (folder.at("s"), folder.at("aside"));
+    fn missing_file_is_reported_and_recreated() {
+        let dir = TempDir::new();
+        let (path, aside) = (dir.at("s"), dir.at("aside"));
         for is_moved in [false, true] {
             let (snapshot, _) = open(&path);
             fs::rename(&path, &aside).expect("it is there");
@@ -619,9 +619,9 @@ mod tests {
     }
 
     #[test]
-    fn an_append_is_whole_or_nothing() {
-        let folder = Folder::new();
-        let path = folder.at("s");
+    fn append_is_atomic() {
+        let dir = TempDir::new();
+        let path = dir.at("s");
         let (mut snapshot, _) = open(&path);
         snapshot.append(b"a\n").expect("there is room");
         let half = snapshot.append_by(|mut file| {
@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_without_room_is_told_once_and_for_every_replacement() {
+    fn full_queue_reports_first_and_replacements() {
         let (sender, _inbox) = inbox();
         let (go, wait) = std::sync::mpsc::channel::<()>();
         let worker = Worker::start(thread_named("test"), 1, move |jobs| {
@@ -643,7 +643,7 @@ mod tests {
         });
         drop(sender);
         let mut writer = Writer { worker: worker.expect("a thread"), crowded: false };
-        let told: Vec<bool> = [
+        let reported: Vec<bool> = [
             StoreOp::Append(b"a\n"),
             StoreOp::Append(b"b\n"),
             StoreOp::Append(b"c\n"),
@@ -652,14 +652,14 @@ mod tests {
         ]
         .map(|op| writer.store(op).is_some())
         .into();
-        assert_eq!(told, [false, true, false, false, true]);
+        assert_eq!(reported, [false, true, false, false, true]);
         go.send(()).expect("it waits");
     }
 
     #[test]
-    fn a_file_is_overwritten_where_no_other_can_be_made() {
-        let folder = Folder::new();
-        let path = folder.with("s", "a longer text\n");
+    fn read_only_directory_falls_back_to_overwrite() {
+        let dir = TempDir::new();
+        let path = dir.with("s", "a longer text\n");
         let (mut snapshot, _) = open(&path);
         let failure = |errno| Err(Failure::of("open")(io::Error::from_raw_os_error(errno)));
         let full = format!("open {}.compact: no space left on device", path.display());

@@ -107,7 +107,7 @@ impl Bind {
     }
 }
 
-/// Parses the address that others are told.
+/// Parses the advertised address.
 pub fn parse_advertise(text: &str) -> Result<SocketAddr, String> {
     let parsed = HostPort::parse(text)?;
     let ip = parsed.resolve()?.ok_or_else(|| format!("address {text}: missing host"))?;
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bind_texts() {
+    fn bind_addresses_parse() {
         let cases = [
             ("", "0.0.0.0:7946"),
             (":7999", ":7999"),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_texts() {
+    fn invalid_addresses_are_refused() {
         let cases = [
             ("127.0.0.1:99999", "address 99999: invalid port"),
             ("127.0.0.1:-1", "address -1: invalid port"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_port_may_stand_behind_an_address_without_brackets() {
+    fn address_without_port_needs_no_brackets() {
         let needed = |text: &str| HostPort::parse(text).and_then(|parsed| parsed.needed_port(text));
         assert_eq!(needed("[::1]:7373"), Ok(7373));
         for (text, hint) in
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn advertise_texts() {
+    fn advertise_addresses_parse() {
         let cases = [
             ("192.0.2.9", "192.0.2.9:7946"),
             ("192.0.2.9:7000", "192.0.2.9:7000"),

@@ -5,7 +5,7 @@
 //!
 //! 1. Is it the main address of its interface? A /32 or /128 beside a wider address is an additional one, which may
 //!    move to another host (keepalived), belong to a service (Docker Swarm), or be on every host (an address of a load
-//!    balancer, on `lo`).
+//!    load balancer, on `lo`).
 //! 2. Does the default route use its interface?
 //! 3. Is it an IPv4 address?
 //! 4. Does its interface have a network card? A tunnel comes later.
@@ -49,16 +49,16 @@ impl Network {
         let mut names: Vec<String> = addrs.iter().map(|addr| addr.name.clone()).collect();
         names.sort_unstable();
         names.dedup();
-        let folder = Path::new(INTERFACES);
+        let dir = Path::new(INTERFACES);
         let (cards, others): (Vec<_>, Vec<_>) =
-            names.into_iter().partition(|name| has_physical_device(folder, name, LAYERS));
-        let is_inner = |name: &String| folder.join(name).join("bridge").exists() && !has_tunnel(folder, name);
+            names.into_iter().partition(|name| has_physical_device(dir, name, LAYERS));
+        let is_inner = |name: &String| dir.join(name).join("bridge").exists() && !has_tunnel(dir, name);
         let inner_bridges = others.into_iter().filter(is_inner).collect();
         let of_ipv6 = || default_route_of_ipv6(&fs::read_to_string("/proc/net/ipv6_route").ok()?);
         Network { addrs, default_route: default_route_of(&table).or_else(of_ipv6), cards, inner_bridges }
     }
 
-    /// Chooses the address that others are told; `None` if there is no private one. IPv6 is allowed only if the agent
+    /// Chooses the advertised address; `None` if there is no private one. IPv6 is allowed only if the agent
     /// listens on it (`ipv6`).
     pub fn announced(&self, ipv6: bool) -> Option<IpAddr> {
         let leads_out =
@@ -127,24 +127,22 @@ pub(crate) fn is_additional(addr: &InterfaceAddr, all: &[InterfaceAddr]) -> bool
 }
 
 /// Whether this interface, or one below it, has a network card.
-fn has_physical_device(folder: &Path, name: &str, layers: u32) -> bool {
-    let interface = folder.join(name);
+fn has_physical_device(dir: &Path, name: &str, layers: u32) -> bool {
+    let interface = dir.join(name);
     if interface.join("device").exists() {
         return true;
     }
     let Some(layers) = layers.checked_sub(1) else { return false };
     let Ok(entries) = fs::read_dir(&interface) else { return false };
     let mut names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    names.any(|name| {
-        name.strip_prefix("lower_").is_some_and(|lower| has_physical_device(folder, lower, layers))
-    })
+    names.any(|name| name.strip_prefix("lower_").is_some_and(|lower| has_physical_device(dir, lower, layers)))
 }
 
 /// Whether this bridge has a port that carries frames to other hosts.
-fn has_tunnel(folder: &Path, name: &str) -> bool {
-    let Ok(ports) = fs::read_dir(folder.join(name).join("brif")) else { return false };
+fn has_tunnel(dir: &Path, name: &str) -> bool {
+    let Ok(ports) = fs::read_dir(dir.join(name).join("brif")) else { return false };
     ports.flatten().any(|port| {
-        let about = fs::read_to_string(folder.join(port.file_name()).join("uevent")).unwrap_or_default();
+        let about = fs::read_to_string(dir.join(port.file_name()).join("uevent")).unwrap_or_default();
         about.lines().any(|line| matches!(line, "DEVTYPE=vxlan" | "DEVTYPE=geneve" | "DEVTYPE=gretap"))
     })
 }
@@ -215,7 +213,7 @@ mod tests {
     const LO: [&str; 2] = ["lo 127.0.0.1/8", "lo ::1/128"];
 
     #[test]
-    fn a_shared_address_is_not_announced() {
+    fn shared_address_is_not_advertised() {
         let cases: [(&str, &[&str], &str); 14] = [
             // With keepalived the shared address is added and removed while the host runs.
             ("eth0", &["eth0 10.0.0.11/24", "eth0 10.0.0.100/32"], "10.0.0.11"),
@@ -245,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_every_host_has_is_not_announced() {
+    fn address_common_to_all_hosts_is_not_advertised() {
         let with = |addrs: &[&str], cards: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             let network = network("eth0", &[&["eth0 203.0.113.7/32"], addrs].concat());
@@ -266,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn only_private_addresses_of_interfaces_that_are_up_are_announced() {
+    fn only_private_addresses_of_up_interfaces_are_advertised() {
         let (ten, small) = ("eth1 10.1.2.3/8", "eth2 172.16.0.9/24");
         let cases: [(&[&str], &str, bool, Option<&str>); 9] = [
             (&[], "", true, None),
@@ -289,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn some_machines_are_connected_and_some_can_be_reached_from_the_internet() {
+    fn connectivity_and_public_reachability_are_detected() {
         for (addr, is_connected, has_public_v4) in [
             ("eth0 1.2.3.4/24", true, true),
             ("eth0 10.0.0.1/24", true, false),
@@ -307,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_route() {
+    fn default_route_is_found() {
         let head = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n";
         let net = "dum0\t00014D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n";
         let slow = "wlan0\t00000000\t0101A8C0\t0003\t0\t0\t600\t00000000\t0\t0\t0\n";

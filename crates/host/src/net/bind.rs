@@ -135,7 +135,7 @@ fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError>
 /// Listens for gossip on TCP and UDP. Port 0 means any port that is free for both.
 pub fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
     let listeners = both(SocketAddr::new(ip, port)).inspect(|listeners| {
-        // The listener tells its size to each peer, so it holds in both directions. Without it most paths work as well.
+        // The listener announces its size to each peer, so it holds in both directions. Without it most paths work as well.
         if !ip.is_loopback() {
             let _ = setsockopt(&listeners.tcp, TcpMaxSeg, &limits::SEGMENT);
         }
@@ -262,7 +262,7 @@ mod tests {
     use std::net::TcpStream;
 
     #[test]
-    fn a_free_port_is_the_same_for_both_transports() {
+    fn free_port_is_shared_by_tcp_and_udp() {
         let gossip = gossip(IpAddr::from([127, 0, 0, 1]), 0).expect("there are free ports");
         assert_ne!(gossip.port, 0);
         assert_eq!(port_of(gossip.udp.local_addr()), gossip.port);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_named() {
+    fn taken_port_is_named() {
         alone(|| {
             let ip = IpAddr::from([127, 0, 0, 1]);
             let first = gossip(ip, 0).expect("there are free ports");
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_address_is_refused() {
+    fn foreign_address_is_refused() {
         let expected = "Failed to start TCP listener on \"192.0.2.1\" port 7946: listen tcp 192.0.2.1:7946: bind: cannot assign requested address";
         assert_eq!(
             gossip(IpAddr::from([192, 0, 2, 1]), 7946).map(|gossip| gossip.port),
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dns_address_that_does_not_work_has_a_remedy() {
+    fn unusable_dns_address_has_remedy() {
         let (first, shown) = dns("127.0.0.1:0").expect("there are free ports");
         assert_eq!(shown, format!("127.0.0.1:{}", first.port));
         let remedy = "(set dns_addr to another address, such as 127.0.0.1:7353)";
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn rpc_texts() {
+    fn rpc_addresses_parse() {
         let refused = [
             ("127.0.0.1", "listen tcp: address 127.0.0.1: missing port in address"),
             ("127.0.0.1:99999", "listen tcp: address 99999: invalid port"),

@@ -14,7 +14,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
-use villein_agent::config::{File, RPC_ADDR};
+use villein_agent::config::RPC_ADDR;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_core::member::WireAddr;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -31,7 +32,7 @@ pub struct BindPlan {
     pub mdns_interface: Option<Interface>,
     /// Address to listen on for gossip.
     pub bind: Bind,
-    /// Address that others are told, if the settings name one.
+    /// Advertised address, if the settings name one.
     pub advertise: Option<SocketAddr>,
     /// Whether the agent chooses where it listens, but must not listen on a public address.
     private: bool,
@@ -42,12 +43,12 @@ pub struct BindPlan {
     has_key: bool,
 }
 
-/// Address that others are told.
+/// Advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertised {
     /// The address.
     pub addr: WireAddr,
-    /// Port that others are told; `None` for the port that the agent listens on.
+    /// Advertised port; `None` for the port that the agent listens on.
     pub port: Option<u16>,
     /// Warning about the address, for the operator.
     pub warning: Option<String>,
@@ -56,8 +57,8 @@ pub struct Advertised {
 impl BindPlan {
     /// Reads the addresses from the settings; names are looked up. An address chosen here is reported to `say`. `Err`
     /// is the message for the operator.
-    pub fn of(
-        file: &File,
+    pub(crate) fn new(
+        file: &RawConfig,
         interface: Option<Interface>,
         mdns_interface: Option<Interface>,
         say: impl FnOnce(&str),
@@ -89,7 +90,7 @@ impl BindPlan {
     pub(crate) fn listen(&self) -> Result<Listeners, String> {
         let Bind { ip, port, .. } = self.bind;
         if ip == Ipv4Addr::UNSPECIFIED && self.dual_stack {
-            // A machine without IPv6 refuses this, and other troubles are told for the address that was meant.
+            // A machine without IPv6 refuses this, and other errors are reported for the address that was meant.
             return bind::gossip(Ipv6Addr::UNSPECIFIED.into(), port).or_else(|_| bind::gossip(ip, port));
         }
         let until = Instant::now() + limits::ADDRESS_CHECK;
@@ -108,7 +109,7 @@ impl BindPlan {
         sources.into_iter().find_map(|source| network.announced_beside(source)).or(usual)
     }
 
-    /// Finds the address that others are told. An agent that `is_without_members` and must not listen on a public address can do
+    /// Finds the advertised address. An agent that `is_without_members` and must not listen on a public address can do
     /// without one. `Err` is the reason.
     pub fn find_advertised(
         &mut self,
@@ -172,7 +173,7 @@ impl BindPlan {
 
 /// Whether an agent with this name has no other agent to contact: the settings name none to join, and its snapshot,
 /// with the content `known`, lists none.
-pub fn is_without_members(file: &File, name: &Text, known: &[u8]) -> bool {
+pub(crate) fn is_without_members(file: &RawConfig, name: &Text, known: &[u8]) -> bool {
     let has_aims = !file.start_join.is_empty() || !file.retry_join.is_empty() || file.discover.is_some();
     let past = Restored::parse(known, file.rejoin_after_leave == Some(true));
     // The snapshot may list this agent itself under an earlier name of the host, so loopback addresses do not count
@@ -183,7 +184,7 @@ pub fn is_without_members(file: &File, name: &Text, known: &[u8]) -> bool {
 
 /// Reasons why an agent with these settings cannot start on this machine, each with the key of its setting. A port that
 /// is taken does not count, because the agent may be running. Names are looked up, which may take long.
-pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
+pub(crate) fn hindrances(file: &RawConfig) -> Vec<(&'static str, String)> {
     let mut found = Vec::new();
     let named = |name: &Option<Text>| name.as_ref().map(|name| Interface::named(name.to_string().trim()));
     let (interface, mdns_interface) = (named(&file.interface), named(&file.mdns_interface));
@@ -200,15 +201,15 @@ pub fn hindrances(file: &File) -> Vec<(&'static str, String)> {
         && advertise.as_ref().is_none_or(Result::is_ok)
         && bind.is_ok();
     if all_right {
-        let place = BindPlan::of(file, interface.clone().and_then(Result::ok), None, |_| ());
-        let told = place.map_err(|why| ("interface", why)).and_then(|mut place| {
+        let place = BindPlan::new(file, interface.clone().and_then(Result::ok), None, |_| ());
+        let announced = place.map_err(|why| ("interface", why)).and_then(|mut place| {
             // An agent that can do without an address for others needs none.
             if place.private && is_without_members(file, &Text::default(), b"") {
                 return Ok(());
             }
             place.find_advertised(|| false).map(drop).map_err(|why| ("bind", why))
         });
-        found.extend(told.err());
+        found.extend(announced.err());
     }
     let reasons = [
         ("interface", interface.and_then(Result::err)),
@@ -235,7 +236,7 @@ pub(crate) fn can_listen(text: &str) -> Result<(), String> {
 }
 
 /// Warning about an address at which other hosts will hardly reach this agent, with its key.
-pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
+pub(crate) fn doubts(file: &RawConfig) -> Option<(&'static str, String)> {
     let host = |text: &Text| HostPort::parse(&text.to_string()).ok().filter(|named| named.host != PRIVATE);
     let resolved = |text: &Option<Text>| host(text.as_ref()?)?.resolve().ok()?;
     let (key, text) =
@@ -264,7 +265,7 @@ pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
     (has_others && (ip.is_loopback() || (ip.is_ipv6() && is_link_local(ip)))).then_some((key, why))
 }
 
-/// Address that others are told by the setting `advertise`. Without a port it has that of `bind`.
+/// Address advertised by the setting `advertise`. Without a port it has that of `bind`.
 fn advertised(text: &Text, bind: Bind) -> Result<SocketAddr, String> {
     let text = text.to_string();
     let mut addr = parse_advertise(&text)?;
@@ -288,7 +289,7 @@ fn is_being_checked(ip: IpAddr) -> bool {
 }
 
 /// Gossip address from the settings, and whether only private addresses are meant.
-fn listening(file: &File) -> Result<(Bind, bool), String> {
+fn listening(file: &RawConfig) -> Result<(Bind, bool), String> {
     let text = file.bind.as_ref().map(Text::to_string).unwrap_or_default();
     let parsed = HostPort::parse(&text)?;
     if parsed.host != PRIVATE {
@@ -329,35 +330,45 @@ mod tests {
     }
 
     #[test]
-    fn what_others_are_told_is_what_is_said() {
-        let told = |bind: &str, advertise: &str| {
+    fn advertised_address_matches_report() {
+        let announced = |bind: &str, advertise: &str| {
             let advertise = text(advertise).filter(|text| !text.is_empty());
-            let file = File { bind: text(bind), advertise, ..File::default() };
-            let mut place = BindPlan::of(&file, None, None, |_| ()).expect("both are addresses");
-            let told = place.find_advertised(|| false).expect("nothing needs to be chosen");
-            (place.bind.shown(7946), told.addr, told.port)
+            let file = RawConfig { bind: text(bind), advertise, ..RawConfig::default() };
+            let mut place = BindPlan::new(&file, None, None, |_| ()).expect("both are addresses");
+            let announced = place.find_advertised(|| false).expect("nothing needs to be chosen");
+            (place.bind.shown(7946), announced.addr, announced.port)
         };
         let addr = |ip: [u8; 4]| WireAddr::from_ip(IpAddr::from(ip));
-        assert_eq!(told("127.0.0.1", ""), ("127.0.0.1:7946".to_owned(), addr([127, 0, 0, 1]), None));
+        assert_eq!(announced("127.0.0.1", ""), ("127.0.0.1:7946".to_owned(), addr([127, 0, 0, 1]), None));
         let expected = ("0.0.0.0:7946".to_owned(), addr([192, 0, 2, 9]), Some(7));
-        assert_eq!(told("", "192.0.2.9:7"), expected);
-        assert_eq!(told("private", "192.0.2.9:7"), expected, "who says what others are told wants others");
+        assert_eq!(announced("", "192.0.2.9:7"), expected);
+        assert_eq!(
+            announced("private", "192.0.2.9:7"),
+            expected,
+            "who says what others are told wants others"
+        );
     }
 
     #[test]
-    fn mistakes_in_advertise_are_told() {
-        let told = |bind: &str, advertise: &str| {
+    fn advertise_errors_are_reported() {
+        let announced = |bind: &str, advertise: &str| {
             advertised(&advertise.into(), Bind::parse(bind).expect("an address")).map(|addr| addr.to_string())
         };
-        assert_eq!(told(":7999", "10.0.0.1").as_deref(), Ok("10.0.0.1:7999"));
-        assert_eq!(told(":7999", "10.0.0.1:7").as_deref(), Ok("10.0.0.1:7"));
-        assert_eq!(told("", "fd00::1").as_deref(), Ok("[fd00::1]:7946"));
+        assert_eq!(announced(":7999", "10.0.0.1").as_deref(), Ok("10.0.0.1:7999"));
+        assert_eq!(announced(":7999", "10.0.0.1:7").as_deref(), Ok("10.0.0.1:7"));
+        assert_eq!(announced("", "fd00::1").as_deref(), Ok("[fd00::1]:7946"));
         assert!(
-            told("", "0.0.0.0").is_err_and(|why| why.contains("cannot connect to an unspecified address"))
+            announced("", "0.0.0.0")
+                .is_err_and(|why| why.contains("cannot connect to an unspecified address"))
         );
         let doubted = |bind: &str, advertise: Option<&str>, seed: &str| {
             let advertise = advertise.map(Text::from);
-            let file = File { bind: text(bind), advertise, retry_join: vec![seed.into()], ..File::default() };
+            let file = RawConfig {
+                bind: text(bind),
+                advertise,
+                retry_join: vec![seed.into()],
+                ..RawConfig::default()
+            };
             doubts(&file).map(|(key, _)| key)
         };
         assert_eq!(doubted("127.0.1.1", None, "10.0.0.2"), Some("bind"));
@@ -370,34 +381,35 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_is_alone_that_has_nobody_to_go_to() {
-        let alone = |file: &File, known: &str| is_without_members(file, &Text::from("me"), known.as_bytes());
-        let nothing = File::default();
+    fn agent_without_seeds_has_no_members() {
+        let alone =
+            |file: &RawConfig, known: &str| is_without_members(file, &Text::from("me"), known.as_bytes());
+        let nothing = RawConfig::default();
         assert!(alone(&nothing, ""));
         assert!(alone(&nothing, "alive: me 10.0.0.1:7946\nalive: my-old-name 127.0.0.1:7946\n"));
         assert!(!alone(&nothing, "alive: me 10.0.0.1:7946\nalive: other 10.0.0.2:7946\n"));
-        assert!(!alone(&File { retry_join: vec!["a".into()], ..File::default() }, ""));
-        assert!(!alone(&File { start_join: vec!["a".into()], ..File::default() }, ""));
-        assert!(!alone(&File { discover: text("a"), ..File::default() }, ""));
+        assert!(!alone(&RawConfig { retry_join: vec!["a".into()], ..RawConfig::default() }, ""));
+        assert!(!alone(&RawConfig { start_join: vec!["a".into()], ..RawConfig::default() }, ""));
+        assert!(!alone(&RawConfig { discover: text("a"), ..RawConfig::default() }, ""));
     }
 
     #[test]
-    fn everything_that_hinders_a_start_here_has_its_key() {
-        let fine = File {
+    fn start_obstacles_name_their_key() {
+        let fine = RawConfig {
             bind: text("127.0.0.1"),
             interface: text("lo "),
             rpc_addr: text("localhost:7373"),
-            ..File::default()
+            ..RawConfig::default()
         };
         assert_eq!(hindrances(&fine), []);
-        let file = File {
+        let file = RawConfig {
             bind: text("192.0.2.1"),
             interface: text("nosuch0"),
             mdns_interface: text("nosuch1"),
             advertise: text("10.0.0.1/24"),
             rpc_addr: text("192.0.2.1:7373"),
             dns_addr: text("127.0.0.1"),
-            ..File::default()
+            ..RawConfig::default()
         };
         let expected = [
             ("interface", "nosuch0: no such network interface"),
@@ -408,10 +420,10 @@ mod tests {
             ("dns_addr", "address 127.0.0.1: missing port in address"),
         ];
         assert_eq!(hindrances(&file), expected.map(|(key, why)| (key, why.to_owned())));
-        let elsewhere = File { bind: text("127.0.0.2"), ..fine };
+        let elsewhere = RawConfig { bind: text("127.0.0.2"), ..fine };
         let why = "Interface 'lo' has no '127.0.0.2' address".to_owned();
         assert_eq!(hindrances(&elsewhere), [("interface", why)]);
-        let meant = File { bind: text("::1:7946"), ..File::default() };
+        let meant = RawConfig { bind: text("::1:7946"), ..RawConfig::default() };
         assert_eq!(hindrances(&meant), [("bind", "address ::1:7946: write [::1]:7946".to_owned())]);
     }
 }

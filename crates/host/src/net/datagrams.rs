@@ -39,8 +39,8 @@ impl Datagrams {
         let ip = socket.local_addr()?.ip();
         if role == Socket::Gossip {
             // A socket for IPv6 may also send to IPv4 addresses. Without these errors a crash is noticed a little later.
-            let told = [setsockopt(&socket, Ipv4RecvErr, &true), setsockopt(&socket, Ipv6RecvErr, &true)];
-            let sends = if told.iter().any(Result::is_ok) { SENDS } else { 1 };
+            let enabled = [setsockopt(&socket, Ipv4RecvErr, &true), setsockopt(&socket, Ipv6RecvErr, &true)];
+            let sends = if enabled.iter().any(Result::is_ok) { SENDS } else { 1 };
             return Ok(Datagrams { socket, asked: None, sends });
         }
         if role != Socket::Dns || !ip.is_unspecified() {
@@ -142,7 +142,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_refused_datagram_is_told_and_spoils_no_other() {
+    fn refused_datagram_is_reported_and_isolated() {
         for ip in ["127.0.0.1", "::1"] {
             let socket = || UdpSocket::bind((ip, 0)).expect("there are free ports");
             let gossip = Datagrams::new(Socket::Gossip, socket()).expect("the system takes it");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_comes_from_the_address_that_was_asked() {
+    fn reply_comes_from_queried_address() {
         for every in ["0.0.0.0:0", "[::]:0"] {
             let socket = UdpSocket::bind(every).expect("there are free ports");
             let port = socket.local_addr().expect("it is bound").port();

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_that_waits_in_an_inherited_socket_is_read() {
+    fn inherited_socket_keeps_pending_query() {
         let (sockets, port) = inherited("127.0.0.1:0");
         let text = format!("127.0.0.1:{port}");
         let client = UdpSocket::bind("127.0.0.1:0").expect("there is a free port");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn one_socket_alone_is_not_reused() {
+    fn single_socket_is_not_reused() {
         let (mut sockets, port) = inherited("127.0.0.1:0");
         sockets.0.pop();
         assert!(sockets.at(([127, 0, 0, 1], port).into()).is_none());

@@ -34,7 +34,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn names_and_aliases_are_found_in_any_case() {
+    fn names_and_aliases_ignore_case() {
         let text = "10.0.0.1\tweb1.lan Web1 # db\r\n# 10.0.0.2 web1\nfd00::1 web1\nweb1 10.0.0.3\n";
         let shown = |host| listed(text, host).iter().map(IpAddr::to_string).collect::<Vec<_>>().join(" ");
         assert_eq!(["web1", "WEB1.lan.", "db", "web"].map(shown), ["10.0.0.1 fd00::1", "10.0.0.1", "", ""]);
@@ -42,7 +42,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_line_costs_no_other(line in "[^\n]{0,40}", ip in any::<IpAddr>()) {
+        fn damaged_line_is_skipped(line in "[^\n]{0,40}", ip in any::<IpAddr>()) {
             prop_assert_eq!(listed(&format!("{line}\n{ip} web1\n"), "web1").pop(), Some(ip));
         }
     }

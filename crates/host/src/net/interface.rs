@@ -8,8 +8,8 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use nix::sys::socket::SockaddrStorage;
 use std::net::{IpAddr, Ipv6Addr};
-use villein_agent::config::File;
-use villein_agent::config::settings::{self, Merged};
+use villein_agent::internal::config::merge::{MergedSources, merge};
+use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::io::ConfigFile;
 use villein_core::text::Text;
 
@@ -80,8 +80,8 @@ fn interface_of(name: &str) -> &str {
 
 /// Checks that the interfaces named by these files and flags exist. All other faults are left to the agent. `Err` is
 /// the message for the operator.
-pub(crate) fn check(files: &[ConfigFile], flags: &File) -> Result<(), String> {
-    let Ok(Merged { file, .. }) = settings::merge(files, flags) else { return Ok(()) };
+pub(crate) fn check(files: &[ConfigFile], flags: &RawConfig) -> Result<(), String> {
+    let Ok(MergedSources { file, .. }) = merge(files, flags) else { return Ok(()) };
     Interface::wanted("network interface", file.interface.as_ref())?;
     Interface::wanted("mDNS network interface", file.mdns_interface.as_ref()).map(drop)
 }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interface_narrows_the_bind_address() {
+    fn interface_narrows_bind_address() {
         let interface = |addrs: &[&str]| Interface {
             name: "x0".to_owned(),
             index: 2,
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loopback_interface_is_there() {
+    fn loopback_interface_is_listed() {
         let lo = Interface::named("lo").expect("every machine has it");
         assert!(lo.addrs.contains(&ip("127.0.0.1")));
         assert!(all().iter().any(|addr| addr.name == "lo" && addr.prefix == 8));

@@ -79,9 +79,9 @@ impl Listener {
             }
             fs::remove_file(path).map_err(|error| failed("remove", &error))?;
         }
-        if let Some(folder) = path.parent().filter(|folder| folder.parent().is_some_and(Path::exists)) {
-            // Without systemd nobody makes the folder below /run. If this fails, listening does too, and says why.
-            let _ = fs::create_dir(folder);
+        if let Some(dir) = path.parent().filter(|dir| dir.parent().is_some_and(Path::exists)) {
+            // Without systemd nobody makes the directory below /run. If this fails, listening does too, and says why.
+            let _ = fs::create_dir(dir);
         }
         // The file must never exist with more rights, not even for a moment.
         let before = umask(Mode::from_bits_truncate(0o117));
@@ -143,15 +143,15 @@ impl AsRawFd for Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::{Folder, mode};
+    use crate::fs::files::tests::{TempDir, mode};
     use crate::os::alone::alone;
     use std::io::{Read, Write};
 
     #[test]
-    fn a_socket_is_for_its_group_and_gone_with_its_listener() {
+    fn unix_socket_has_group_access_and_is_removed() {
         alone(|| {
-            let folder = Folder::new();
-            let path = folder.at("s");
+            let dir = TempDir::new();
+            let path = dir.at("s");
             let listener = Listener::unix(&path).expect("it is free");
             assert_eq!(mode(&path), 0o660);
             let why = Listener::unix(&path).expect_err("somebody listens");
@@ -174,7 +174,7 @@ mod tests {
             assert!(path.exists(), "it belongs to somebody else");
             drop(second);
             assert!(Listener::unix(&path).is_ok(), "the file of a dead listener is replaced");
-            let file = folder.with("f", "text");
+            let file = dir.with("f", "text");
             assert!(Listener::unix(&file).is_err() && file.exists());
         });
     }

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_of_ipv6_covers_ipv4_unless_it_is_for_ipv6_only() {
+    fn ipv6_wildcard_covers_ipv4_unless_v6only() {
         for is_v6_only in [false, true] {
             let listener = wildcard(is_v6_only);
             let addr = listener.local_addr().expect("it is bound");
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn one_query_and_the_fallback_find_all_ports() {
+    fn netlink_and_fallback_find_all_ports() {
         let tcp = TcpListener::bind("127.61.0.5:0").expect("a port is free");
         let udp = UdpSocket::bind("[::1]:0").expect("a port is free");
         let addrs = [tcp.local_addr(), udp.local_addr()].map(|addr| addr.expect("it is bound"));

@@ -267,7 +267,7 @@ mod tests {
 
     /// This happens when an interface loses its address between two questions.
     #[test]
-    fn an_attempt_without_success_is_not_in_the_way_of_the_next() {
+    fn failed_attempt_does_not_block_next() {
         let lo = Interface::named("lo").expect("every machine has it");
         let nobodys = Interface { addrs: vec![IpAddr::from([192, 0, 2, 1])], ..lo.clone() };
         let mut pairs = open(Some(&lo), &[Family::V4]).expect("the loopback interface has IPv4").pairs;
@@ -282,14 +282,14 @@ mod tests {
     }
 
     #[test]
-    fn an_option_that_the_kernel_does_not_know_is_left_out() {
+    fn unknown_socket_option_is_skipped() {
         let failed = |errno: Errno| optional(Err(io::Error::from_raw_os_error(errno as i32)));
         assert!(optional(Ok(())).is_ok() && failed(Errno::ENOPROTOOPT).is_ok());
         assert!(failed(Errno::EPERM).is_err());
     }
 
     #[test]
-    fn a_family_that_the_interface_lacks_is_left_out() {
+    fn missing_address_family_is_skipped() {
         let lo = Interface::named("lo").expect("every machine has it");
         let only_v4 = Interface { addrs: vec![IpAddr::from([127, 0, 0, 1])], ..lo.clone() };
         assert_eq!(families(&only_v4), [Family::V4]);

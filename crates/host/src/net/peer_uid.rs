@@ -28,11 +28,11 @@ const TCP: u8 = 6;
 const OPEN: [u8; 3] = [1, 4, 5];
 
 /// User number that stands for every user whom the namespace of this process does not know.
-const UNMAPPED: u32 = 65_534;
+pub const UNMAPPED: u32 = 65_534;
 
 /// Asks the kernel for the users of clients.
 #[derive(Debug)]
-pub(crate) struct Callers {
+pub struct Callers {
     /// `None` if the system refuses such a socket.
     kernel: Option<OwnedFd>,
     /// Number of the last question.
@@ -56,7 +56,9 @@ impl Found {
 }
 
 impl Callers {
-    pub(crate) fn new() -> Callers {
+    /// Opens the socket for the queries.
+    #[expect(clippy::new_without_default, reason = "it opens a socket")]
+    pub fn new() -> Callers {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let kernel =
             socket(AddressFamily::Netlink, SockType::Datagram, flags, SockProtocol::NetlinkSockDiag).ok();
@@ -66,7 +68,7 @@ impl Callers {
     }
 
     /// User at the other end of a connection that was just accepted from this address.
-    pub(crate) fn of(&self, stream: &TcpStream, from: SocketAddr) -> Caller {
+    pub fn of(&self, stream: &TcpStream, from: SocketAddr) -> Caller {
         if from.port() == 0 {
             // The file of a Unix socket lets in nobody else.
             return Caller::Owner;
@@ -144,8 +146,8 @@ fn parse_reply(answer: &[u8]) -> Option<Found> {
     is_found.then_some(Found { state: *answer.get(17)?, uid: number(80)?, inode: number(84)? })
 }
 
-/// The same from the kernel's tables, as far as they are read ([`limits::SOCKET_TABLE`]).
-fn listed(ends: [SocketAddr; 2]) -> Option<u32> {
+/// User of the socket with these two addresses, from the kernel's tables, as far as they are read ([`limits::SOCKET_TABLE`]).
+pub fn listed(ends: [SocketAddr; 2]) -> Option<u32> {
     ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().find_map(|path| {
         let mut table = String::new();
         File::open(path).ok()?.take(limits::SOCKET_TABLE).read_to_string(&mut table).ok()?;
@@ -185,58 +187,16 @@ fn knows_all_users() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nix::unistd::setfsuid;
-    use std::net::{Shutdown, TcpListener};
-    use std::thread;
-
-    /// Both ends of a connection whose client is a program of this user, and the address of the client.
-    fn connection(listener: &TcpListener, user: u32) -> (TcpStream, TcpStream, SocketAddr) {
-        let to = listener.local_addr().expect("it is bound");
-        let to = if to.ip().is_unspecified() { SocketAddr::from(([127, 0, 0, 1], to.port())) } else { to };
-        let connect = move || {
-            // This is the user of what this one thread opens.
-            setfsuid(Uid::from_raw(user));
-            TcpStream::connect(to).expect("somebody listens")
-        };
-        let client = thread::spawn(connect).join().expect("it does not panic");
-        let (stream, from) = listener.accept().expect("a client has come");
-        (client, stream, from)
-    }
+    use std::net::TcpListener;
 
     #[test]
-    fn the_user_of_a_client_is_known_while_it_is_there() {
-        if !Uid::effective().is_root() {
-            eprintln!("SKIPPED: only root can be somebody else");
-            return;
-        }
-        let callers = Callers::new();
-        for addr in ["127.0.0.1:0", "[::1]:0", "[::]:0"] {
-            let listener = TcpListener::bind(addr).expect("a free port");
-            for (user, expected) in
-                [(0, Caller::Owner), (1234, Caller::User(1234)), (UNMAPPED, Caller::User(UNMAPPED))]
-            {
-                let (client, stream, from) = connection(&listener, user);
-                assert_eq!(callers.of(&stream, from), expected, "{addr}");
-                let ends = [from, stream.local_addr().expect("it is there")].map(canonical);
-                assert_eq!(listed(ends), Some(user), "{addr}");
-                client.shutdown(Shutdown::Write).expect("it is open");
-                assert_eq!(callers.of(&stream, from), expected, "{addr}: it may still read");
-                drop(client);
-                // A process that another test is just starting may have a copy of it for a moment.
-                while callers.of(&stream, from) != Caller::Unknown || listed(ends).is_some() {
-                    thread::yield_now();
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn no_other_socket_is_taken_for_the_client() {
+    fn other_socket_is_not_taken_for_client() {
         let callers = Callers::new();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let to = listener.local_addr().expect("it is bound");
-        let (client, stream, _) = connection(&listener, Uid::effective().as_raw());
-        // The kernel names whoever listens on a port if nobody is connected from there.
+        let client = TcpStream::connect(to).expect("the listener is open");
+        let (stream, _) = listener.accept().expect("a client has come");
+        // The kernel names the listener on a port if nobody is connected from there.
         let other = TcpListener::bind("0.0.0.0:0").expect("a free port");
         let port = other.local_addr().expect("it is bound").port();
         for from in [SocketAddr::from(([10, 0, 0, 9], port)), SocketAddr::from(([10, 0, 0, 9], 1))] {

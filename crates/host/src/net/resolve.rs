@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_their_own_answer() {
+    fn address_resolves_to_itself() {
         let (sender, _inbox) = inbox();
         let mut resolver = Resolver::new(sender);
         for (text, expected) in [
@@ -210,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused_at_once() {
+    fn invalid_name_is_refused_at_once() {
         for text in ["", "256.1.1.1", "127.1", "bogus host", "a\nb"] {
             assert_eq!(lookup(text, 7), Err(format!("lookup {text}: no such host")));
         }
     }
 
     #[test]
-    fn names_are_answered_by_a_thread() {
+    fn names_resolve_on_a_thread() {
         let (sender, mut inbox) = inbox();
         let mut resolver = Resolver::new(sender);
         assert_eq!(resolver.resolve(ResolveId(3), "localhost", 7946, Lookup::Host), None);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_threads_are_there_as_names_were_asked_for_at_once() {
+    fn threads_match_concurrent_lookups() {
         let (sender, mut inbox) = inbox();
         let mut resolver = Resolver::new(sender);
         for number in 0..5 {
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_a_thread_is_answered_once() {
+    fn lookup_without_thread_is_answered_once() {
         let (sender, mut inbox) = inbox();
         let mut resolver = Resolver::new(sender);
         resolver.start = |_| Err(io::Error::from_raw_os_error(11));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_resolvers_words() {
+    fn resolver_error_messages() {
         let cases = [
             ("failed to lookup address information: Name or service not known", "no such host"),
             (
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hosts_of_a_service_are_found_in_their_order() {
+    fn srv_hosts_keep_their_order() {
         let servers = srv_lookup::tests::servers(&[
             (3, 0, 7999, "127.42.0.3"),
             (1, 0, 0, "127.42.0.1"),
@@ -290,14 +290,14 @@ mod tests {
     }
 
     #[test]
-    fn a_service_whose_hosts_have_no_address_has_none() {
+    fn srv_hosts_without_addresses_yield_none() {
         let servers = srv_lookup::tests::servers(&[(1, 0, 7946, "300.1.1.1"), (2, 0, 7946, "300.1.1.2")]);
         let words = "lookup 300.1.1.1: no such host";
         assert_eq!(ask_service("_serf._tcp", 7946, &servers), Err(words.to_owned()));
     }
 
     #[test]
-    fn an_address_is_no_service() {
+    fn address_is_not_an_srv_name() {
         let (sender, _inbox) = inbox();
         let mut resolver = Resolver::new(sender);
         for text in ["127.0.0.9", "", "bogus host"] {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_may_be_absolute() {
+    fn absolute_name_is_accepted() {
         for (host, is_name) in
             [("example.test.", true), ("localhost.", true), (".", false), ("127.1.", false)]
         {

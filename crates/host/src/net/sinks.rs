@@ -33,7 +33,7 @@ pub struct Sinks {
     pub statsd: Option<String>,
     /// Address of statsite as `host:port`, for a stream.
     pub statsite: Option<String>,
-    /// Service manager that started the process and wants to be told about it.
+    /// Service manager that started the process and wants notifications about it.
     pub service_manager: Option<ServiceManager>,
 }
 
@@ -242,15 +242,15 @@ impl Feed {
     }
 }
 
-fn deliver_all(pieces: &Jobs<Vec<u8>>, target: Target, lost: &AtomicU64, tell: impl Fn(String)) {
+fn deliver_all(pieces: &Jobs<Vec<u8>>, target: Target, lost: &AtomicU64, report: impl Fn(String)) {
     let mut delivery = Delivery { target, link: None, refused: Vec::new(), resting_until: None };
     while let Some(piece) = pieces.next() {
         let lost = lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            tell(format!("{}: the receiver is too slow, dropped {lost} messages", delivery.target.shown()));
+            report(format!("{}: the receiver is too slow, dropped {lost} messages", delivery.target.shown()));
         }
         if let Err(why) = delivery.deliver(&piece, Instant::now()) {
-            tell(why);
+            report(why);
         }
     }
 }
@@ -294,11 +294,11 @@ impl Delivery {
         link.send(piece).map_err(|error| self.error_message(&error))?;
         let is_refused =
             |socket: &UdpSocket| socket.peer_addr().is_ok_and(|addr| self.refused.contains(&addr));
-        let nobody_is_left = matches!(&link, Link::Udp(socket) if is_refused(socket));
+        let has_no_receiver = matches!(&link, Link::Udp(socket) if is_refused(socket));
         self.link = Some(link);
         match refusal {
             // A program may listen at another address of the name.
-            Some(_) if !nobody_is_left => Ok(()),
+            Some(_) if !has_no_receiver => Ok(()),
             Some(why) => {
                 self.refused.clear();
                 Err(why)
@@ -315,7 +315,7 @@ impl Delivery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::inbox::{Inbox, inbox};
     use crate::os::alone::alone;
     use socket2::SockRef;
@@ -336,7 +336,7 @@ mod tests {
     }
 
     /// Returns all reported failures, after the feed has ended.
-    fn told(feed: Feed, inbox: &mut Inbox) -> Vec<String> {
+    fn reported(feed: Feed, inbox: &mut Inbox) -> Vec<String> {
         feed.close().wait(Instant::now() + PATIENCE);
         std::iter::from_fn(|| inbox.take())
             .map(|arrival| match arrival {
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_arrive_as_they_are() {
+    fn datagrams_arrive_unchanged() {
         let server = UdpSocket::bind("127.42.1.1:0").expect("the loopback is there");
         server.set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
         let addr = server.local_addr().expect("it is bound");
@@ -362,11 +362,11 @@ mod tests {
             feed.submit(piece);
             assert_eq!(received(|buffer| server.recv(buffer)), piece);
         }
-        assert_eq!(told(feed, &mut inbox), [""; 0]);
+        assert_eq!(reported(feed, &mut inbox), [""; 0]);
     }
 
     #[test]
-    fn nobody_to_take_datagrams_is_told() {
+    fn missing_receiver_is_reported() {
         alone(|| {
             let server = UdpSocket::bind("127.42.1.2:0").expect("the loopback is there");
             let addr = server.local_addr().expect("it is bound");
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_go_where_nobody_has_refused_them() {
+    fn datagrams_avoid_refusing_address() {
         let [v6, v4, other] = ["[::1]:8125", "127.0.0.1:8125", "192.0.2.1:8125"]
             .map(|text| text.parse::<SocketAddr>().expect("an address"));
         for (refused, expected) in [
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_ends_is_made_again_and_loses_nothing() {
+    fn closed_stream_reconnects_without_loss() {
         let server = TcpListener::bind("127.42.1.3:0").expect("the loopback is there");
         let addr = server.local_addr().expect("it is bound");
         SockRef::from(&server).set_read_timeout(Some(PATIENCE)).expect("a socket takes it");
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sink_that_is_not_there_is_told_once_and_then_left_alone() {
+    fn missing_sink_is_reported_once() {
         alone(|| {
             let server = TcpListener::bind("127.42.1.4:0").expect("the loopback is there");
             let addr = server.local_addr().expect("it is bound");
@@ -430,7 +430,7 @@ mod tests {
             for _ in 0..5 {
                 feed.submit(b"x\n");
             }
-            assert_eq!(told(feed, &mut inbox), [format!("{addr}: connection refused")]);
+            assert_eq!(reported(feed, &mut inbox), [format!("{addr}: connection refused")]);
 
             let mut delivery = delivery(Target::Stream(addr.to_string()));
             let now = Instant::now();
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_are_none_are_told() {
+    fn invalid_addresses_are_reported() {
         let cases = [
             ("127.0.0.1", "address 127.0.0.1: missing port in address"),
             ("127.0.0.1:99999", "address 99999: invalid port"),
@@ -456,10 +456,10 @@ mod tests {
     }
 
     #[test]
-    fn syslog_is_whoever_listens_first() {
+    fn syslog_uses_first_listening_socket() {
         alone(|| {
-            let folder = Folder::new();
-            let paths = ["absent", "stream", "datagrams"].map(|name| folder.at(name)).to_vec();
+            let dir = TempDir::new();
+            let paths = ["absent", "stream", "datagrams"].map(|name| dir.at(name)).to_vec();
             let tried: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
             let why = local(&paths).expect_err("nobody is there");
             assert_eq!(why, format!("Unix syslog delivery error: nobody listens on {}", tried.join(", ")));
@@ -478,12 +478,12 @@ mod tests {
             let (stream, _) = listener.accept().expect("it is connected");
             let lines = io::BufReader::new(stream).lines().take(2).map(|line| line.expect("it is text"));
             assert_eq!(lines.collect::<Vec<_>>(), ["<133>two \t* of", "<133>three"], "a message is a line");
-            assert_eq!(told(feed, &mut inbox), [""; 0]);
+            assert_eq!(reported(feed, &mut inbox), [""; 0]);
         });
     }
 
     #[test]
-    fn pieces_without_room_are_counted() {
+    fn dropped_pieces_are_counted() {
         let (go, wait) = std::sync::mpsc::channel::<()>();
         let (done, results) = std::sync::mpsc::channel();
         let lost = Arc::new(AtomicU64::new(0));
@@ -500,9 +500,9 @@ mod tests {
         }
         go.send(()).expect("it waits");
         feed.close().wait(Instant::now() + PATIENCE);
-        let told: Vec<String> = results.try_iter().collect();
+        let reported: Vec<String> = results.try_iter().collect();
         assert_eq!(
-            told,
+            reported,
             ["bogus host:9: the receiver is too slow, dropped 3 messages", "lookup bogus host: no such host"],
             "it fails besides"
         );

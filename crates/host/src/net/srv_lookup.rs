@@ -422,7 +422,7 @@ pub(crate) mod tests {
     ];
 
     #[test]
-    fn providers_come_in_their_order_from_the_first_server_that_knows() {
+    fn targets_come_in_order_from_first_answer() {
         let expected =
             [provider("a.test", 1), provider("b.test", 2), provider("c.test", 3), provider("d.test", 4)];
         for moods in [&[Mood::Honest][..], &[Mood::Brief], &[Mood::Confused], &[Mood::Broken, Mood::Honest]] {
@@ -439,7 +439,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_not_offered_is_no_such_host() {
+    fn unknown_service_is_no_such_host() {
         let servers = serve(&[Mood::Honest], RECORDS);
         let long = "x".repeat(64);
         for name in ["_other._tcp.example.test", "_empty._tcp.example.test", "_serf._tcp.", &long] {
@@ -448,12 +448,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_failure_for_one_family_does_not_hide_the_other() {
+    fn failure_of_one_family_keeps_the_other() {
         assert_eq!(addresses("v6.example.test.", &servers(&[])), Ok(vec![Ipv6Addr::LOCALHOST.into()]));
     }
 
     #[test]
-    fn a_server_that_is_no_help_is_named() {
+    fn failing_server_is_named() {
         let servers = serve(&[Mood::Broken], RECORDS);
         let words = format!("lookup _serf._tcp.x on {}: server misbehaving", servers.addrs[0]);
         assert_eq!(providers("_serf._tcp.x", &servers), Err(words));
@@ -466,7 +466,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_search_domain_that_fails_is_not_the_last_one() {
+    fn failed_search_domain_tries_next() {
         let search = ["broken.test", "silent.test"].map(str::to_owned).to_vec();
         let servers = Servers { search, dots: 5, ..serve(&[Mood::Honest], &[(1, 0, 7, "a.test")]) };
         assert_eq!(servers.search_names("_serf._tcp.example.test").len(), 3, "the name itself is the last");
@@ -474,7 +474,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_silent_server_is_not_waited_for_any_longer_than_the_deadline() {
+    fn silent_server_times_out_at_deadline() {
         let servers = serve(&[Mood::Silent], RECORDS);
         let name = Name::new("_serf._tcp.example.test").expect("a name");
         let soon = Instant::now() + Duration::from_millis(20);
@@ -486,7 +486,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_systems_configuration_is_understood() {
+    fn resolv_conf_is_parsed() {
         let text = "# comment\n; comment\nnameserver 10.0.0.2 # first\nnameserver fe80::1%3\n\
                     nameserver 2001:db8::1\nnameserver\nnameserver fe80::1%nosuch0\nnameserver 10.0.0.4\n\
                     domain old.test\nsearch a.test b.test\noptions edns0 ndots:5 timeout:1\noptions ndots:x\n";

@@ -1,10 +1,11 @@
 //! Requests to a daemon on a Unix socket, such as Docker. A response may go on for ever, so each has a thread.
 //!
-//! Invariant: a request ends with exactly one [`ExtInput::UnixEnd`], unless it was closed.
+//! Invariant: a request ends with exactly one [`Input::UnixEnd`], unless it was closed.
 
 use crate::inbox::Sender;
 use crate::os::worker::thread_named;
 use socket2::{Domain, SockAddr, Socket, Type};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{self, Read, Write};
@@ -12,7 +13,7 @@ use std::net::Shutdown;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use villein_agent::internal::io::ExtInput;
+use villein_agent::internal::io::Input;
 use villein_agent::io::FileContents;
 use villein_rpc::system::os_words;
 
@@ -32,7 +33,7 @@ impl UnixRequests {
     }
 
     /// Starts a request. Returns its end if that is known at once.
-    pub(crate) fn start(&mut self, id: u64, path: &[u8], request: &str) -> Option<ExtInput> {
+    pub(crate) fn start(&mut self, id: u64, path: &[u8], request: &str) -> Option<Input<'static>> {
         self.open.retain(|_, socket| socket.strong_count() > 0);
         let (path, inbox, request) =
             (Path::new(OsStr::from_bytes(path)), self.inbox.clone(), request.to_owned());
@@ -41,12 +42,11 @@ impl UnixRequests {
             self.open.insert(id, Arc::downgrade(&socket));
             thread_named("unix").spawn(move || {
                 let error = relay(&socket, id, &request, &inbox).err().map(|error| os_words(&error));
-                let _ = inbox.put_any_blocking(ExtInput::UnixEnd(id, error));
+                let _ = inbox.queue_blocking(Input::UnixEnd { id, error: error.map(Cow::Owned) });
             })
         });
-        started
-            .err()
-            .map(|error| ExtInput::UnixEnd(id, Some(format!("{}: {}", path.display(), os_words(&error)))))
+        let error = format!("{}: {}", path.display(), os_words(&started.err()?));
+        Some(Input::UnixEnd { id, error: Some(error.into()) })
     }
 
     /// Ends a request, and with it its thread.
@@ -80,8 +80,8 @@ fn relay(mut socket: &Socket, id: u64, request: &str, inbox: &Sender) -> io::Res
         match socket.read(&mut buffer) {
             Ok(0) => return Ok(()),
             Ok(length) => {
-                let data = ExtInput::UnixData(id, FileContents(buffer[..length].to_vec()));
-                inbox.put_any_blocking(data).map_err(|_| io::ErrorKind::BrokenPipe)?;
+                let data = Input::UnixData { id, bytes: FileContents(buffer[..length].to_vec()) };
+                inbox.queue_blocking(data).map_err(|_| io::ErrorKind::BrokenPipe)?;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),

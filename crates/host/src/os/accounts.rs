@@ -87,7 +87,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_files_say_what_the_c_library_says() {
+    fn account_files_match_libc() {
         let passwd = read("/etc/passwd");
         assert!(users(&passwd).any(|user| user.name == "root"));
         for ours in users(&passwd) {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_named_in_full() {
+    fn group_member_needs_full_name() {
         let user = users("deploy:x:7:7::/home/deploy:/bin/sh").next().expect("it is one");
         let text = "deploy:x:7:deploy\nvillein:x:8:root, deploy\nwheel:x:9:deployer\n#adm:x:4:deploy\n";
         assert_eq!(memberships(text, &user), [7, 8].map(Gid::from_raw));
@@ -114,7 +114,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_line_costs_no_other(line in "[a-z0-9:,# ]{0,30}") {
+        fn damaged_line_is_skipped(line in "[a-z0-9:,# ]{0,30}") {
             prop_assert!(users(&(line.clone() + "\nroot:x:0:0::/:/bin/sh\n")).last().is_some_and(|user| user.uid.is_root()));
             let text = line + "\nroot:x:0:\n";
             prop_assert_eq!(groups(&text).last().map(|(_, gid, _)| gid.as_raw()), Some(0));

@@ -1,4 +1,4 @@
-//! Runs a unit test in a process of its own.
+//! Runs a test in a process of its own.
 //!
 //! Tests are threads of one process, and some start programs. Between its fork and its exec, such a child has a copy of
 //! every descriptor. So a socket, pipe or locked file that another test closes stays open for a moment.
@@ -11,9 +11,9 @@ use std::{env, thread};
 const INSIDE: &str = "VILLEIN_TEST_ALONE";
 
 /// Runs the body of the calling test where no other test runs.
-pub(crate) fn alone(body: impl FnOnce()) {
-    if let Err(said) = run(body) {
-        panic!("{said}");
+pub fn alone(body: impl FnOnce()) {
+    if let Err(printed) = run(body) {
+        panic!("{printed}");
     }
 }
 
@@ -28,9 +28,9 @@ fn run(body: impl FnOnce()) -> Result<(), String> {
     let program = env::current_exe().expect("it runs");
     let output = Command::new(program).args(["--exact", test]).env(INSIDE, "1").output();
     let output = output.expect("it runs once more");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     // A name that matches no test would succeed too.
-    if output.status.success() && said.contains(" 1 passed") { Ok(()) } else { Err(said) }
+    if output.status.success() && printed.contains(" 1 passed") { Ok(()) } else { Err(printed) }
 }
 
 #[cfg(test)]
@@ -38,7 +38,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_over_there_is_a_failure_here() {
-        assert!(run(|| panic!("the body has run")).is_err_and(|said| said.contains("the body has run")));
+    fn child_failure_fails_the_test() {
+        assert!(
+            run(|| panic!("the body has run")).is_err_and(|printed| printed.contains("the body has run"))
+        );
     }
 }

@@ -53,7 +53,7 @@ impl Clock {
     /// machine slept.
     pub fn slept(&mut self) -> Option<Duration> {
         let ahead = self.ahead();
-        let is_news = self.ahead.is_none_or(|told| ahead > told + limits::CLOCKS_APART);
+        let is_news = self.ahead.is_none_or(|reported| ahead > reported + limits::CLOCKS_APART);
         is_news.then(|| *self.ahead.insert(ahead))
     }
 
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measured_time_has_a_name_in_both_worlds() {
+    fn monotonic_time_converts_both_ways() {
         let clock = Clock::new();
         let before = clock.now();
         let system = clock.system(before).expect("it is not far away");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sleep_is_told_once() {
+    fn suspend_is_reported_once() {
         let mut clock = Clock::new();
         let ahead = clock.slept().expect("it is told at first");
         assert_eq!(clock.slept(), None);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offset_is_that_of_the_zone() {
+    fn offset_matches_time_zone() {
         let mut clock = Clock::with(TimeZone::fixed(jiff::tz::offset(-5)));
         let reading = clock.read();
         assert_eq!(reading.offset_seconds, -5 * 3600);

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_low_limit_of_open_files_is_raised_and_a_high_one_kept() {
+    fn open_file_limit_is_only_raised() {
         let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("there is a limit");
         let wanted = hard.min(limits::OPEN_FILES);
         for (before, after) in [(wanted / 2, wanted), (hard, hard)] {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn architectures_have_the_names_that_scripts_know() {
+    fn architecture_names_match_scripts() {
         for (ours, shared) in [("x86_64", "amd64"), ("aarch64", "arm64"), ("riscv64", "riscv64")] {
             assert_eq!(shared_name(ours), shared);
         }

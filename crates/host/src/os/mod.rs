@@ -1,7 +1,7 @@
 //! Facts and services of the operating system: clocks, accounts, processes, threads and the service manager.
 
 pub(crate) mod accounts;
-#[cfg(test)]
+#[cfg(any(test, feature = "conformance"))]
 pub(crate) mod alone;
 pub(crate) mod clock;
 pub(crate) mod machine;

@@ -40,7 +40,7 @@ const PASSED: [&str; 5] = ["LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS", "LISTEN
 /// Status text of a service that stopped because another member has its name.
 const NAME_LOST: &str = "another member has the same name: set a unique node_name and start the agent again";
 
-/// Service manager that wants to be told about this process.
+/// Service manager that wants notifications about this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceManager {
     /// Its address: a path, or `@` and a name in the abstract namespace.
@@ -78,7 +78,7 @@ pub(crate) fn private_variables() -> impl Iterator<Item = &'static str> {
     VARIABLES.into_iter().chain(PASSED)
 }
 
-/// Finds the service manager that started this process and wants to be told about it, from the environment.
+/// Finds the service manager that started this process and wants notifications about it, from the environment.
 pub fn service_manager() -> Option<ServiceManager> {
     let socket = std::env::var_os(SOCKET).filter(|socket| !socket.is_empty())?;
     let watchdog = sd_notify::watchdog_enabled().filter(|time| !time.is_zero());
@@ -157,7 +157,7 @@ pub(crate) fn text(states: &[ServiceState]) -> String {
 mod tests {
     use super::*;
     use crate::driver::writers::Writers;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
     use crate::inbox::{Arrival, inbox};
     use crate::net::sinks::Sinks;
     use nix::time::{ClockId, clock_gettime};
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_at_once_is_one_message() {
+    fn simultaneous_states_are_one_message() {
         let members = ServiceState::Members { alive: 3, failed: 1 };
         assert_eq!(text(&[ServiceState::Ready, members]), "READY=1\nSTATUS=3 alive, 1 failed\n");
         assert_eq!(text(&[ServiceState::Watchdog]), "WATCHDOG=1\n");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_known_by_device_and_inode() {
+    fn journal_stream_matches_device_and_inode() {
         let (ours, other) = UnixStream::pair().expect("sockets can be made");
         let name = |stream: &UnixStream| {
             let stat = fstat(stream).expect("it is open");
@@ -211,29 +211,29 @@ mod tests {
 
     /// The manager compares the time in the message with its own clock reading at the moment of its request.
     #[test]
-    fn a_reload_is_told_with_the_time_of_the_machine() {
+    fn reload_carries_monotonic_time() {
         let reading = || {
             let now = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC).expect("there is a clock"));
             now.as_micros()
         };
         let before = reading();
-        let told = text(&[ServiceState::Reloading]);
+        let sent = text(&[ServiceState::Reloading]);
         let after = reading();
-        let time = told.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect("both are told");
+        let time = sent.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect("both are told");
         let time: u128 = time.trim_end().parse().expect("a number");
         assert!((before..=after).contains(&time), "{before} {time} {after}");
     }
 
     #[test]
-    fn both_kinds_of_sockets_are_reached() {
-        let folder = Folder::new();
+    fn path_and_abstract_sockets_are_reached() {
+        let dir = TempDir::new();
         let name = format!("villein-notify-{}", std::process::id());
         let hidden = SocketAddr::from_abstract_name(&name).expect("it is short");
         let by_name = UnixDatagram::bind_addr(&hidden).expect("the name is ours");
-        let by_path = UnixDatagram::bind(folder.at("n")).expect("the directory can be written");
+        let by_path = UnixDatagram::bind(dir.at("n")).expect("the directory can be written");
         let (sender, mut inbox) = inbox();
         for (socket, manager) in
-            [(OsString::from(format!("@{name}")), by_name), (folder.at("n").into(), by_path)]
+            [(OsString::from(format!("@{name}")), by_name), (dir.at("n").into(), by_path)]
         {
             let mut outlets = outlets(socket, sender.clone());
             assert_eq!(outlets.notify(&[ServiceState::Ready]), None);
@@ -245,10 +245,10 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_several_lines_is_one_word_of_the_protocol() {
-        let folder = Folder::new();
-        let listener = UnixDatagram::bind(folder.at("n")).expect("the directory can be written");
-        let manager = ServiceManager { socket: folder.at("n").into(), watchdog: None };
+    fn multiline_status_is_one_assignment() {
+        let dir = TempDir::new();
+        let listener = UnixDatagram::bind(dir.at("n")).expect("the directory can be written");
+        let manager = ServiceManager { socket: dir.at("n").into(), watchdog: None };
         manager.show("it failed:\n\t* READY=1\n\nMAINPID=1\n");
         assert_eq!(received(&listener), "STATUS=it failed: * READY=1 MAINPID=1\n");
         manager.show(&"\u{1f600}".repeat(5_000));
@@ -256,9 +256,9 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_that_is_not_reached_is_told() {
-        let folder = Folder::new();
-        let absent = folder.at("n").into_os_string();
+    fn unreachable_manager_is_reported() {
+        let dir = TempDir::new();
+        let absent = dir.at("n").into_os_string();
         let cases = [
             (absent.clone(), format!("{}: no such file or directory", absent.display())),
             ("n".into(), "NOTIFY_SOCKET is 'n', which is neither an absolute path nor @NAME".to_owned()),
@@ -278,12 +278,12 @@ mod tests {
 
     /// Waiting for such a manager would be in vain, and messages that wait too long would be lost.
     #[test]
-    fn a_manager_that_takes_nothing_is_not_waited_for() {
+    fn stalled_manager_is_not_awaited() {
         const MESSAGES: usize = 600;
-        let folder = Folder::new();
-        let manager = UnixDatagram::bind(folder.at("n")).expect("the directory can be written");
+        let dir = TempDir::new();
+        let manager = UnixDatagram::bind(dir.at("n")).expect("the directory can be written");
         let (sender, _inbox) = inbox();
-        let mut outlets = outlets(folder.at("n"), sender);
+        let mut outlets = outlets(dir.at("n"), sender);
         for alive in 0..MESSAGES {
             outlets.notify(&[ServiceState::Members { alive, failed: 0 }]);
         }
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_without_a_manager_has_nobody_to_tell() {
+    fn no_manager_gets_no_notifications() {
         let (sender, mut inbox) = inbox();
         let mut outlets = Writers::new(None, Sinks::default(), sender).expect("no thread is needed");
         assert_eq!(outlets.notify(&[ServiceState::Ready]), None);

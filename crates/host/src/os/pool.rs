@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_run_at_once_and_a_bounded_number_of_threads_stay_until_the_end() {
+    fn jobs_run_concurrently_with_bounded_idle_threads() {
         let pool = Pool::default();
         let [first, second] = [(); 2].map(|()| together(&pool, limits::IDLE_THREADS + 5));
         assert_eq!(first.intersection(&second).count(), limits::IDLE_THREADS);

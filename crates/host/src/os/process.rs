@@ -96,7 +96,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn the_table_of_processes_is_read_behind_the_name() {
+    fn stat_is_parsed_after_command_name() {
         let rest = "1 7 7 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 4242 2600960";
         let read = |text: &str| Stat::parse(text).map(|stat| (stat.has_ended, stat.group, stat.started));
         assert_eq!(read(&format!("7 (sh) S {rest}")), Some((false, 7, 4242)));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_found_by_more_than_its_number() {
+    fn process_identity_is_more_than_its_pid() {
         let (mut reader, mut writer) = io::pipe().expect("a pipe");
         let mut command = Command::new("cat");
         command.stdin(Stdio::piped()).stdout(writer.try_clone().expect("it is open"));

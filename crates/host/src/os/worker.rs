@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_beyond_the_room_come_back_and_the_others_are_done_in_order() {
+    fn excess_jobs_are_returned_and_others_run_in_order() {
         let (go, wait) = channel::<()>();
         let (done, results) = channel();
         let worker = Worker::start(thread_named("test"), 2, move |jobs| {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_take_room_until_they_are_taken() {
+    fn queued_bytes_count_until_taken() {
         let (go, wait) = channel::<()>();
         let worker = Worker::start(thread_named("test"), 5, move |pieces| {
             wait.recv().expect("it is told");

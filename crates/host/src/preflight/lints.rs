@@ -11,43 +11,40 @@ use nix::unistd::Uid;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::File;
-use villein_agent::config::decode::{Problem, decode};
-use villein_agent::config::origin::Origins;
+use villein_agent::internal::config::decoder::{Problem, decode};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::entry::exec;
-use villein_agent::internal::config::extension::{Extension, NewKeys};
 use villein_agent::internal::config::lint::command::Line;
 use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
+use villein_agent::internal::config::origins::Origins;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::io::ConfigFile;
 use villein_agent::limits::REMARKS;
 use villein_core::text::Text;
 
 /// Lints merged settings. `is_here` says that their agent runs on this machine.
-pub(super) fn of(file: &File, extension: &Extension, is_here: bool) -> Vec<Diagnostic> {
+pub(super) fn of(file: &RawConfig, is_here: bool) -> Vec<Diagnostic> {
     if !is_here {
-        return lint::lint(file, extension);
+        return lint::lint(file);
     }
     let node_name = file.node_name.clone().or_else(|| Some(machine::host_name().into()));
-    let mut found = lint::lint(&File { node_name, ..file.clone() }, extension);
+    let mut found = lint::lint(&RawConfig { node_name, ..file.clone() });
     // A mistake in the text of a check explains why its program is not found.
     let explained: BTreeSet<String> =
         found.iter().map(|one| one.key.clone()).filter(|key| lint::check::is_check(key)).collect();
-    let unexplained =
-        of_machine(file, extension).into_iter().filter(|problem| !explained.contains(&problem.key));
+    let unexplained = of_machine(file).into_iter().filter(|problem| !explained.contains(&problem.key));
     found.extend(unexplained.map(|problem| Diagnostic::of(Severity::Warning, problem)));
     found
 }
 
 /// Remarks for the log of an agent with these sources, each with its file and line.
-pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
+pub(crate) fn lines(files: &[ConfigFile], flags: &RawConfig) -> Vec<String> {
     let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
     // A file that cannot be read has a message of its own.
     let Some(decoded) = decoded.collect::<Option<Vec<_>>>() else { return Vec::new() };
-    let extension = Extension::merged(decoded.iter().map(|(_, decoded)| decoded), &NewKeys::default());
     let origins = Origins::new(decoded, flags);
     let mut warnings =
-        of(&origins.merged(), &extension, true).into_iter().map(Problem::from).chain(origins.other_voters());
+        of(&origins.merged(), true).into_iter().map(Problem::from).chain(origins.other_voters());
     let mut lines: Vec<String> =
         warnings.by_ref().take(REMARKS).map(|warning| origins.told(warning)).collect();
     lines.extend(
@@ -64,8 +61,8 @@ pub fn command_flaw(text: &str) -> Option<Flaw> {
     line.flaw.clone().or_else(|| Some(Flaw::new(format!("cannot run: {}", runnable::of_line(&line)?), "")))
 }
 
-fn of_machine(file: &File, extension: &Extension) -> Vec<Problem> {
-    let mut found: Vec<Problem> = lint::all_values(file, extension).iter().filter_map(command).collect();
+fn of_machine(file: &RawConfig) -> Vec<Problem> {
+    let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
     found
@@ -104,7 +101,7 @@ fn user(name: &Text) -> Option<Flaw> {
 }
 
 /// Judges an agent that keeps files, and after a restart has no way to know that there are other members.
-fn joins_itself(file: &File) -> Option<Flaw> {
+fn joins_itself(file: &RawConfig) -> Option<Flaw> {
     let has_other_way =
         file.snapshot_path.is_some() || file.discover.is_some() || !file.start_join.is_empty();
     if has_other_way || file.files.is_empty() || file.retry_join.is_empty() {

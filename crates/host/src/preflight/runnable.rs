@@ -57,8 +57,8 @@ pub(super) fn why_not(words: &[&str]) -> Option<String> {
 fn find(program: &Path) -> Option<PathBuf> {
     match env::var_os("PATH").filter(|_| !program.as_os_str().as_bytes().contains(&b'/')) {
         None => Some(program.to_owned()),
-        Some(folders) => {
-            let found = env::split_paths(&folders).map(|folder| folder.join(program));
+        Some(dirs) => {
+            let found = env::split_paths(&dirs).map(|dir| dir.join(program));
             found.filter(|path| path.is_file()).min_by_key(|path| !is_executable(path))
         }
     }
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_that_cannot_run() {
+    fn unrunnable_programs_are_reported() {
         for (words, expected) in [
             (&["sh", "-c", "true"][..], None),
             (&["/bin/sh", "/etc/passwd"], None),
@@ -116,9 +116,9 @@ mod tests {
     }
 
     #[test]
-    fn scripts_whose_first_line_is_wrong() {
-        let folder = env::temp_dir().join(format!("villein-scripts-{}", std::process::id()));
-        fs::create_dir(&folder).expect("there is no such directory yet");
+    fn bad_shebang_is_reported() {
+        let dir = env::temp_dir().join(format!("villein-scripts-{}", std::process::id()));
+        fs::create_dir(&dir).expect("there is no such directory yet");
         let cases = [
             ("#!/bin/sh\n", None),
             ("#!/bin/sh\r\n", Some("its first line ends with a carriage return")),
@@ -127,14 +127,14 @@ mod tests {
             ("#!/usr/bin/env no-such-shell\n", Some("its interpreter no-such-shell was not found in PATH")),
         ];
         for (text, expected) in cases {
-            let path = folder.join("x.sh");
+            let path = dir.join("x.sh");
             fs::write(&path, text).expect("the directory is ours");
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the file is ours");
-            let trouble = of_file(&path);
+            let problem = of_file(&path);
             let expected = expected.map(|why| format!("{}: {why}", path.display()));
-            assert_eq!(trouble.is_some(), expected.is_some(), "{trouble:?}");
-            assert!(trouble.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
+            assert_eq!(problem.is_some(), expected.is_some(), "{problem:?}");
+            assert!(problem.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
         }
-        fs::remove_dir_all(&folder).expect("the directory is ours");
+        fs::remove_dir_all(&dir).expect("the directory is ours");
     }
 }

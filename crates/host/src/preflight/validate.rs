@@ -13,11 +13,12 @@ use crate::net::listener::{UNIX, check_place};
 use crate::net::{bind_plan, multicast, resolve, sinks};
 use crate::os::machine;
 use std::path::Path;
-use villein_agent::config::decode::Problem;
-use villein_agent::config::{Family, File, RPC_ADDR, kept, settings as check};
+use villein_agent::config::{Family, File, RPC_ADDR, kept};
+use villein_agent::internal::config::decoder::Problem;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
 use villein_agent::internal::config::entry::join;
-use villein_agent::internal::config::extension::Extension;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::values as check;
 use villein_agent::internal::render::template::{self, Template};
 use villein_core::text::Text;
 
@@ -52,7 +53,7 @@ pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
     let select = |all: &[Diagnostic], severities: &[Severity]| -> Vec<Problem> {
         all.iter().filter(|found| severities.contains(&found.severity)).cloned().map(Problem::from).collect()
     };
-    let Diagnostics { settings, state_files } = diagnose(file, &Extension::default(), is_here);
+    let Diagnostics { settings, state_files } = diagnose(&file.into(), is_here);
     let of_file = |(path, found): (String, Vec<Diagnostic>)| FileFindings {
         path,
         mistakes: select(&found, &[Severity::Fatal, Severity::Error]),
@@ -77,33 +78,33 @@ pub struct Diagnostics {
 }
 
 /// Checks merged settings. With `is_here` the agent is to run on this machine, which is then checked too.
-pub fn diagnose(file: &File, extension: &Extension, is_here: bool) -> Diagnostics {
+pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
     let mut found = Diagnostics::default();
     found.settings.extend(
         unusable_peers(file).into_iter().map(|error| Diagnostic { severity: Severity::Error, ..error }),
     );
-    found.settings.extend(lints::of(file, extension, is_here));
-    found.check_keys(file, extension);
+    found.settings.extend(lints::of(file, is_here));
+    found.check_keys(file);
     found.settings.extend(
         check::notices(file).into_iter().map(|(key, reason)| Diagnostic::new(Severity::Info, key, reason)),
     );
     let host_name = is_here.then(machine::host_name).unwrap_or_default();
     let name = file.node_name.clone().unwrap_or_else(|| Text::from(host_name));
     found.settings.extend(warnings::of_node(file, &name, open_rpc(file).as_deref()));
-    found.settings.extend(warnings::of_consul(file, &extension.keys));
+    found.settings.extend(warnings::of_consul(file));
     if !is_here {
-        found.settings.extend(addresses(file, extension));
-        found.settings.extend(clashes(file, extension));
+        found.settings.extend(addresses(file));
+        found.settings.extend(clashes(file));
         return found;
     }
     found.settings.extend(warnings::of_machine(file));
-    found.settings.extend(clashes(file, extension));
+    found.settings.extend(clashes(file));
     found
         .settings
         .extend(bind_plan::hindrances(file).into_iter().map(|(key, reason)| Diagnostic::fatal(key, reason)));
     found.refuse(
         "consul_addr",
-        extension.keys.consul_addr.iter().try_for_each(|text| bind_plan::can_listen(&text.to_string())),
+        file.consul_addr.iter().try_for_each(|text| bind_plan::can_listen(&text.to_string())),
     );
     if let Ok(Some(_)) = check::syslog(file) {
         found.refuse("enable_syslog", sinks::syslog_available());
@@ -143,11 +144,11 @@ impl Diagnostics {
     }
 
     /// Checks the settings alone, without the machine.
-    fn check_keys(&mut self, file: &File, extension: &Extension) {
+    fn check_keys(&mut self, file: &RawConfig) {
         let logs = file.enable_syslog == Some(true);
         let conflicts =
             check::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
-        for error in key_errors(file, extension).into_iter().chain(conflicts) {
+        for error in key_errors(file).into_iter().chain(conflicts) {
             // The facility has no effect unless the agent logs to syslog.
             let has_effect = logs || error.key != "syslog_facility";
             self.settings.push(if has_effect {
@@ -159,12 +160,12 @@ impl Diagnostics {
     }
 
     /// Finds files that follow the cluster and cannot be written.
-    fn check_generated_files(&mut self, file: &File) {
+    fn check_generated_files(&mut self, file: &RawConfig) {
         for (index, path) in
             file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
         {
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
-            let missing = folder.map(|folder| format!("directory {} does not exist", folder.display()));
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.is_dir());
+            let missing = dir.map(|dir| format!("directory {} does not exist", dir.display()));
             let why = missing.map_or_else(|| files::check_savable(path), Err);
             self.settings.extend(
                 why.err().map(|why| Diagnostic::new(Severity::Error, format!("files[{index}].path"), why)),
@@ -173,7 +174,7 @@ impl Diagnostics {
     }
 
     /// Fills each template in with members that are made up.
-    fn check_templates(&mut self, file: &File) {
+    fn check_templates(&mut self, file: &RawConfig) {
         for (index, spec) in file.files.iter().enumerate() {
             let Some(path) = &spec.template else { continue };
             let about =
@@ -193,7 +194,7 @@ impl Diagnostics {
     }
 
     /// Checks the files of tags and keys, if they exist.
-    fn check_state_files(&mut self, file: &File) {
+    fn check_state_files(&mut self, file: &RawConfig) {
         if let Some(path) = &file.tags_file {
             match files::read(path) {
                 Err(why) => self.refuse("tags_file", Err(why)),
@@ -243,7 +244,7 @@ impl Diagnostics {
 }
 
 /// Finds addresses that cannot work, as far as that can be known without a name lookup.
-fn unusable_peers(file: &File) -> Vec<Diagnostic> {
+fn unusable_peers(file: &RawConfig) -> Vec<Diagnostic> {
     let joins = [("start_join", &file.start_join), ("retry_join", &file.retry_join)];
     let joins = joins.into_iter().flat_map(|(key, texts)| {
         let wrong = move |(index, text): (usize, &Text)| {
@@ -260,14 +261,14 @@ fn unusable_peers(file: &File) -> Vec<Diagnostic> {
 }
 
 /// Finds addresses of the agent itself that no machine can have.
-fn addresses(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+fn addresses(file: &RawConfig) -> Vec<Diagnostic> {
     let given = [
         ("bind", &file.bind, false),
         ("advertise", &file.advertise, false),
         ("dns_addr", &file.dns_addr, true),
     ];
     let rpc = file.rpc_addr.iter().map(|text| ("rpc_addr".to_owned(), text));
-    let for_clients = rpc.chain(http_addresses(file, extension)).filter_map(|(key, text)| {
+    let for_clients = rpc.chain(http_addresses(file)).filter_map(|(key, text)| {
         let text = text.to_string();
         let checked = match text.strip_prefix(UNIX) {
             Some(path) => check_place(Path::new(path)),
@@ -283,15 +284,15 @@ fn addresses(file: &File, extension: &Extension) -> Vec<Diagnostic> {
 }
 
 /// The elements of `http_addr` and `consul_addr`, each with its key.
-fn http_addresses<'a>(file: &'a File, extension: &'a Extension) -> impl Iterator<Item = (String, &'a Text)> {
-    let lists = [("http_addr", &file.http_addr), ("consul_addr", &extension.keys.consul_addr)];
+fn http_addresses(file: &RawConfig) -> impl Iterator<Item = (String, &Text)> {
+    let lists = [("http_addr", &file.http_addr), ("consul_addr", &file.consul_addr)];
     lists
         .into_iter()
         .flat_map(|(key, all)| all.iter().enumerate().map(move |(at, text)| (format!("{key}[{at}]"), text)))
 }
 
 /// Finds addresses that two parts of the agent would listen on.
-fn clashes(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+fn clashes(file: &RawConfig) -> Vec<Diagnostic> {
     let text =
         |text: &Option<Text>, usual: &str| text.as_ref().map_or_else(|| usual.to_owned(), Text::to_string);
     let mut given = vec![
@@ -301,7 +302,7 @@ fn clashes(file: &File, extension: &Extension) -> Vec<Diagnostic> {
     let socket = file.rpc_socket.iter().map(|path| format!("{UNIX}{}", path.display()));
     given.extend(socket.map(|text| ("rpc_socket".to_owned(), text)));
     given.extend(file.dns_addr.iter().map(|text| ("dns_addr".to_owned(), text.to_string())));
-    given.extend(http_addresses(file, extension).map(|(key, text)| (key, text.to_string())));
+    given.extend(http_addresses(file).map(|(key, text)| (key, text.to_string())));
     let usual = |key: &str| if key == "bind" { 7946 } else { 0 };
     let place = |(key, text): &(String, String)| {
         let HostPort { host, port } = HostPort::parse(text).ok().filter(|_| !text.starts_with(UNIX))?;
@@ -350,7 +351,7 @@ fn can_be_host(host: &str) -> Result<(), String> {
 }
 
 /// Address at which other machines reach the RPC port, as far as that can be known without a name lookup.
-fn open_rpc(file: &File) -> Option<String> {
+fn open_rpc(file: &RawConfig) -> Option<String> {
     let text = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     warnings::is_open(&text).then_some(text)
 }

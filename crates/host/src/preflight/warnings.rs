@@ -8,11 +8,9 @@ use crate::net::listener::UNIX;
 use std::net::IpAddr;
 use std::path::Path;
 use villein_agent::config::File;
-use villein_agent::config::decode::Problem;
-use villein_agent::config::table::Slot;
+use villein_agent::internal::config::decoder::Problem;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::extension::Extension;
-use villein_agent::internal::config::extension::NewKeys;
+use villein_agent::internal::config::raw::{RawConfig, Record, Slot};
 use villein_core::text::Text;
 use villein_core::{character, limits};
 
@@ -20,16 +18,16 @@ use villein_core::{character, limits};
 const EXPOSED: &str = "the file is world-readable and contains a key or token that gives access to the cluster: run chmod o-r on it";
 
 /// The warning about a Consul API that listens for other hosts, and would refuse them all.
-pub(crate) fn of_consul(file: &File, keys: &NewKeys) -> Option<Diagnostic> {
+pub(crate) fn of_consul(file: &RawConfig) -> Option<Diagnostic> {
     let has_token =
-        file.rpc_auth.is_some() || file.http_read_token.is_some() || keys.http_register_token.is_some();
-    let shown = keys.consul_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token)?;
+        file.rpc_auth.is_some() || file.http_read_token.is_some() || file.http_register_token.is_some();
+    let shown = file.consul_addr.iter().map(Text::to_string).find(|text| is_open(text) && !has_token)?;
     let why = "without a token, it refuses containers and other hosts: set http_read_token";
     Some(about("consul_addr", format!("the Consul API listens on '{shown}': {why}")))
 }
 
 /// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
-pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
+pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     let mut warn = |key: &str, reason| warnings.push(about(key, reason));
     if let Some(why) = lint_name(name) {
@@ -59,14 +57,14 @@ pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<D
 }
 
 /// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
-pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
+pub(crate) fn of_machine(file: &RawConfig) -> Vec<Diagnostic> {
     let state_files =
         [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
     let state_files = state_files.into_iter().filter_map(|(key, what, path)| {
         let why = path.as_deref().and_then(|path| files::check_savable(path).err())?;
         Some(about(key, format!("the {what} file cannot be written: {why}")))
     });
-    let exposed = file.keyring_file.as_deref().filter(|path| files::is_for_everybody(path));
+    let exposed = file.keyring_file.as_deref().filter(|path| files::is_world_readable(path));
     let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
     let unreachable = crate::net::bind_plan::doubts(file).map(|(key, why)| about(key, why));
     state_files.chain(exposed).chain(unreachable).collect()
@@ -75,21 +73,15 @@ pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
 /// may read.
 pub fn exposed(path: &Path, file: &File) -> Option<Problem> {
-    exposed_secret(path, file, &Extension::default()).map(Problem::from)
+    exposed_secret(path, &file.into()).map(Problem::from)
 }
 
-/// The same, including new keys.
-pub fn exposed_secret(path: &Path, file: &File, extension: &Extension) -> Option<Diagnostic> {
-    let mut secrets = Vec::new();
-    let mut visit = |key: &str, slot: Slot<'_>| {
-        if matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty()) {
-            secrets.push(key.to_owned());
-        }
-    };
-    file.clone().slots().for_each(|(setting, slot)| visit(setting.key, slot));
-    extension.visit(visit);
-    let key = secrets.first()?;
-    files::is_for_everybody(path).then(|| about(key, EXPOSED.to_owned()))
+/// The same for settings with all keys.
+pub fn exposed_secret(path: &Path, file: &RawConfig) -> Option<Diagnostic> {
+    let is_secret = |slot: &Slot<'_>| matches!(slot, Slot::Secret(Some(secret)) if !secret.is_empty());
+    let mut file = file.clone();
+    let (setting, _) = file.places().find(|(_, slot)| is_secret(slot))?;
+    files::is_world_readable(path).then(|| about(setting.key, EXPOSED.to_owned()))
 }
 
 /// Whether other machines reach an address for clients, as far as that can be known without a name lookup.
@@ -132,15 +124,15 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_not_insisted_on() {
-        let open = File {
+    fn unenforced_encryption_warns() {
+        let open = RawConfig {
             gossip_verify_outgoing: Some(false),
             gossip_verify_incoming: Some(false),
-            ..File::default()
+            ..RawConfig::default()
         };
-        let about = |file: &File| reasons(of_node(file, &Text::from("a"), None));
+        let about = |file: &RawConfig| reasons(of_node(file, &Text::from("a"), None));
         assert_eq!(about(&open), [""; 0], "without keys there is nothing to insist on");
-        let keyed = File { encrypt_key: Some("key".into()), ..open };
+        let keyed = RawConfig { encrypt_key: Some("key".into()), ..open };
         let wanted = [
             "gossip_verify_outgoing is false: this agent sends unencrypted gossip even though it has encryption keys",
             "gossip_verify_incoming is false: this agent accepts unencrypted gossip even though it has encryption keys",
@@ -149,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cause_trouble() {
+    fn problematic_node_names_warn() {
         let long = "x".repeat(200);
         let cases: [(&[u8], bool); 13] = [
             (b"alpha-1.example", false),

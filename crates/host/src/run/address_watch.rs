@@ -29,7 +29,7 @@ const ADDRESS_NEWS: u32 = 0x10 | 0x100;
 #[doc(hidden)] // Its name in release 0.2.0.
 pub use self::Announced as Told;
 
-/// Address that others are told.
+/// Advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announced {
     /// The address.
@@ -43,8 +43,8 @@ pub struct Announced {
 /// Watches this host's addresses, and puts [`Arrival::AddressLost`] into the inbox when the host loses the one that
 /// others are told. An address that the host does not have (behind NAT) is not watched.
 /// `own_port` is the port of an agent that listens on this address alone, and may choose another one.
-pub(crate) fn watch(told: Announced, late: Rebinder, own_port: Option<u16>) -> io::Result<()> {
-    let interface = interface_of(told.ip, &Network::of_machine());
+pub(crate) fn watch(announced: Announced, late: Rebinder, own_port: Option<u16>) -> io::Result<()> {
+    let interface = interface_of(announced.ip, &Network::of_machine());
     if interface.is_none() && own_port.is_none() {
         return Ok(());
     }
@@ -55,12 +55,12 @@ pub(crate) fn watch(told: Announced, late: Rebinder, own_port: Option<u16>) -> i
         SockProtocol::NetlinkRoute,
     )?;
     bind(news.as_raw_fd(), &NetlinkAddr::new(0, ADDRESS_NEWS))?;
-    thread_named("addresses").spawn(move || follow((told, interface), &news, &late, own_port))?;
+    thread_named("addresses").spawn(move || follow((announced, interface), &news, &late, own_port))?;
     Ok(())
 }
 
 fn follow(
-    (mut told, mut interface): (Announced, Option<String>),
+    (mut announced, mut interface): (Announced, Option<String>),
     news: &OwnedFd,
     late: &Rebinder,
     own_port: Option<u16>,
@@ -72,13 +72,13 @@ fn follow(
         // A new address often comes right after the old one is gone.
         while wait(news, Some(limits::ADDRESS_SETTLED)) {}
         let network = Network::of_machine();
-        let (lost, is_there) = (told.ip, interface_of(told.ip, &network).is_some());
+        let (lost, is_there) = (announced.ip, interface_of(announced.ip, &network).is_some());
         let next = match &interface {
             _ if is_there => None,
-            Some(interface) => successor(&told, interface, network.clone()),
+            Some(interface) => successor(&announced, interface, network.clone()),
             None => network.announced_in_any_family(),
         };
-        // A new IPv6 address cannot be used at once. The kernel tells when it can.
+        // A new IPv6 address cannot be used at once. The kernel reports when it can.
         let listens = |ip: &IpAddr| {
             own_port.is_none_or(|port| gossip(*ip, port).map(|new| late.replace_gossip_sockets(new)).is_ok())
         };
@@ -86,7 +86,7 @@ fn follow(
         let was_lost = std::mem::replace(&mut is_lost, !is_there && now.is_none() && interface.is_some());
         pause = is_lost.then_some(limits::ADDRESS_REMINDER);
         if let Some(now) = now {
-            (told.ip, interface) = (now, interface_of(now, &network));
+            (announced.ip, interface) = (now, interface_of(now, &network));
         }
         let arrival = match (is_lost || now.is_some(), was_lost) {
             (true, _) => Arrival::AddressLost { lost, now },
@@ -120,10 +120,10 @@ fn interface_of(ip: IpAddr, network: &Network) -> Option<String> {
     Some(found.name.clone())
 }
 
-/// Address that others should be told instead.
-fn successor(told: &Announced, interface: &str, mut network: Network) -> Option<IpAddr> {
+/// Address to advertise instead.
+fn successor(announced: &Announced, interface: &str, mut network: Network) -> Option<IpAddr> {
     network.addrs.retain(|addr| addr.name == interface);
-    network.announced(told.ipv6).filter(|_| told.is_chosen)
+    network.announced(announced.ipv6).filter(|_| announced.is_chosen)
 }
 
 #[cfg(test)]
@@ -142,17 +142,18 @@ mod tests {
     }
 
     #[test]
-    fn the_next_address_is_one_of_the_same_interface() {
-        let told = |is_chosen| Announced { ip: IpAddr::from([10, 0, 0, 5]), is_chosen, ipv6: false };
+    fn next_address_is_on_same_interface() {
+        let announced = |is_chosen| Announced { ip: IpAddr::from([10, 0, 0, 5]), is_chosen, ipv6: false };
         let both = [("docker0", "172.17.0.1"), ("eth0", "10.0.0.9")];
-        let next = |is_chosen, addrs: &[(&str, &str)]| successor(&told(is_chosen), "eth0", network(addrs));
+        let next =
+            |is_chosen, addrs: &[(&str, &str)]| successor(&announced(is_chosen), "eth0", network(addrs));
         assert_eq!(next(true, &both), Some(IpAddr::from([10, 0, 0, 9])));
         assert_eq!(next(true, &both[..1]), None, "a bridge of containers leads nowhere");
         assert_eq!(next(false, &both), None, "a setting names the address");
     }
 
     #[test]
-    fn a_loopback_address_and_one_of_another_machine_are_not_watched() {
+    fn loopback_and_foreign_addresses_are_not_watched() {
         let here = network(&[("lo", "127.0.0.1"), ("eth0", "10.0.0.9")]);
         let of = |ip: [u8; 4]| interface_of(IpAddr::from(ip), &here);
         assert_eq!(of([10, 0, 0, 9]).as_deref(), Some("eth0"));

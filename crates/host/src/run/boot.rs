@@ -20,7 +20,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 use villein_agent::config::{Config, RecordedConfig};
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::extension::SourcesExtension;
+use villein_agent::internal::config::setup::Setup;
 use villein_agent::io::Socket;
 use villein_agent::recording::Header;
 use villein_core::internal::Snapshot as SnapshotContents;
@@ -94,15 +94,14 @@ impl Boot {
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
         let restored = SnapshotContents::parse(&kept.known, config.node.rejoin_after_leave);
-        Boot::restored(config, SourcesExtension::default(), sockets, (kept, restored), |inbox| {
+        Boot::restored(Setup::from_config(config), sockets, (kept, restored), |inbox| {
             Console::new(out, inbox)
         })
     }
 
     /// The same with a snapshot that is parsed already.
     pub(crate) fn restored(
-        config: Config,
-        extension: SourcesExtension,
+        setup: Setup,
         sockets: Sockets,
         (kept, restored): (Kept, SnapshotContents),
         console: impl FnOnce(Sender) -> io::Result<Console>,
@@ -112,16 +111,16 @@ impl Boot {
         let mut clock = Clock::new();
         let (seed, start) = (seed()?, clock.read());
         let (sender, inbox) = inbox();
-        let console = console(sender.clone())?.with_format(config.log_format);
+        let console = console(sender.clone())?.with_format(setup.log_format());
         let mut outlets = Writers::new(kept.snapshot, kept.sinks, sender.clone())?;
         kept.events.map_or(Ok(()), |events| outlets.keep_events(events))?;
-        outlets.flags = config.sources.flags.clone().into();
+        outlets.flags = setup.sources().flags.clone().into();
         if let Some((recording, recipe)) = kept.recording {
             let (build, snapshot) = (recorder::build()?, &kept.known[..]);
             let header = Header { build, recipe, seed, snapshot, clock: start };
             outlets.start_recording(recording, &header)?;
         }
-        let agent = new_extended(config, extension, seed, restored, start.now);
+        let agent = new_extended(setup, seed, restored, start.now);
         let mut driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);
         driver.withhold(sockets.descriptors());
         Ok(Boot { driver, inbox: sender, sockets })
@@ -132,15 +131,15 @@ impl Boot {
         signals::watch(self.inbox.clone())
     }
 
-    /// Has the agent follow its host to another address. Where the kernel does not tell about addresses, as in some
+    /// Has the agent follow its host to another address. Where the kernel does not report addresses, as in some
     /// sandboxes, the agent stays where it was.
-    pub fn watch_address(&self, told: Announced) {
-        let _ = address_watch::watch(told, self.late(), None);
+    pub fn watch_address(&self, announced: Announced) {
+        let _ = address_watch::watch(announced, self.late(), None);
     }
 
     /// The same for an agent that listens on a private address alone, at this port.
-    pub(crate) fn watch_private_address(&self, told: Announced, port: u16) {
-        let _ = address_watch::watch(told, self.late(), Some(port));
+    pub(crate) fn watch_private_address(&self, announced: Announced, port: u16) {
+        let _ = address_watch::watch(announced, self.late(), Some(port));
     }
 
     /// Way for sockets that are opened after the start.
@@ -165,7 +164,7 @@ mod tests {
     use villein_core::mdns::{GROUP_V4, GROUP_V6, Via};
 
     #[test]
-    fn every_datagram_has_one_way() {
+    fn each_datagram_has_one_route() {
         let v4: SocketAddr = "10.0.0.1:7946".parse().expect("an address");
         let mapped: SocketAddr = "[::ffff:10.0.0.1]:7946".parse().expect("an address");
         let (group, query) = (Socket::Mdns(Via::Group), Socket::Mdns(Via::Query));

@@ -42,7 +42,7 @@ pub(crate) struct Link<S> {
     /// Bytes that could not be written at once.
     waiting: Bytes<Waiting>,
     share: Rc<Share>,
-    /// Dropping it tells the task that the driver has closed the connection.
+    /// Dropping it notifies the task that the driver has closed the connection.
     _closed: Bytes<Infallible>,
     task: Task<()>,
 }
@@ -190,7 +190,7 @@ impl<L: EventLoop> Links<L> {
                 let writing = write(conn, stream.clone(), &to_write, &share_of_task, &inbox);
                 future::try_zip(reading, writing).await
             };
-            let said = async {
+            let received = async {
                 if let Err(error) = talk.await {
                     let _ = inbox.conn(conn, ConnArrival::Failed(os_words(&error))).await;
                 }
@@ -199,7 +199,7 @@ impl<L: EventLoop> Links<L> {
                 let Err(RecvError) = closing.recv().await;
                 L::sleep(limits::CLOSE_LINGER).await;
             };
-            future::or(said, too_late).await;
+            future::or(received, too_late).await;
         });
         self.open.borrow_mut().insert(conn, Link { stream: there, waiting, share, _closed: closed, task });
     }
@@ -349,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_bounded_and_come_back() {
+    fn connection_slots_are_bounded_and_released() {
         let places = ConnectionSlots::new(2);
         let (first, second) = (places.take(), places.take());
         assert!(first.is_some() && second.is_some() && places.take().is_none());

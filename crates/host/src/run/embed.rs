@@ -21,9 +21,11 @@ use crate::run::start::snapshot;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use villein_agent::config::{File, HostFacts, Sources, settings};
+use villein_agent::config::HostFacts;
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::extension::SourcesExtension;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::config::values;
 use villein_agent::io::{ProcessEnv, Socket};
 use villein_rpc::system::os_words;
 
@@ -43,20 +45,23 @@ impl From<io::Error> for EmbedError {
 }
 
 /// Starts an agent up to its first input. All that it prints goes to `log`. Also returns a non-blocking RPC connection to it.
-pub fn embed(file: File, log: impl Write + Clone + Send + 'static) -> Result<(Boot, UnixStream), EmbedError> {
+pub fn embed(
+    file: RawConfig,
+    log: impl Write + Clone + Send + 'static,
+) -> Result<(Boot, UnixStream), EmbedError> {
     use EmbedError::{Machine, Settings};
-    if let Some(problem) = settings::problems(&file).into_iter().chain(settings::conflicts(&file)).next() {
+    if let Some(problem) = values::problems(&file).into_iter().chain(values::conflicts(&file)).next() {
         return Err(Settings(format!("{}: {}", problem.key, problem.reason)));
     }
-    let tags = settings::tags(&file).map_err(Settings)?;
+    let tags = values::tags(&file).map_err(Settings)?;
     let keyring =
-        settings::key(&file).and_then(|key| key.map(settings::keyring).transpose()).map_err(Settings)?;
-    let mut place = BindPlan::of(&file, None, None, |_| ()).map_err(Settings)?;
+        values::key(&file).and_then(|key| key.map(values::keyring).transpose()).map_err(Settings)?;
+    let mut place = BindPlan::new(&file, None, None, |_| ()).map_err(Settings)?;
     if let Some(dir) = file.snapshot_path.as_deref().and_then(|path| path.parent()) {
         fs::create_dir_all(dir).map_err(|error| Machine(path_error("create", dir, &error)))?;
     }
     let (snapshot, _, restored) = snapshot(&file).map_err(Machine)?;
-    let told = place.find_advertised(|| false).map_err(Machine)?;
+    let announced = place.find_advertised(|| false).map_err(Machine)?;
     let rpc =
         file.rpc_addr.as_ref().map(|addr| bind::clients(&addr.to_string())).transpose().map_err(Machine)?;
     let gossip = place.listen().map_err(Machine)?;
@@ -64,14 +69,15 @@ pub fn embed(file: File, log: impl Write + Clone + Send + 'static) -> Result<(Bo
         host_name: machine::host_name(),
         tags,
         keyring,
-        addr: told.addr,
+        addr: announced.addr,
         bind_port: gossip.port,
-        ..HostFacts::new((told.addr.ip(), told.port.unwrap_or(gossip.port)).into(), machine::machine())
+        ..HostFacts::new(
+            (announced.addr.ip(), announced.port.unwrap_or(gossip.port)).into(),
+            machine::machine(),
+        )
     };
-    let extension =
-        SourcesExtension { machine_id: Some(machine::fingerprint()), ..SourcesExtension::default() };
-    let config =
-        extension.merged.config(Sources { merged: file, ..Sources::default() }, facts).map_err(Settings)?;
+    let sources = RawSources { merged: file, ..RawSources::default() };
+    let setup = Setup::new(sources, facts, Some(machine::fingerprint())).map_err(Settings)?;
     let tcp = [(Port::Gossip, gossip.tcp.into())]
         .into_iter()
         .chain(rpc.map(|rpc| (Port::Rpc, rpc.listener)))
@@ -79,10 +85,10 @@ pub fn embed(file: File, log: impl Write + Clone + Send + 'static) -> Result<(Bo
     let sockets = Sockets { udp: vec![(Socket::Gossip, gossip.udp)], tcp, memberships: Vec::new() };
 
     let (clock, (sender, inbox)) = (Clock::new(), inbox());
-    let console = Console::unmonitored(log.clone())?.with_format(config.log_format);
+    let console = Console::unmonitored(log.clone())?.with_format(setup.log_format());
     let mut writers = Writers::new(snapshot, Sinks::default(), sender.clone())?;
     writers.errors = Some(Console::unmonitored(log)?);
-    let agent = new_extended(config, extension, seed()?, restored, clock.now());
+    let agent = new_extended(setup, seed()?, restored, clock.now());
     let children = Children::without_reaping(sender.clone());
     let mut driver =
         Driver::with_children(agent, clock, (sender.clone(), inbox), (console, writers), children);

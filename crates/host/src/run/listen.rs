@@ -12,8 +12,8 @@ use crate::preflight::plan::FAILED;
 use crate::run::rebind::{Optional, Rebinder, Taken};
 use std::collections::BTreeSet;
 use std::io;
-use villein_agent::config::{Family, File, RPC_ADDR};
-use villein_agent::internal::config::extension::NewKeys;
+use villein_agent::config::{Family, RPC_ADDR};
+use villein_agent::internal::config::raw::RawConfig;
 use villein_core::note::Level;
 use villein_core::text::Text;
 
@@ -77,8 +77,7 @@ impl Extra {
 /// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
 /// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
 pub(super) fn open(
-    file: &File,
-    new_keys: &NewKeys,
+    file: &RawConfig,
     place: &BindPlan,
     families: Option<&[Family]>,
     inherited: Inherited,
@@ -92,8 +91,8 @@ pub(super) fn open(
     let (mut dns, mut taken) = (None, Vec::new());
     let http = open_all(&file.http_addr, (Optional::Http, "HTTP", "http_addr"), &mut taken)?;
     let consul =
-        open_all(&new_keys.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
-    if !new_keys.consul_addr.is_empty() {
+        open_all(&file.consul_addr, (Optional::Consul, "the Consul API", "consul_addr"), &mut taken)?;
+    if !file.consul_addr.is_empty() {
         machine::allow_more_open_files(limits::CONSUL_CONNECTIONS);
     }
     if let Some(text) = file.dns_addr.as_ref().map(Text::to_string) {

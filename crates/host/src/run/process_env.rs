@@ -15,15 +15,15 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use villein_agent::config::File;
+use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::io::{ProcessEnv, Service};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 
-/// Folder where neither the settings nor systemd name one.
+/// Directory where neither the settings nor systemd name one.
 const RUN_DIR: &str = "/run/villein";
 
-/// Variable with the folders that systemd has made for a service.
+/// Variable with the directories that systemd has made for a service.
 const RUN_DIRS: &str = "RUNTIME_DIRECTORY";
 
 /// Longest part of a node's name in the names of its files.
@@ -32,9 +32,9 @@ const NAME: usize = 40;
 /// Programs that are the first process of a container only to start another one. They end with it.
 const CARRIERS: [&str; 5] = ["tini", "docker-init", "podman-init", "catatonit", "dumb-init"];
 
-/// Finds out the surroundings of this process, which runs the agent `name` with these settings. The text warns if there
-/// can be no files in the run folder.
-pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
+/// Finds out the environment of this process, which runs the agent `name` with these settings. The text warns if there
+/// can be no files in the run directory.
+pub(crate) fn find(file: &RawConfig, name: &Text) -> (ProcessEnv, Option<String>) {
     let (run_files, warning) = match run_files(file, name) {
         Ok(files) => (files, None),
         Err(why) => {
@@ -53,47 +53,47 @@ pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
     (surroundings, warning)
 }
 
-/// Beginning of the paths of this agent's files in the run folder; empty if it has none. Voters and duties need them,
-/// and registrations use a folder that was named if there is no snapshot.
-fn run_files(file: &File, name: &Text) -> Result<Text, String> {
+/// Beginning of the paths of this agent's files in the run directory; empty if it has none. Voters and duties need them,
+/// and registrations use a directory that was named if there is no snapshot.
+fn run_files(file: &RawConfig, name: &Text) -> Result<Text, String> {
     if file.lease_voters.is_empty() && (file.run_dir.is_none() || file.snapshot_path.is_some()) {
         return Ok(Text::default());
     }
-    let folder = run_dir(file);
-    open(&folder)?;
-    Ok(folder.join(own_name(file, name)).into_os_string().into_vec().into())
+    let dir = run_dir(file);
+    open(&dir)?;
+    Ok(dir.join(own_name(file, name)).into_os_string().into_vec().into())
 }
 
-/// The run folder. It need not exist.
-fn run_dir(file: &File) -> PathBuf {
+/// The run directory. It need not exist.
+fn run_dir(file: &RawConfig) -> PathBuf {
     let made = || {
-        let folders = std::env::var_os(RUN_DIRS)?;
-        std::env::split_paths(&folders).next().filter(|folder| folder.is_absolute())
+        let dirs = std::env::var_os(RUN_DIRS)?;
+        std::env::split_paths(&dirs).next().filter(|dir| dir.is_absolute())
     };
     file.run_dir.clone().or_else(made).unwrap_or_else(|| RUN_DIR.into())
 }
 
-/// Makes the run folder if it is missing, and checks it. `Err` is for instance `open PATH: permission denied`.
-fn open(folder: &Path) -> Result<(), String> {
-    let refused = |error: &io::Error| path_error("open", folder, error);
-    match DirBuilder::new().mode(0o755).create(folder) {
+/// Makes the run directory if it is missing, and checks it. `Err` is for instance `open PATH: permission denied`.
+fn open(dir: &Path) -> Result<(), String> {
+    let refused = |error: &io::Error| path_error("open", dir, error);
+    match DirBuilder::new().mode(0o755).create(dir) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(refused(&error)),
         _ => {}
     }
-    let found = fs::metadata(folder).map_err(|error| refused(&error))?;
+    let found = fs::metadata(dir).map_err(|error| refused(&error))?;
     if !found.is_dir() {
         return Err(refused(&Errno::ENOTDIR.into()));
     }
-    let is_ours = [0, Uid::effective().as_raw()].contains(&found.uid());
-    if !is_ours || found.permissions().mode() & 0o022 != 0 {
-        return Err(format!("open {}: the directory is writable by other users", folder.display()));
+    let is_trusted = [0, Uid::effective().as_raw()].contains(&found.uid());
+    if !is_trusted || found.permissions().mode() & 0o022 != 0 {
+        return Err(format!("open {}: the directory is writable by other users", dir.display()));
     }
-    access(folder, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| refused(&errno.into()))
+    access(dir, AccessFlags::W_OK | AccessFlags::X_OK).map_err(|errno| refused(&errno.into()))
 }
 
 /// Beginning of the names of this agent's files. The next agent with the same settings has the same one, and no other
 /// agent of this machine: those in other network namespaces may have the same names and addresses.
-fn own_name(file: &File, name: &Text) -> OsString {
+fn own_name(file: &RawConfig, name: &Text) -> OsString {
     let path = |path: &Option<PathBuf>| {
         let path = path.as_ref().and_then(|path| std::path::absolute(path).ok()).unwrap_or_default();
         path.into_os_string().into_vec()
@@ -150,10 +150,10 @@ fn is_first() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fs::files::tests::Folder;
+    use crate::fs::files::tests::TempDir;
 
     #[test]
-    fn a_service_is_known_by_its_control_group() {
+    fn systemd_unit_is_found_by_cgroup() {
         let named = |unit: &str, is_of_user| Some(Service { unit: unit.to_owned(), is_of_user });
         let session = "/user.slice/user-1000.slice/user@1000.service";
         let cases = [
@@ -179,31 +179,32 @@ mod tests {
     }
 
     #[test]
-    fn no_two_agents_have_the_same_files() {
-        let name = |file: File, name: &str| own_name(&file, &name.into()).into_string().expect("it is plain");
-        let plain = name(File::default(), "web1");
+    fn agents_have_distinct_files() {
+        let name =
+            |file: RawConfig, name: &str| own_name(&file, &name.into()).into_string().expect("it is plain");
+        let plain = name(RawConfig::default(), "web1");
         assert!(plain.starts_with("web1-") && plain.len() == 21, "{plain}");
-        assert_eq!(name(File::default(), "web1"), plain);
+        assert_eq!(name(RawConfig::default(), "web1"), plain);
         let others = [
-            name(File::default(), "web2"),
-            name(File { bind: Some("127.0.0.2".into()), ..File::default() }, "web1"),
-            name(File { rpc_addr: Some("127.0.0.2:7373".into()), ..File::default() }, "web1"),
-            name(File { snapshot_path: Some("s".into()), ..File::default() }, "web1"),
+            name(RawConfig::default(), "web2"),
+            name(RawConfig { bind: Some("127.0.0.2".into()), ..RawConfig::default() }, "web1"),
+            name(RawConfig { rpc_addr: Some("127.0.0.2:7373".into()), ..RawConfig::default() }, "web1"),
+            name(RawConfig { snapshot_path: Some("s".into()), ..RawConfig::default() }, "web1"),
         ];
         assert!(others.iter().all(|other| *other != plain), "{others:?}");
-        assert!(name(File::default(), "../a b").starts_with("%2E.%2Fa%20b-"));
-        assert!(name(File::default(), &"ü".repeat(300)).len() < 80);
+        assert!(name(RawConfig::default(), "../a b").starts_with("%2E.%2Fa%20b-"));
+        assert!(name(RawConfig::default(), &"ü".repeat(300)).len() < 80);
     }
 
     #[test]
-    fn only_a_folder_that_is_ours_is_used() {
-        let folder = Folder::new();
-        let (new, file) = (folder.at("new"), folder.at("file"));
+    fn only_own_directory_is_used() {
+        let dir = TempDir::new();
+        let (new, file) = (dir.at("new"), dir.at("file"));
         assert_eq!((open(&new), open(&new)), (Ok(()), Ok(())), "it is made once");
         fs::set_permissions(&new, fs::Permissions::from_mode(0o777)).expect("it is ours");
         assert!(open(&new).is_err_and(|why| why.ends_with("is writable by other users")));
-        fs::write(&file, "").expect("the folder can be written");
+        fs::write(&file, "").expect("the directory can be written");
         assert_eq!(open(&file), Err(format!("open {}: not a directory", file.display())));
-        assert!(open(&folder.at("none/new")).is_err());
+        assert!(open(&dir.at("none/new")).is_err());
     }
 }

@@ -1,8 +1,8 @@
 //! The start of an agent: from settings to everything that an event loop needs to run it (agent.md 1, 4.3 and 5).
 //!
 //! Decides the order of the start and the messages when it fails. `plan` checks everything that can be checked without
-//! other programs noticing it; `rehearsal` has it checked for `validate`. The meaning of settings is decided in
-//! [`villein_agent::config::settings`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
+//! other programs noticing it; `validate` runs the same checks. The meaning of settings is decided in
+//! [`villein_agent::internal::config::values`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
 //! all files are open.
 
 use crate::children::events_file::Known;
@@ -29,11 +29,12 @@ use crate::run::process_env;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::decode::decode;
-use villein_agent::config::settings::{self as check, Merged};
 use villein_agent::config::{File, HostFacts, LogFormat, Runtime, Sources};
+use villein_agent::internal::config::decoder::decode;
 use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::extension::{self, NewKeys, SourcesExtension};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::config::values as check;
 use villein_agent::internal::text::escape;
 use villein_agent::io::ConfigFile;
 use villein_core::crypto::Keyring;
@@ -63,7 +64,7 @@ pub struct Console {
 impl Console {
     /// Makes a console for an agent with these flags.
     pub fn of(flags: &File) -> Console {
-        Console { format: check::log_format_of_start(&[], flags) }
+        Console { format: check::log_format_of_start(&[], &flags.into()) }
     }
 
     /// Prints a line about the start. A failure to print is ignored: then no program reads the output. With a log in
@@ -100,31 +101,27 @@ pub fn start<L>(
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
-    extended::start_agent(sources, NewKeys::default(), console, choose)
+    let sources =
+        RawSources { flags: (&sources.flags).into(), paths: sources.paths, ..RawSources::default() };
+    extended::start_agent(sources, console, choose)
 }
 
 /// This module is released, so what only the CLI needs is exported from `internal`.
 pub(crate) mod extended {
-    use super::{Boot, Chosen, Console, NewKeys, Runtime, Sources, SourcesExtension, read, start_with};
+    use super::{Boot, Chosen, Console, RawSources, Runtime, read, start_with};
 
-    /// Does what [`start`](super::start) does, with the flags that [`Sources`] cannot hold.
+    /// Does what [`start`](super::start) does, with sources that have all keys.
     pub fn start_agent<L>(
-        mut sources: Sources,
-        new_flags: NewKeys,
+        mut sources: RawSources,
         console: &mut Console,
         choose: impl FnOnce(Runtime) -> Chosen<L>,
     ) -> Result<(L, Boot), String> {
         let inherited = super::Inherited::take();
-        let mut extension = SourcesExtension {
-            flags: new_flags,
-            machine_id: Some(super::machine::fingerprint()),
-            ..SourcesExtension::default()
-        };
-        let (warnings, lints) = read(&mut sources, &mut extension, console)?;
-        match start_with(sources, extension, [warnings, lints.clone()].concat(), inherited, console, choose) {
+        let (warnings, lints) = read(&mut sources, console)?;
+        match start_with(sources, [warnings, lints.clone()].concat(), inherited, console, choose) {
             Ok((event_loop, mut boot)) => {
                 super::fd_store::store(&boot.sockets);
-                boot.driver.remark(lints);
+                boot.driver.add_warnings(lints);
                 Ok((event_loop, boot))
             }
             Err(why) if lints.is_empty() => Err(why),
@@ -136,8 +133,7 @@ pub(crate) mod extended {
 
 /// Goes on with a start whose files are read. `file_warnings` are the warnings about them.
 fn start_with<L>(
-    sources: Sources,
-    extension: SourcesExtension,
+    sources: RawSources,
     file_warnings: Vec<String>,
     inherited: Inherited,
     console: &mut Console,
@@ -156,20 +152,20 @@ fn start_with<L>(
     }
     let sinks = sinks(file);
     let Chosen { event_loop, name: runtime_name, warning: fallback } = choose(checked.runtime);
-    let told = place
+    let announced = place
         .find_advertised(|| is_without_members(file, &node.name, &known))
         .map_err(|why| format!("{FAILED}: {why}"))?;
-    let mut opened = open(file, &extension.merged.keys, &place, checked.families.as_deref(), inherited)?;
+    let mut opened = open(file, &place, checked.families.as_deref(), inherited)?;
     console.say("Starting Serf agent RPC...");
 
     let (surroundings, not_lasting) = process_env::find(file, &node.name);
     let answers = opened.answers(checked.dns_domain.as_deref());
     let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
     let mut warnings = [warnings::of_node(file, &node.name, open_rpc), warnings::of_machine(file)].concat();
-    warnings.extend(warnings::of_consul(file, &extension.merged.keys));
+    warnings.extend(warnings::of_consul(file));
     let warnings = file_warnings
         .into_iter()
-        .chain([fallback, told.warning, not_kept, not_lasting].into_iter().flatten())
+        .chain([fallback, announced.warning, not_kept, not_lasting].into_iter().flatten())
         .chain(warnings.into_iter().map(|warning| warning.reason))
         .chain(std::mem::take(&mut opened.multicast.troubles))
         .map(|text| (Level::Warn, text));
@@ -179,8 +175,8 @@ fn start_with<L>(
         host_name,
         tags: node.tags,
         keyring,
-        addr: told.addr,
-        port: told.port.unwrap_or(opened.gossip.port),
+        addr: announced.addr,
+        port: announced.port.unwrap_or(opened.gossip.port),
         bind_text: place.bind.shown(opened.gossip.port),
         advertise_text: place.advertise.map(|addr| addr.to_string()),
         rpc_text: opened.rpc.shown.clone(),
@@ -192,49 +188,48 @@ fn start_with<L>(
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
-    let recording = recording.map(|(file, _)| (file, extension.record(&sources, found.clone())));
+    let machine_id = Some(machine::fingerprint());
+    let recording = recording.map(|(file, _)| (file, sources.record(found.clone(), machine_id)));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
-    let config = extension.merged.config(sources, found).map_err(creating)?;
+    let setup = Setup::new(sources, found, machine_id).map_err(creating)?;
     let (port, (sockets, extra)) = (opened.gossip.port, opened.sockets());
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
-    let mut boot = Boot::restored(config, extension, sockets, (kept, restored), stdout).map_err(failed)?;
+    let mut boot = Boot::restored(setup, sockets, (kept, restored), stdout).map_err(failed)?;
     boot.driver.settle_in(surroundings);
     boot.watch_signals().map_err(failed)?;
     extra.hand_over(&boot.late()).map_err(failed)?;
-    follow_address(&boot, &place, (told.addr.ip(), port));
+    follow_address(&boot, &place, (announced.addr.ip(), port));
     Ok((event_loop, boot))
 }
 
 /// Has the agent follow its host from this address to another one, as far as the settings allow that.
 fn follow_address(boot: &Boot, place: &BindPlan, (ip, port): (IpAddr, u16)) {
     let is_chosen = place.is_private() || (place.advertise.is_none() && place.bind.ip.is_unspecified());
-    let told = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
-    if place.is_private() { boot.watch_private_address(told, port) } else { boot.watch_address(told) }
+    let announced = Announced { ip, is_chosen, ipv6: place.bind.ip.is_ipv6() || ip.is_ipv6() };
+    if place.is_private() {
+        boot.watch_private_address(announced, port);
+    } else {
+        boot.watch_address(announced);
+    }
 }
 
 /// Reads the configuration files, and stores the merged settings. Returns warnings and lints for the log.
-fn read(
-    sources: &mut Sources,
-    extension: &mut SourcesExtension,
-    console: &mut Console,
-) -> Result<(Vec<String>, Vec<String>), String> {
+fn read(sources: &mut RawSources, console: &mut Console) -> Result<(Vec<String>, Vec<String>), String> {
     let ConfigRead { files, passed_over } = files::read_config(&sources.paths)?;
     console.format = check::log_format_of_start(&files, &sources.flags);
-    let (Merged { file, mut warnings }, merged) = extension::merge(&files, &sources.flags, &extension.flags)?;
-    merged.check()?;
+    let mut warnings = sources.read(&files)?;
+    check::check_first(&sources.merged)?;
     for ConfigFile { path, bytes } in &files {
-        let exposed = decode(bytes).ok().and_then(|decoded| {
-            warnings::exposed_secret(Path::new(path), &decoded.file, extension::of_file(&decoded))
-        });
+        let exposed =
+            decode(bytes).ok().and_then(|decoded| warnings::exposed_secret(Path::new(path), &decoded.file));
         warnings.extend(exposed.map(|exposed| exposed.in_file(path)));
     }
     warnings.extend(passed_over);
-    (sources.merged, extension.merged) = (file, merged);
     Ok((warnings, lints::lines(&files, &sources.flags)))
 }
 
 /// Receivers of metrics and of the agent's state.
-fn sinks(file: &File) -> Sinks {
+fn sinks(file: &RawConfig) -> Sinks {
     let text = |addr: &Option<Text>| addr.as_ref().map(Text::to_string);
     Sinks {
         statsd: text(&file.statsd_addr),
@@ -244,7 +239,7 @@ fn sinks(file: &File) -> Sinks {
 }
 
 /// Makes the keyring file.
-fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
+fn save_keys(file: &RawConfig, keyring: &Keyring) -> Result<(), String> {
     let Some(path) = &file.keyring_file else { return Ok(()) };
     let saved = files::save(path, check::keyring_text(keyring).as_bytes());
     saved.map_err(|why| format!("{SETUP_FAILED}: Failed to write keyring file: {why}"))
@@ -252,7 +247,7 @@ fn save_keys(file: &File, keyring: &Keyring) -> Result<(), String> {
 
 /// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
 /// them but give up one that is silent.
-pub(super) fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
+pub(super) fn snapshot(file: &RawConfig) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
     let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), SnapshotContents::default())) };
     let opened = Snapshot::open(path)
         .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));
@@ -264,7 +259,7 @@ pub(super) fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, Snapsh
 
 /// Opens and reads the events file. If it cannot be written, the agent starts with a warning; only a file that was asked
 /// for must be fit to be one.
-fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<String>), String> {
+fn events(file: &RawConfig, handlers: &[Handler]) -> Result<(Option<Known>, Option<String>), String> {
     let Some(path) = events_file(file) else { return Ok((None, None)) };
     let opened = Known::open(&path).and_then(|events| {
         check_events(&path, &events.content)?;
@@ -284,7 +279,7 @@ fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<St
 
 /// Creates the file of the recording. This comes after everything that can fail, so that an agent that does not start
 /// replaces no earlier recording. Also returns a line for the log.
-fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
+fn recording(file: &RawConfig) -> Result<Option<(Recording, String)>, String> {
     let Some(path) = &file.record else { return Ok(None) };
     let limit =
         file.record_limit.and_then(|limit| u64::try_from(limit).ok()).unwrap_or(recorder::DEFAULT_MIB);

@@ -4,11 +4,12 @@
 //! a [`site`], [`truth`] records what the operator has been promised, and [`rules`] compare the two. A failing plan is shrunk
 //! to the operations that it needs.
 
-mod plan;
-mod planted;
-mod rollout;
-mod rules;
-mod run;
+pub(crate) mod handwritten;
+pub(crate) mod plan;
+pub(crate) mod planted;
+pub(crate) mod rollout;
+pub(crate) mod rules;
+pub(crate) mod run;
 mod site;
 mod truth;
 pub(crate) mod world;
@@ -164,7 +165,7 @@ impl Tally {
 }
 
 /// Removes operations until the rule holds without any one of the rest.
-fn shrink(mut plan: Plan, rule: Rule) -> Plan {
+pub fn shrink(mut plan: Plan, rule: Rule) -> Plan {
     loop {
         let before = plan.steps.len();
         for at in (0..before).rev() {

@@ -23,63 +23,63 @@ pub(super) const APP: &str = "app";
 pub(super) const SLOTS: u8 = 3;
 
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) seed: Seed,
-    pub(super) roles: Vec<Role>,
+pub struct Plan {
+    pub seed: Seed,
+    pub roles: Vec<Role>,
     /// `at_least` of the generated files.
-    pub(super) at_least: usize,
-    pub(super) has_duty: bool,
-    /// Whether hosts have Docker, and balancers a file for the service [`APP`].
-    pub(super) has_instances: bool,
+    pub at_least: usize,
+    pub has_duty: bool,
+    /// Whether hosts have Docker, and load balancers a file for the service [`APP`].
+    pub has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
-    pub(super) deploy_drains: bool,
-    pub(super) steps: Vec<Step>,
-    pub(super) planted: Option<Fault>,
+    pub deploy_drains: bool,
+    pub steps: Vec<Step>,
+    pub planted: Option<Fault>,
 }
 
 /// What a host is configured for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Role {
-    pub(super) is_balancer: bool,
-    pub(super) services: Vec<Service>,
-    pub(super) has_check: bool,
-    pub(super) has_tags_file: bool,
+pub struct Role {
+    pub is_proxy: bool,
+    pub services: Vec<Service>,
+    pub has_check: bool,
+    pub has_tags_file: bool,
     /// Whether it has handlers, a client of `/v1/events`, and DNS.
-    pub(super) has_listeners: bool,
+    pub has_listeners: bool,
     /// Such a host is only a member: it is never drained.
-    pub(super) speaks_serf: bool,
-    pub(super) readers: Vec<ReaderRole>,
+    pub speaks_serf: bool,
+    pub readers: Vec<ReaderRole>,
 }
 
-/// A client of the Consul API on a balancer.
+/// A client of the Consul API on a load balancer.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReaderRole {
+pub struct ReaderRole {
     /// `web` or [`APP`].
-    pub(super) service: &'static str,
+    pub service: &'static str,
     /// Time between the requests of a poller; `None` for a watcher.
-    pub(super) interval: Option<Duration>,
+    pub interval: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Service {
+pub enum Service {
     Web,
     Db,
 }
 
 /// A host as a whole, or one of its services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Scope {
+pub enum Scope {
     Host,
     Service(Service),
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Step {
+pub struct Step {
     /// Position in the plan before it was shrunk, from 1.
-    pub(super) number: usize,
-    pub(super) at: Instant,
-    pub(super) host: HostId,
-    pub(super) operation: Operation,
+    pub number: usize,
+    pub at: Instant,
+    pub host: HostId,
+    pub operation: Operation,
 }
 
 /// Declares each operation with its kind.
@@ -87,7 +87,7 @@ macro_rules! operations {
     ($($(#[doc = $doc:literal])+ $name:ident$(($($field:ty),+))?,)+) => {
         /// Something that happens to a host. A duration says for how long.
         #[derive(Clone, Copy, Debug)]
-        pub(super) enum Operation {
+        pub enum Operation {
             $($(#[doc = $doc])+ $name$(($($field),+))?,)+
         }
 
@@ -151,9 +151,9 @@ operations! {
     FullDisk(Duration),
     /// Operations on files take up to a second
     SlowDisk(Duration),
-    /// The balancer's present reload command takes seconds, and fails
+    /// The load balancer's present reload command takes seconds, and fails
     BadReload(Duration),
-    /// SIGHUP, with another reload command for the balancer
+    /// SIGHUP, with another reload command for the load balancer
     ChangeReload,
     /// SIGHUP, with another timeout for all checks
     ChangeTimeout,
@@ -220,15 +220,15 @@ impl Scope {
 }
 
 impl Plan {
-    pub(super) fn draw(seed: Seed) -> Plan {
+    pub fn draw(seed: Seed) -> Plan {
         Plan::draw_from(seed, &[])
     }
 
     /// Draws a plan with these kinds of operations, or with a random choice if there are none.
     pub(super) fn draw_from(seed: Seed, only: &[Kind]) -> Plan {
         let rng = &mut seed.rng("plan");
-        let (hosts, balancers) = (3 + rng.below(4), 1 + rng.below(2));
-        let mut roles: Vec<Role> = (0..hosts).map(|at| Role::draw(at < balancers, rng)).collect();
+        let (hosts, proxies) = (3 + rng.below(4), 1 + rng.below(2));
+        let mut roles: Vec<Role> = (0..hosts).map(|at| Role::draw(at < proxies, rng)).collect();
         if hosts > 4 && rng.below(2) == 0 {
             roles[hosts - 1] = Role { speaks_serf: true, has_listeners: true, ..Role::default() };
         }
@@ -252,11 +252,11 @@ impl Plan {
             at = at + rng.duration_below(Duration::from_millis(longest_pause));
             let kind = kinds[rng.below(kinds.len())];
             let host = match kind {
-                Kind::BadReload | Kind::ChangeReload => rng.below(balancers),
+                Kind::BadReload | Kind::ChangeReload => rng.below(proxies),
                 Kind::Retire => hosts - 1,
                 Kind::Event => rng.below(hosts),
                 _ if rng.below(5) == 0 => rng.below(hosts),
-                _ => rng.below(balancers + 1),
+                _ => rng.below(proxies + 1),
             };
             Step { number, at, host: HostId(host as u32), operation: Operation::draw(kind, hosts, rng) }
         };
@@ -271,18 +271,18 @@ impl Plan {
             steps,
             planted: None,
         };
-        plan.draw_instances(balancers);
-        plan.draw_readers(balancers);
+        plan.draw_instances(proxies);
+        plan.draw_readers(proxies);
         plan
     }
 
-    /// Gives the balancers of a third of the worlds a watcher and a poller. They have their own randomness.
-    fn draw_readers(&mut self, balancers: usize) {
+    /// Gives the load balancers of a third of the worlds a watcher and a poller. They have their own randomness.
+    fn draw_readers(&mut self, proxies: usize) {
         let rng = &mut self.seed.rng("readers");
         if rng.below(3) > 0 {
             return;
         }
-        for role in &mut self.roles[..balancers] {
+        for role in &mut self.roles[..proxies] {
             // A drain gives up on the slowest poller at times.
             for interval in [None, Some(Duration::from_secs([2, 5, 15, 25][rng.below(4)]))] {
                 let service = if self.has_instances && rng.below(2) == 0 { APP } else { Service::Web.name() };
@@ -292,7 +292,7 @@ impl Plan {
     }
 
     /// Adds containers and registrations to half of the worlds. They have their own randomness, and the higher numbers.
-    fn draw_instances(&mut self, balancers: usize) {
+    fn draw_instances(&mut self, proxies: usize) {
         let rng = &mut self.seed.rng("instances");
         if rng.below(2) == 0 {
             return;
@@ -303,7 +303,7 @@ impl Plan {
         for number in others.len() + 1..=others.len() + 12 {
             // Each is close to another operation, and mostly on its host.
             let near = others[rng.below(others.len())];
-            let first = self.roles.len().min(balancers + 2);
+            let first = self.roles.len().min(proxies + 2);
             let host = if rng.below(3) == 0 { HostId(rng.below(first) as u32) } else { near.host };
             let at = (near.at + rng.duration_below(Duration::from_secs(2))).since(FIRST_STEP);
             let operation = Operation::draw(kinds[rng.below(kinds.len())], self.roles.len(), rng);
@@ -320,11 +320,11 @@ impl Plan {
 }
 
 impl Role {
-    fn draw(is_balancer: bool, rng: &mut Rng) -> Role {
-        let has_web = !is_balancer || rng.below(2) == 0;
+    fn draw(is_proxy: bool, rng: &mut Rng) -> Role {
+        let has_web = !is_proxy || rng.below(2) == 0;
         let services = [has_web.then_some(Service::Web), (rng.below(3) == 0).then_some(Service::Db)];
         Role {
-            is_balancer,
+            is_proxy,
             services: services.into_iter().flatten().collect(),
             has_check: rng.below(2) == 0,
             has_tags_file: rng.below(3) == 0,

@@ -10,7 +10,7 @@ use super::site::machine::SNAPSHOT;
 use crate::disk::Disk;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub enum Fault {
     /// A load balancer confirms a file that it has not loaded.
     EarlyConfirmation,
     /// A drain is not stored.

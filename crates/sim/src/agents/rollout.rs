@@ -14,16 +14,16 @@ use villein_core::time::Duration;
 
 const BALANCERS: usize = 2;
 
-/// Time between two looks at the balancers.
+/// Time between two looks at the load balancers.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Longest time for the cluster to form, and for the deployment.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Deploys to so many web servers among so many hosts. Returns a summary, or what went wrong.
-pub(super) fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result<String, String> {
+pub fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result<String, String> {
     let role = |at| Role {
-        is_balancer: at < BALANCERS,
+        is_proxy: at < BALANCERS,
         services: (BALANCERS..BALANCERS + servers)
             .contains(&at)
             .then_some(Service::Web)
@@ -78,9 +78,9 @@ fn converge(world: &mut SiteWorld<'_>) -> Result<(), String> {
     }
 }
 
-/// Checks that no balancer has a server that is down, and returns the fewest servers that one has.
+/// Checks that no load balancer has a server that is down, and returns the fewest servers that one has.
 fn look(world: &SiteWorld<'_>) -> Result<usize, String> {
-    let loaded = || world.hosts[..BALANCERS].iter().map(|balancer| &balancer.loaded[&Service::Web]);
+    let loaded = || world.hosts[..BALANCERS].iter().map(|proxy| &proxy.loaded[&Service::Web]);
     let mut down =
         world.hosts.iter().filter(|host| host.down_since(Scope::Service(Service::Web), world.now).is_some());
     match down.find(|host| loaded().any(|servers| servers.contains(&name(host.id)))) {

@@ -1,7 +1,7 @@
-//! The life of one world: its operations, the recovery from them, and a last drain that must succeed.
+//! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
 use super::plan::{FIRST_STEP, Plan, Scope};
-use super::rules::{Judge, Rule, Violation, readers, rest};
+use super::rules::{Oracle, Rule, Violation, readers, rest};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
 use super::truth::State;
@@ -28,21 +28,21 @@ const MEMORY_MINUTES: u64 = 60;
 /// How often each thing came up, by name.
 pub(super) type Coverage = BTreeMap<String, u64>;
 
-pub(super) struct Outcome {
-    pub(super) violation: Option<Violation>,
-    pub(super) coverage: Coverage,
-    pub(super) inputs: u64,
+pub struct Outcome {
+    pub violation: Option<Violation>,
+    pub coverage: Coverage,
+    pub inputs: u64,
 }
 
-pub(super) fn run(plan: &Plan, is_traced: bool) -> Outcome {
-    let mut run = Run { world: SiteWorld::of(plan, is_traced), judge: Judge::default() };
+pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
+    let mut run = Run { world: SiteWorld::of(plan, is_traced), oracle: Oracle::default() };
     let result = catch_unwind(AssertUnwindSafe(|| run.live())).unwrap_or_else(|panic| {
         let text =
             panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         Err(run.violation(Rule::KeepsRunning, format!("panic: {}", text.unwrap_or_default())))
     });
-    let Run { mut world, judge } = run;
-    for rule in judge.applied {
+    let Run { mut world, oracle } = run;
+    for rule in oracle.applied {
         world.count(rule.counter());
     }
     Outcome { violation: result.err(), coverage: world.env.coverage, inputs: world.inputs }
@@ -50,7 +50,7 @@ pub(super) fn run(plan: &Plan, is_traced: bool) -> Outcome {
 
 struct Run<'a> {
     world: SiteWorld<'a>,
-    judge: Judge,
+    oracle: Oracle,
 }
 
 impl Run<'_> {
@@ -67,7 +67,7 @@ impl Run<'_> {
         self.require(Rule::NoEventLost, DELIVERY, rest::events)?;
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;
-        self.judge_status()?;
+        self.check_status()?;
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
             // The end of a drain rightly waits for a container that has crashed during it.
@@ -80,7 +80,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn judge_status(&mut self) -> Result<(), Violation> {
+    fn check_status(&mut self) -> Result<(), Violation> {
         self.ask_status()?;
         self.conclude(Rule::OutagesAreCritical, rest::outages(&self.world))?;
         if !rest::is_nothing_wrong(&self.world) {
@@ -108,7 +108,7 @@ impl Run<'_> {
         let end = self.world.now + longest;
         while self.world.now < end && !is_done(&self.world) {
             self.world.run_until(self.world.now + LOOK);
-            self.judge.check(&self.world)?;
+            self.oracle.check(&self.world)?;
         }
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Run<'_> {
     }
 
     fn conclude(&mut self, rule: Rule, difference: Option<String>) -> Result<(), Violation> {
-        self.judge.apply(rule);
+        self.oracle.apply(rule);
         difference.map_or(Ok(()), |what| Err(self.violation(rule, what)))
     }
 

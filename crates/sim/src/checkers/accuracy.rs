@@ -90,7 +90,7 @@ mod tests {
     use villein_core::member::State::{Alive, Dead, Suspect};
 
     #[test]
-    fn a_false_failure_is_seen() {
+    fn false_failure_is_detected() {
         let (mut trial, mut rule) = (Trial::new(&["a", "b", "c"]), Accuracy::default());
         let probe = |trial: &Trial, rule: &mut Accuracy, name: &str| {
             let note = Note::ProbeFailed { node: name.into() };

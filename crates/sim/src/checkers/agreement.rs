@@ -69,7 +69,7 @@ mod tests {
     use villein_core::member::Tags;
 
     #[test]
-    fn different_views_are_seen() {
+    fn differing_views_are_detected() {
         let mut rule = Agreement::default();
         assert!(Trial::apart(&["a", "b"], |_| {}).conclude(&mut rule).is_err());
         let mut trial = Trial::new(&["a", "b", "c"]);

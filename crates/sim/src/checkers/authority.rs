@@ -39,7 +39,7 @@ mod tests {
     use villein_core::member::State::{Alive, Suspect};
 
     #[test]
-    fn an_incarnation_of_others_is_seen() {
+    fn foreign_incarnation_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Authority::default());
         assert!(trial.weigh(&mut rule, "b", None, Some((Alive, 1))).is_err());
         assert_eq!(trial.weigh_of(1, &mut rule, "b", None, Some((Alive, 2))), Ok(()));

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_datagram_that_is_too_long_is_seen() {
+    fn oversized_datagram_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Budget::default());
         let (host, to) = (trial.hosts[0], crate::host::addr(trial.hosts[1]));
         trial.see(&mut rule, &Sight::Started(host)).unwrap();

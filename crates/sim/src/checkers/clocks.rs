@@ -51,7 +51,7 @@ mod tests {
     use crate::world::Deed;
 
     #[test]
-    fn a_clock_that_begins_anew_is_seen() {
+    fn clock_reset_is_detected() {
         let mut trial = Trial::with(&["a", "b"], |config| config.snapshot = true);
         let (mut rule, host) = (Clocks::default(), trial.hosts[1]);
         trial.fire(0, "one");

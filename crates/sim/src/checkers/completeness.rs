@@ -55,10 +55,10 @@ impl Completeness {
             }
             self.judged += 1;
             ended.is_known = true;
-            let thinks_it_lives =
+            let sees_it_alive =
                 |host| scene.opinion(host, &ended.name).is_some_and(|opinion| opinion.state.is_live());
             let running = scene.running().count();
-            let believers = scene.running().filter(|host| thinks_it_lives(*host)).count();
+            let believers = scene.running().filter(|host| sees_it_alive(*host)).count();
             if 2 * believers > running || (is_last && believers > 0) {
                 let since = now.since(ended.at);
                 return Err(format!(
@@ -79,7 +79,7 @@ mod tests {
     use crate::world::Deed;
 
     #[test]
-    fn a_failure_that_nobody_notices_is_seen() {
+    fn unnoticed_failure_is_detected() {
         let mut trial = Trial::new(&["a", "b", "c"]);
         trial.pass(trial.past.bounds().agreement());
         let handled = Sight::Handled(trial.hosts[0]);

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_coordinate_that_is_no_place_is_seen() {
+    fn invalid_coordinate_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Coordinates::default());
         assert_eq!(trial.see(&mut rule, &Sight::Handled(trial.hosts[0])), Ok(()));
         assert_eq!(rule.judged(), 1);

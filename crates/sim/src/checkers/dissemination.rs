@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_that_does_not_arrive_is_seen() {
+    fn lost_event_is_detected() {
         let mut trial = Trial::new(&["a", "b", "c"]);
         trial.pass(trial.past.bounds().agreement());
         let mut rule = Dissemination::default();
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_nothing_old_misses_nothing() {
+    fn ignored_old_events_are_not_missed() {
         let mut trial = Trial::new(&["a", "b"]);
         trial.pass(trial.past.bounds().agreement());
         let mut rule = Dissemination::default();

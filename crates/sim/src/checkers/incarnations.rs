@@ -33,7 +33,7 @@ mod tests {
     use villein_core::member::State::{Alive, Left, Suspect};
 
     #[test]
-    fn a_lower_incarnation_is_seen() {
+    fn lower_incarnation_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b", "c", "c"]), Incarnations::default());
         assert_eq!(trial.weigh(&mut rule, "b", Some((Suspect, 5)), Some((Alive, 6))), Ok(()));
         assert_eq!(trial.weigh(&mut rule, "b", Some((Left, 5)), None), Ok(()));

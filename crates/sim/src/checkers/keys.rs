@@ -77,7 +77,7 @@ mod tests {
     use villein_core::text::Secret;
 
     #[test]
-    fn a_key_that_others_lack_is_seen() {
+    fn unshared_key_is_detected() {
         let (old, new) = (key(1), key(2));
         let mut trial = Trial::with(&["a", "b", "c"], |config| {
             let more = (*config.name == *b"a").then(|| new.clone());

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn news_that_changes_no_list_is_seen() {
+    fn event_without_list_change_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a"]), Lists::default());
         let members = vec![trial.world.node(trial.hosts[0]).unwrap().local_member()];
         let mut tell = |kind| {
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_lacks_somebody_is_seen() {
+    fn missing_member_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Lists::default());
         assert!(trial.conclude(&mut rule).is_err());
         for host in &trial.hosts {

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_nodes_of_one_name_are_seen() {
+    fn duplicate_name_is_detected() {
         let trial = Trial::apart(&["a", "b", "a"], |_| {});
         let mut rule = Names::default();
         assert!(rule.conclude(&trial.scene()).is_err());

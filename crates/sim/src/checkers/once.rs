@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_delivery_is_seen() {
+    fn duplicate_delivery_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Once::default());
         let mut deliver = |host: usize, ltime, name| {
             trial.see(&mut rule, &Sight::Action(trial.hosts[host], &Action::Event(&event(ltime, name))))

@@ -149,7 +149,7 @@ mod tests {
 
     /// Verdict of the rule on the last of these events, each with its host. The query is for `b` and for members with a
     /// certain tag.
-    fn judge(events: &[(usize, Event)]) -> Verdict {
+    fn verify(events: &[(usize, Event)]) -> Verdict {
         let trial = Trial::with(&["a", "b", "c"], |config| {
             if *config.name != *b"c" {
                 config.tags.insert("role".into(), "web1".into());
@@ -175,18 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_meant_and_who_answers_twice_is_seen() {
+    fn unaddressed_and_duplicate_responses_are_detected() {
         let done = Event::QueryDone { key: KEY };
-        assert_eq!(judge(&[(1, given()), (0, ack("b")), (0, answer("b")), (0, done.clone())]), Ok(()));
-        assert!(judge(&[(0, given())]).is_err(), "its name is another one");
-        assert!(judge(&[(2, given())]).is_err(), "it has no such tag");
-        assert!(judge(&[(1, given()), (1, given())]).is_err());
-        assert!(judge(&[(1, given()), (0, answer("b")), (0, answer("b"))]).is_err());
-        assert!(judge(&[(1, given()), (0, ack("b")), (0, ack("b"))]).is_err());
-        assert!(judge(&[(1, given()), (0, answer("c"))]).is_err());
-        assert!(judge(&[(1, given()), (0, done.clone()), (0, answer("b"))]).is_err());
-        assert!(judge(&[(1, given()), (0, done.clone()), (0, done)]).is_err());
+        assert_eq!(verify(&[(1, given()), (0, ack("b")), (0, answer("b")), (0, done.clone())]), Ok(()));
+        assert!(verify(&[(0, given())]).is_err(), "its name is another one");
+        assert!(verify(&[(2, given())]).is_err(), "it has no such tag");
+        assert!(verify(&[(1, given()), (1, given())]).is_err());
+        assert!(verify(&[(1, given()), (0, answer("b")), (0, answer("b"))]).is_err());
+        assert!(verify(&[(1, given()), (0, ack("b")), (0, ack("b"))]).is_err());
+        assert!(verify(&[(1, given()), (0, answer("c"))]).is_err());
+        assert!(verify(&[(1, given()), (0, done.clone()), (0, answer("b"))]).is_err());
+        assert!(verify(&[(1, given()), (0, done.clone()), (0, done)]).is_err());
         let strange = Event::QueryResponse { key: KEY, from: "b".into(), payload: None, is_cut: false };
-        assert!(judge(&[(1, given()), (0, strange)]).is_err());
+        assert!(verify(&[(1, given()), (0, strange)]).is_err());
     }
 }

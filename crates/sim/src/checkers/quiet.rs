@@ -118,7 +118,7 @@ mod tests {
     use villein_core::command::Command;
 
     #[test]
-    fn a_restless_cluster_is_seen() {
+    fn idle_traffic_is_detected() {
         let mut trial = Trial::new(&["a", "b", "c"]);
         trial.pass(trial.past.bounds().agreement());
         let mut rule = Quiet::default();

@@ -37,7 +37,7 @@ impl Checker for Refutation {
                 Action::Note(
                     Note::RefutedSuspect { .. } | Note::RefutedDead { .. } | Note::RefutedAlive { .. },
                 ),
-            ) => return self.judge(scene, *host),
+            ) => return self.verify(scene, *host),
             _ => {}
         }
         Ok(())
@@ -53,7 +53,7 @@ impl Checker for Refutation {
 }
 
 impl Refutation {
-    fn judge(&mut self, scene: &Scene<'_>, host: HostId) -> Verdict {
+    fn verify(&mut self, scene: &Scene<'_>, host: HostId) -> Verdict {
         self.judged += 1;
         let name = scene.world.host(host).name();
         let own = scene.opinion(host, name).map_or(0, |own| own.incarnation);
@@ -89,7 +89,7 @@ mod tests {
     use villein_core::wire::serf::encode;
 
     #[test]
-    fn a_refutation_that_does_not_exceed_is_seen() {
+    fn stale_refutation_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Refutation::default());
         let (host, from) = (trial.hosts[0], crate::host::addr(trial.hosts[1]));
         let mut refute = |accused| {

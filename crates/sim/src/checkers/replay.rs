@@ -57,7 +57,7 @@ mod tests {
     use crate::world::Deed;
 
     #[test]
-    fn an_event_from_before_is_seen() {
+    fn replayed_event_is_detected() {
         let mut trial = Trial::with(&["a", "b"], |config| config.snapshot = true);
         let (mut rule, host) = (Replay::default(), trial.hosts[1]);
         let deliver = |trial: &Trial, rule: &mut Replay, ltime| {

@@ -109,7 +109,7 @@ mod tests {
     use villein_core::time::Duration;
 
     #[test]
-    fn a_restart_that_looks_like_a_leave_is_found() {
+    fn restart_seen_as_leave_is_detected() {
         let course = Return { outage: Outage::Restart, leaves: true, pause: Duration::from_secs(20) };
         for is_announced in [true, false] {
             let mut trial = Trial::with(&["a", "b", "c"], |config| config.snapshot = true);

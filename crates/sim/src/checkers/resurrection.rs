@@ -54,7 +54,7 @@ mod tests {
     use villein_core::member::State::{Alive, Dead, Suspect};
 
     #[test]
-    fn a_return_without_a_higher_incarnation_is_seen() {
+    fn return_without_higher_incarnation_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Resurrection::default());
         let mut weigh = |before, after| trial.weigh(&mut rule, "b", before, after);
         assert_eq!(weigh(Some((Suspect, 5)), Some((Dead, 5))), Ok(()));

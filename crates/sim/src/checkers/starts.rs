@@ -105,7 +105,7 @@ mod tests {
 
     /// Nodes that speak only Serf's dialect report no failures, so their world shows what the rule is meant to find.
     #[test]
-    fn a_node_that_believes_its_snapshot_is_found() {
+    fn trusted_stale_snapshot_is_detected() {
         let world = |native| {
             Trial::with(&["a", "b", "c", "d"], |config| (config.snapshot, config.native) = (true, native))
         };

@@ -39,7 +39,7 @@ mod tests {
     use villein_core::member::State::{Alive, Dead, Left, Suspect};
 
     #[test]
-    fn a_step_back_is_seen() {
+    fn state_regression_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a", "b"]), Succession::default());
         let mut step = |before, after| trial.weigh(&mut rule, "b", Some((before, 3)), Some((after, 3)));
         for (before, after) in

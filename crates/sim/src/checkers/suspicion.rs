@@ -188,7 +188,7 @@ mod tests {
     use villein_core::member::State::{Alive, Suspect};
 
     #[test]
-    fn short_and_endless_suspicions_are_seen() {
+    fn short_and_endless_suspicions_are_detected() {
         let (mut trial, mut rule) = (Trial::new(&["a", "b", "c", "d"]), Suspicions::default());
         let host = trial.hosts[0];
         let timeout = |trial: &Trial, rule: &mut Suspicions, confirmations| {
@@ -236,7 +236,7 @@ mod tests {
 
     /// The refusal that ends a probe also begins the test of the new suspect.
     #[test]
-    fn a_refusal_that_begins_a_suspicion_counts() {
+    fn suspicion_after_refusal_counts() {
         let (mut trial, host) = (Trial::new(&["a", "b"]), HostId(0));
         for (by, is_allowed) in [(0, false), (1, true)] {
             let mut rule = Suspicions::default();

@@ -139,7 +139,7 @@ impl Checker for Minds {
 }
 
 #[test]
-fn the_court_knows_each_mind() {
+fn court_tracks_every_view() {
     let mut trial = Trial::apart(&[], |_| {});
     let hosts: Vec<HostId> =
         (0..12).map(|number| trial.world.add_host(0, &format!("n{number}"), |_| {})).collect();

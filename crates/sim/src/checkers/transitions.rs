@@ -92,7 +92,7 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     #[test]
-    fn a_step_out_of_order_is_seen() {
+    fn out_of_order_transition_is_detected() {
         let (trial, mut rule) = (Trial::new(&["a"]), Transitions::default());
         let (host, name, ip) = (trial.hosts[0], Text::from("b"), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let joined = Note::MemberJoined { name: name.clone(), ip };

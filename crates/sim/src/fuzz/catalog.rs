@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_carry_the_list_of_another_member() {
+    fn seeds_carry_remote_catalog() {
         let sizes = seeds().into_iter().map(|seed| {
             let mut member = Member::new(0, Instant::ORIGIN);
             for (how, piece) in pieces(&seed) {

@@ -2,14 +2,16 @@
 
 use super::isolated::{self, IsolatedAgent, machine};
 use super::twins;
-use villein_agent::config::decode::{DecodeError, Problem, decode};
 use villein_agent::config::kept::{kept_keys, kept_tags};
-use villein_agent::config::settings::{self, conflicts, keyring_text, problems};
-use villein_agent::config::{Config, File, Sources};
+use villein_agent::config::{Config, File, Sources, settings};
+use villein_agent::internal::config::decoder::{DecodeError, Problem, decode};
 use villein_agent::internal::config::entry::handler::{EventFilter, Handler, HandlerSpec};
 use villein_agent::internal::config::lint;
 use villein_agent::internal::config::lint::command::{Line, quoted};
-use villein_agent::io::{ConfigFile, Input, Signal};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::values::{conflicts, keyring_text, problems};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{ConfigFile, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
@@ -30,16 +32,20 @@ pub fn config(bytes: &[u8]) {
         }
     };
     decoded.mistakes.iter().chain(&decoded.warnings).for_each(check);
-    let merged = File::merged([decoded.file.clone()], &File::default());
-    assert_eq!(File::merged([merged.clone()], &File::default()), merged);
-    for problem in problems(&merged).into_iter().chain(conflicts(&merged)).chain(lint::remarks(&merged)) {
+    let merged = RawConfig::merged([decoded.file.clone()], &RawConfig::default());
+    assert_eq!(RawConfig::merged([merged.clone()], &RawConfig::default()), merged);
+    for problem in problems(&merged)
+        .into_iter()
+        .chain(conflicts(&merged))
+        .chain(lint::lint(&merged).into_iter().map(Problem::from))
+    {
         check(&Problem { line: decoded.line(&problem.key), ..problem });
     }
     check_value(&String::from_utf8_lossy(bytes));
     check_encodings(bytes);
     check_comments(bytes);
     check_kept(bytes, check);
-    check_agent(bytes, &merged);
+    check_agent(bytes, &File::from(&merged));
 }
 
 /// Runs the lint for each kind of value on the text. No remedy is the text itself, and quoting makes it one word.

@@ -7,7 +7,8 @@
 use super::isolated::{self, IsolatedAgent};
 use super::pieces;
 use super::twins::{Twins, addr, settings};
-use villein_agent::io::{Input as AgentInput, Socket};
+use villein_agent::internal::io::Input as AgentInput;
+use villein_agent::io::Socket;
 use villein_core::io::Input;
 use villein_core::time::Duration;
 use villein_core::wire::message::{Message, SerfMessage};

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_agent::config::Config;
-use villein_agent::internal::io::ExtInput;
+use villein_agent::internal::io::Input;
 use villein_agent::internal::model::service::endpoint::Endpoint;
-use villein_agent::io::{Conn, ConnEvent, FileContents, Input};
+use villein_agent::io::{Conn, ConnEvent, FileContents};
 use villein_core::config::Config as NodeConfig;
 use villein_core::member::WireAddr;
 use villein_core::time::Duration;
@@ -71,7 +71,7 @@ impl Site {
             NodeConfig { addr: WireAddr::from_ip(Ipv4Addr::new(10, 0, 0, 1).into()), ..twins::settings(0) };
         let config = Config { handlers: Vec::new(), ..isolated::config(node) };
         let agent =
-            IsolatedAgent::extended(config, r#"{"docker": true, "snapshot_path": "/snapshot"}"#, stored);
+            IsolatedAgent::configured(config, r#"{"docker": true, "snapshot_path": "/snapshot"}"#, stored);
         Site { agent, stream: None }
     }
 
@@ -125,9 +125,9 @@ impl Site {
 
     fn send(&mut self, request: Option<u64>, bytes: &[u8], is_last: bool) {
         let Some(id) = request else { return };
-        self.agent.give(ExtInput::UnixData(id, FileContents(bytes.to_vec())));
+        self.agent.give(Input::UnixData { id, bytes: FileContents(bytes.to_vec()) });
         if is_last && self.agent.unix_requests.remove(&id).is_some() {
-            self.agent.give(ExtInput::UnixEnd(id, None));
+            self.agent.give(Input::UnixEnd { id, error: None });
         }
     }
 
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_seed_ends_with_its_container_announced() {
+    fn seeds_announce_their_container() {
         for seed in seeds() {
             let site = Site::after(&seed);
             assert!(site.agent.announced().iter().any(|one| one.id == "shop"), "{}", seed.escape_ascii());

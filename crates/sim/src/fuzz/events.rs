@@ -3,8 +3,9 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::internal::features::handlers::events_file;
+use villein_agent::internal::io::Input;
 use villein_agent::internal::ops::{catch_up, history_file};
-use villein_agent::io::{ChildId, Input, Process};
+use villein_agent::io::{ChildId, Process};
 use villein_core::time::Duration;
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.

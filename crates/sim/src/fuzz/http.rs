@@ -7,7 +7,8 @@ use super::{SEPARATOR, pieces, twins};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Conn, ConnEvent};
 use villein_core::time::Duration;
 
 /// Seconds that pass before a piece arrives.
@@ -35,7 +36,7 @@ pub fn http(bytes: &[u8]) {
 }
 
 fn run(bytes: &[u8]) -> IsolatedAgent {
-    let mut agent = IsolatedAgent::extended(isolated::config(twins::settings(1)), "{}", BTreeMap::new());
+    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(1)), "{}", BTreeMap::new());
     for conn in &CONNECTIONS[1..] {
         accept(&mut agent, *conn);
     }
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_register_an_instance_and_wake_a_watcher() {
+    fn seeds_register_instance_and_wake_watcher() {
         for seed in seeds() {
             let page = String::from_utf8(run(&seed).page).expect("it is text");
             assert_eq!(page.matches("HTTP/1.1 200 OK").count(), pieces(&seed).count(), "{page}");

@@ -8,20 +8,22 @@ use super::Progress;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_agent::Agent;
-use villein_agent::config::{Config, File, Machine};
+use villein_agent::config::{Config, Machine};
 use villein_agent::internal::agent::{begin, lists, new_extended};
 use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::extension::{NewKeys, SourcesExtension, merge};
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
+use villein_agent::internal::config::merge::merge;
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::setup::Setup;
+use villein_agent::internal::io::{Action, Input, all_actions};
 use villein_agent::io::{
-    Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp,
-    Input, KeepOp, Outbox, Probe, ResolveId, SaveId, Socket,
+    ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp, KeepOp,
+    Outbox, Probe, ResolveId, SaveId, Socket,
 };
 use villein_core::config::Config as NodeConfig;
+use villein_core::internal::Snapshot;
 use villein_core::internal::catalog::Instance;
 use villein_core::limits;
 use villein_core::note::Level;
-use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
 
 pub(super) struct IsolatedAgent {
@@ -53,7 +55,7 @@ pub(super) struct IsolatedAgent {
     pub(super) spawned: usize,
     /// Requests to Unix sockets that are still open, by their numbers.
     pub(super) unix_requests: BTreeMap<u64, String>,
-    /// The files of an [extended](IsolatedAgent::extended) agent, by path.
+    /// The files of a [configured](IsolatedAgent::configured) agent, by path.
     pub(super) stored: Option<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -83,34 +85,23 @@ pub(super) fn machine() -> Machine {
 }
 
 impl IsolatedAgent {
-    /// Starts an agent.
+    /// Starts an agent whose files and probes get no answers.
     pub(super) fn new(config: Config) -> IsolatedAgent {
-        let agent = Agent::new(config.clone(), [7; 32], Restored::default(), Instant::ORIGIN);
-        let mut agent = IsolatedAgent::around(agent, config);
-        agent.give(Input::Started);
-        agent
+        IsolatedAgent::start(Setup::from_config(config.clone()), config, None)
     }
 
-    /// Starts an agent as the binary does, with a catalog. It has this configuration file, and finds the `stored` files.
-    pub(super) fn extended(
-        mut config: Config,
-        json: &str,
-        stored: BTreeMap<String, Vec<u8>>,
-    ) -> IsolatedAgent {
+    /// Starts an agent that has this configuration file, and finds the `stored` files.
+    pub(super) fn configured(config: Config, json: &str, stored: BTreeMap<String, Vec<u8>>) -> IsolatedAgent {
         let file = ConfigFile { path: "agent.json".to_owned(), bytes: json.into() };
-        let (released, merged) = merge(&[file], &File::default(), &NewKeys::default()).expect("it is valid");
-        config.sources.merged = released.file;
-        let extension = SourcesExtension { merged, ..SourcesExtension::default() };
-        let agent =
-            new_extended(config.clone(), extension, [7; 32], Restored::default().into(), Instant::ORIGIN);
-        let mut agent = IsolatedAgent { stored: Some(stored), ..IsolatedAgent::around(agent, config) };
-        agent.give(ExtInput::Enable);
-        agent.give(Input::Started);
-        agent
+        let merged = merge(&[file], &RawConfig::default()).expect("it is valid").file;
+        let setup = Setup::from_config_and(config.clone(), &merged).expect("it is valid");
+        IsolatedAgent::start(setup, config, Some(stored))
     }
 
-    fn around(agent: Agent, config: Config) -> IsolatedAgent {
-        IsolatedAgent {
+    /// Builds and starts an agent as the binary does.
+    fn start(setup: Setup, config: Config, stored: Option<BTreeMap<String, Vec<u8>>>) -> IsolatedAgent {
+        let agent = new_extended(setup, [7; 32], Snapshot::default(), Instant::ORIGIN);
+        let mut agent = IsolatedAgent {
             agent,
             config,
             now: Instant::ORIGIN,
@@ -128,8 +119,11 @@ impl IsolatedAgent {
             exit: None,
             spawned: 0,
             unix_requests: BTreeMap::new(),
-            stored: None,
-        }
+            stored,
+        };
+        agent.give(Input::Enable);
+        agent.give(Input::Started);
+        agent
     }
 
     /// The instances that the agent announces in the catalog.
@@ -138,7 +132,7 @@ impl IsolatedAgent {
     }
 
     /// Gives an input to the agent, and then the answers to the actions that follow from it.
-    pub(super) fn give<'a>(&mut self, input: impl Into<AnyInput<'a>>) {
+    pub(super) fn give(&mut self, input: Input<'_>) {
         self.give_one(input);
         while let Some(answer) = self.waiting.pop_front() {
             let on = |conn, event| Input::Conn { conn, event };
@@ -190,38 +184,19 @@ impl IsolatedAgent {
         self.now = end;
     }
 
-    fn give_one<'a>(&mut self, input: impl Into<AnyInput<'a>>) {
+    fn give_one(&mut self, input: Input<'_>) {
         let clock = Clock { now: self.now, unix_seconds: 1_700_000_000, offset_seconds: 0 };
         let mut out = std::mem::take(&mut self.out);
         let before = self.places();
-        begin(&mut self.agent, clock, input.into(), &mut out);
+        begin(&mut self.agent, clock, input, &mut out);
         self.agent.finish(&mut out);
         self.may_probe = [before, self.places()].concat();
         for action in all_actions(&out) {
             assert_eq!(self.exit, None, "nothing follows an exit: {action:?}");
-            match action {
-                AnyAction::Released(action) => self.perform(&action),
-                AnyAction::Extension(action) => self.perform_extension(action),
-            }
+            self.perform(&action);
         }
         out.clear();
         self.out = out;
-    }
-
-    fn perform_extension(&mut self, action: &ExtAction) {
-        match action {
-            ExtAction::ProbeAccepts { id, addr, .. } => {
-                self.check_probe(*addr);
-                self.waiting.push_back(Answer::Probed(*id));
-            }
-            ExtAction::ListListeners { id, .. } => self.waiting.push_back(Answer::Probed(*id)),
-            ExtAction::UnixRequest { id, request, .. } => {
-                check_request(request);
-                self.unix_requests.insert(*id, request.clone());
-            }
-            ExtAction::UnixClose(id) => drop(self.unix_requests.remove(id)),
-            ExtAction::CheckWritable(_) => {}
-        }
     }
 
     /// Addresses and ports of the announced instances.
@@ -234,7 +209,7 @@ impl IsolatedAgent {
         assert!(self.may_probe.contains(&to), "a probe of {to}, with instances at {:?}", self.may_probe);
     }
 
-    /// Performs what only an extended agent gets answers to.
+    /// Performs what only a configured agent gets answers to.
     fn perform_stored(&mut self, action: &Action<'_>) -> Option<Answer> {
         let stored = self.stored.as_mut()?;
         match *action {
@@ -259,6 +234,16 @@ impl IsolatedAgent {
                 }
                 Some(Answer::Probed(id))
             }
+            Action::ProbeAccepts { id, addr, .. } => {
+                self.check_probe(addr);
+                Some(Answer::Probed(id))
+            }
+            Action::ListListeners { id, .. } => Some(Answer::Probed(id)),
+            Action::UnixRequest { id, request, .. } => {
+                check_request(request);
+                self.unix_requests.insert(id, request.to_owned()).and(None)
+            }
+            Action::UnixClose(id) => self.unix_requests.remove(&id).and(None),
             _ => None,
         }
     }

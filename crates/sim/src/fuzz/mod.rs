@@ -134,7 +134,7 @@ mod tests {
     use villein_core::wire::serf::Batch;
 
     #[test]
-    fn an_input_is_cut_at_its_separators() {
+    fn input_splits_at_separators() {
         let cut = |bytes| pieces(bytes).collect::<Vec<_>>();
         assert_eq!(cut(b"1a<|>2b<|c<|><|>3"), [(b'1', &b"a"[..]), (b'2', b"b<|c"), (b'3', b"")]);
         assert_eq!(cut(b""), []);
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "ticks lead nowhere")]
-    fn who_stands_still_is_noticed() {
+    fn stalled_node_is_detected() {
         let mut progress = Progress::default();
         (0..100).for_each(|at| progress.on_tick(Instant::from_nanos(at)));
         (0..=Progress::TICKS).for_each(|_| progress.on_tick(Instant::from_nanos(100)));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "the canary sings")]
-    fn the_canary_sings() {
+    fn canary_panics() {
         let mut batch = Batch::default();
         (0..3).for_each(|seq| batch.push_message(&Message::Nack(Nack { seq })));
         let mut packet = Vec::new();

@@ -1,7 +1,7 @@
 //! Commands and faults for a cluster of two nodes, drawn from the bytes.
 //!
 //! Without encryption, the rules of the protocol are checked all the time. In the end everything is repaired, and each
-//! node is told to join the other. Then both must see each other and receive each other's events, or must have reported
+//! node is asked to join the other. Then both must see each other and receive each other's events, or must have reported
 //! why they cannot communicate.
 
 use super::ledger::Ledger;
@@ -152,7 +152,7 @@ pub fn operations(bytes: &[u8]) {
     pair.mend();
     pair.ledger.forget();
     for place in [0, 1] {
-        pair.tell(place, Order::Join { ignore_old: false }.command(pair.hosts[1 - place]));
+        pair.command(place, Order::Join { ignore_old: false }.command(pair.hosts[1 - place]));
     }
     pair.check_agreement();
 }
@@ -181,7 +181,7 @@ impl Pair {
         assert_eq!(self.court.violation(), None, "{:?}", self.ledger);
     }
 
-    fn tell(&mut self, place: usize, command: Command) {
+    fn command(&mut self, place: usize, command: Command) {
         self.world.tell(self.world.now(), self.hosts[place], command);
     }
 
@@ -216,7 +216,7 @@ impl Pair {
             }
             Operation::Tell(second, order) => {
                 let command = order.command(self.hosts[usize::from(!second)]);
-                self.tell(usize::from(second), command);
+                self.command(usize::from(second), command);
             }
         }
     }
@@ -256,8 +256,8 @@ impl Pair {
         for (place, event, query) in [(0, "first event", "first query"), (1, "second event", "second query")]
         {
             let params = QueryParams { name: query.into(), ..QueryParams::default() };
-            self.tell(place, Command::UserEvent { name: event.into(), payload: None, coalesce: false });
-            self.tell(place, Command::Query(params));
+            self.command(place, Command::UserEvent { name: event.into(), payload: None, coalesce: false });
+            self.command(place, Command::Query(params));
             self.pass(Duration::from_secs(10));
             let hears = |host| self.ledger.has_heard(host, event) && self.ledger.has_heard(host, query);
             let is_heard = self.hosts.into_iter().all(hears);

@@ -7,7 +7,8 @@ use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use villein_agent::io::{Caller, Conn, ConnEvent, Input};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
 use villein_rpc::internal::{AnyRequest, next_request};
@@ -80,7 +81,7 @@ fn requests<R>(bytes: &[u8], length: usize, next: Next<R>) -> (Vec<(RequestHeade
 
 /// Starts an agent with a client that subscribes to everything.
 fn agent() -> IsolatedAgent {
-    let mut agent = IsolatedAgent::extended(isolated::config(twins::settings(2)), "{}", BTreeMap::new());
+    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(2)), "{}", BTreeMap::new());
     for client in [HONEST, STRANGE] {
         let from = twins::addr(client as u8);
         let event = ConnEvent::Client { from, caller: Caller::Owner };

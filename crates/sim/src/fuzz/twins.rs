@@ -212,7 +212,7 @@ impl Twins {
         let id = self.next_stream();
         self.give(&Input::Stream { id, event: StreamEvent::Accepted { from: addr(1) } });
         self.give_stream(id, &bytes, bytes.len());
-        assert!(self.has_told_its_state(id), "no state: {:?}", self.out());
+        assert!(self.has_sent_state(id), "no state: {:?}", self.out());
     }
 
     /// Checks that the application receives an event and a query of a peer.
@@ -221,7 +221,7 @@ impl Twins {
         let (name, ltime) = (&b"the last"[..], stats.event_time + 1);
         self.hear(&SerfMessage::UserEvent(UserEvent { ltime, name, payload: None, coalesce: false }));
         let is_event = |action: Action<'_>| matches!(action, Action::Event(Event::User { name, .. }) if **name == *b"the last");
-        assert!(self.is_told(is_event), "no event: {:?}", self.out());
+        assert!(self.is_delivered(is_event), "no event: {:?}", self.out());
 
         let ltime = stats.query_time + 1;
         let (addr, port, timeout_ns) = (&[127, 0, 0, 2], 7946, 5_000_000_000);
@@ -240,7 +240,7 @@ impl Twins {
     }
 
     /// Whether the application receives this event, now or within three seconds. Earlier events may have to come first.
-    fn is_told(&mut self, is_it: impl Fn(Action<'_>) -> bool) -> bool {
+    fn is_delivered(&mut self, is_it: impl Fn(Action<'_>) -> bool) -> bool {
         let end = self.now + Duration::from_secs(3);
         while !self.out().actions().any(&is_it) {
             let Some(at) = self.node().deadline().filter(|at| *at <= end) else { return false };
@@ -278,7 +278,7 @@ impl Twins {
         })
     }
 
-    fn has_told_its_state(&mut self, stream: StreamId) -> bool {
+    fn has_sent_state(&mut self, stream: StreamId) -> bool {
         let [out, _] = &self.outs;
         let mut reader = StreamReader::new(Side::Dialed);
         for action in out.actions() {

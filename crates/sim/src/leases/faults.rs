@@ -22,7 +22,7 @@ pub(super) enum Fault {
     Part,
     /// Hosts stand still while their clocks go on.
     Pause,
-    /// Agents are killed. Their guards stop the work, and may tell the next life so.
+    /// Agents are killed. Their guards stop the work, and may report that to the next run.
     Kill,
     /// Hosts lose their power.
     Unplug,
@@ -42,7 +42,7 @@ pub(super) enum Fault {
     KillGuard,
     /// The agent of a host is killed together with its guard, and started again.
     KillBoth,
-    /// Guards are told to end.
+    /// Guards are asked to stop.
     Drain,
     /// `stop` fails, or takes longer than the duty says.
     BadStop,
@@ -50,7 +50,7 @@ pub(super) enum Fault {
 
 /// The mix of faults in a world. The milder it is, the more is promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Climate {
+pub(super) enum FaultMix {
     /// Anything happens.
     Rough,
     /// Hosts reach their voters, so that nothing excuses two at work.
@@ -61,15 +61,15 @@ pub(super) enum Climate {
     Restarting,
 }
 
-impl Climate {
+impl FaultMix {
     /// Kinds of faults that all strike; none if they are drawn.
     pub(super) fn faults(self) -> &'static [Fault] {
         use Fault::{BadStop, Drain, Drift, KillBoth, KillGuard, Restart, Switch};
         match self {
-            Climate::Rough => &[],
-            Climate::Connected => &[Drift, Restart, KillGuard, KillBoth, Drain, BadStop],
-            Climate::Switching => &[Drift, Restart, Switch],
-            Climate::Restarting => &[Drift, Restart],
+            FaultMix::Rough => &[],
+            FaultMix::Connected => &[Drift, Restart, KillGuard, KillBoth, Drain, BadStop],
+            FaultMix::Switching => &[Drift, Restart, Switch],
+            FaultMix::Restarting => &[Drift, Restart],
         }
     }
 }
@@ -99,7 +99,7 @@ impl Fault {
 
 /// A fault that lasts for a while.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Spell {
+pub(super) struct Episode {
     pub(super) fault: Fault,
     pub(super) from: Instant,
     pub(super) until: Instant,
@@ -111,9 +111,9 @@ pub(super) struct Spell {
 /// The faults of a world.
 #[derive(Debug)]
 pub(super) struct Faults {
-    pub(super) climate: Climate,
+    pub(super) mix: FaultMix,
     pub(super) struck: BTreeSet<Fault>,
-    pub(super) spells: Vec<Spell>,
+    pub(super) episodes: Vec<Episode>,
 }
 
 impl Faults {
@@ -121,12 +121,12 @@ impl Faults {
     /// each of them strikes.
     pub(super) fn draw(
         seed: &Seed,
-        (climate, only): (Climate, &[Fault]),
+        (mix, only): (FaultMix, &[Fault]),
         hosts: usize,
         time: Duration,
         (from, until): (Instant, Instant),
     ) -> Faults {
-        let mut faults = Faults { climate, struck: BTreeSet::new(), spells: Vec::new() };
+        let mut faults = Faults { mix, struck: BTreeSet::new(), episodes: Vec::new() };
         for fault in Fault::ALL {
             let mut rng = seed.rng(&format!("fault {fault:?}"));
             let count = 1 + rng.below(6);
@@ -141,7 +141,7 @@ impl Faults {
                 // Many last about as long as a lease, because the interesting things happen around its end.
                 let most = time * [1, 2, 4][rng.below(3)];
                 let length = rng.duration_below(most);
-                faults.spells.push(Spell {
+                faults.episodes.push(Episode {
                     fault,
                     from: begin,
                     until: (begin + length).min(until),
@@ -153,13 +153,13 @@ impl Faults {
         faults
     }
 
-    fn now(&self, now: Instant) -> impl Iterator<Item = &Spell> {
-        self.spells.iter().filter(move |spell| spell.from <= now && now < spell.until)
+    fn now(&self, now: Instant) -> impl Iterator<Item = &Episode> {
+        self.episodes.iter().filter(move |episode| episode.from <= now && now < episode.until)
     }
 
     /// Whether a fault lasts on this host now.
     pub(super) fn strikes(&self, fault: Fault, host: usize, now: Instant) -> bool {
-        self.now(now).any(|spell| spell.fault == fault && spell.hosts >> host & 1 == 1)
+        self.now(now).any(|episode| episode.fault == fault && episode.hosts >> host & 1 == 1)
     }
 
     /// Delays with which a packet arrives; none if it is lost. `end` is that of the trouble.
@@ -171,19 +171,19 @@ impl Faults {
         rng: &mut Rng,
     ) -> Vec<Duration> {
         let mut delays = vec![Duration::ZERO];
-        for spell in self.now(now) {
-            let [sends, hears] = [from, to].map(|host| spell.hosts >> host & 1 == 1);
+        for episode in self.now(now) {
+            let [sends, hears] = [from, to].map(|host| episode.hosts >> host & 1 == 1);
             let chance = rng.unit();
-            match spell.fault {
+            match episode.fault {
                 Fault::Cut if sends && !hears => return Vec::new(),
                 Fault::Part if sends != hears => return Vec::new(),
-                Fault::Loss if chance < spell.share * 0.6 => return Vec::new(),
-                Fault::Delay if hears && chance < spell.share => {
+                Fault::Loss if chance < episode.share * 0.6 => return Vec::new(),
+                Fault::Delay if hears && chance < episode.share => {
                     // Most delays are short, and a few are longer than a lease.
                     let most = rng.duration_below(time * 2);
                     delays[0] += rng.duration_below(most);
                 }
-                Fault::Again if chance < spell.share => delays.push(rng.duration_below(end.since(now))),
+                Fault::Again if chance < episode.share => delays.push(rng.duration_below(end.since(now))),
                 _ => {}
             }
         }

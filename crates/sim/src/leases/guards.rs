@@ -1,9 +1,9 @@
 //! Guards in a world with leases: the [`GuardState`] of production, between made-up processes and the leases of its host.
 
-use super::faults::{Climate, Fault};
-use super::happening::{Happening, News};
-use super::mistakes::Mistake;
+use super::faults::{Fault, FaultMix};
+use super::planted::PlantedBug;
 use super::rules::Verdict;
+use super::scheduled::{News, Scheduled};
 use super::world::World;
 use villein_agent::internal::features::duties::guard::{Action, GuardState, Input, Job};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
@@ -34,18 +34,18 @@ impl World {
             let (id, course) = (self.hosts[host].new_id(), GuardState::new(self.duty.wishes.clone()));
             self.hosts[host].guard =
                 Some(Guard { id, course, want: None, jobs: Vec::new(), alarm: Instant::NEVER });
-            self.tell_guard(host, Input::Time);
+            self.send_to_guard(host, Input::Time);
         }
     }
 
     /// Ends a guard. Its work runs on, and the agent starts the next one.
     pub(super) fn end_guard(&mut self, host: usize) -> Verdict {
         let Some(guard) = self.hosts[host].guard.take() else { return Ok(()) };
-        self.say(|| format!("the guard on host{host} is gone"));
+        self.trace(|| format!("the guard on host{host} is gone"));
         self.hosts[host].site.needs_voters = true;
-        self.agenda.plan(self.now + self.rng.duration_below(self.time / 10), Happening::StartGuard(host));
+        self.agenda.plan(self.now + self.rng.duration_below(self.time / 10), Scheduled::StartGuard(host));
         match guard.want {
-            Some(id) if self.mistake == Some(Mistake::FreeWithoutWord) => {
+            Some(id) if self.bug == Some(PlantedBug::FreeWithoutWord) => {
                 self.give(host, lease::Input::GiveBack { id })
             }
             Some(id) => self.give(host, lease::Input::Abandon { id }),
@@ -53,13 +53,13 @@ impl World {
         }
     }
 
-    pub(super) fn tell_guard(&mut self, host: usize, input: Input) {
+    pub(super) fn send_to_guard(&mut self, host: usize, input: Input) {
         self.plan_news(host, self.now, News::Input(input));
     }
 
     fn plan_news(&mut self, host: usize, at: Instant, news: News) {
         if let Some(guard) = &self.hosts[host].guard {
-            self.agenda.plan(at, Happening::Guard { host, id: guard.id, news: Box::new(news) });
+            self.agenda.plan(at, Scheduled::Guard { host, id: guard.id, news: Box::new(news) });
         }
     }
 
@@ -67,7 +67,7 @@ impl World {
         self.hosts[host].guard.as_mut().expect("a guard that acts lives")
     }
 
-    /// Tells a guard about its lease, as an agent does.
+    /// Notifies a guard of its lease, as an agent does.
     pub(super) fn on_guard_event(&mut self, host: usize, id: WantId, event: Event) {
         let record = match event {
             Event::Held { receipt, place, ballot, stop, until } => {
@@ -114,7 +114,7 @@ impl World {
                 // A service is there when its `start` succeeds, even if a `stop` has overtaken that.
                 here.site.has_service |= job == Job::Main && status == 0 && self.duty.wishes.serves;
                 here.site.has_service &= job != Job::Stop || status != 0;
-                Input::Ended(job, if self.mistake == Some(Mistake::TrustStop) { 0 } else { status })
+                Input::Ended(job, if self.bug == Some(PlantedBug::TrustStop) { 0 } else { status })
             }
             News::Record(..) | News::Ended(..) => return Ok(()),
         };
@@ -146,18 +146,18 @@ impl World {
     }
 
     fn perform(&mut self, host: usize, action: Action) -> Verdict {
-        self.say(|| format!("the guard on host{host}: {action:?}"));
+        self.trace(|| format!("the guard on host{host}: {action:?}"));
         match action {
-            Action::Clear if self.mistake == Some(Mistake::LeaveRest) => {
-                self.tell_guard(host, Input::Cleared(false));
+            Action::Clear if self.bug == Some(PlantedBug::LeaveRest) => {
+                self.send_to_guard(host, Input::Cleared(false));
             }
             Action::Clear => {
                 let note = self.hosts[host].site.note.clone();
-                if let Some(held) = note.clone().filter(|_| self.mistake != Some(Mistake::DropLease)) {
-                    self.tell_guard(host, Input::Inherited(held));
+                if let Some(held) = note.clone().filter(|_| self.bug != Some(PlantedBug::DropLease)) {
+                    self.send_to_guard(host, Input::Inherited(held));
                 }
                 self.hosts[host].site.has_process &= note.is_none();
-                self.tell_guard(host, Input::Cleared(note.is_some()));
+                self.send_to_guard(host, Input::Cleared(note.is_some()));
             }
             Action::Prepare => {
                 self.hosts[host].site.note = self.guard(host).course.held().cloned();
@@ -172,7 +172,7 @@ impl World {
             }
             Action::GiveBack => {
                 if let Some(id) = self.guard(host).want.take() {
-                    self.tell_guard(host, Input::Returned);
+                    self.send_to_guard(host, Input::Returned);
                     return self.give(host, lease::Input::GiveBack { id });
                 }
             }
@@ -203,7 +203,7 @@ impl World {
             self.give(host, lease::Input::Abandon { id })?;
         }
         let ends_in =
-            if self.mistake == Some(Mistake::ShortLease) { Duration::ZERO } else { self.duty.ends_in };
+            if self.bug == Some(PlantedBug::ShortLease) { Duration::ZERO } else { self.duty.ends_in };
         let want =
             Want { name: "duty".into(), at_most: 1, priority: 0, takes_back: false, waits: true, ends_in };
         match held {
@@ -213,7 +213,10 @@ impl World {
                 self.give(host, lease::Input::Resume { id, want, grip })
             }
             Some(_) => {
-                self.tell_guard(host, Input::Lease(LeaseRecord::Refused("the voters have changed".into())));
+                self.send_to_guard(
+                    host,
+                    Input::Lease(LeaseRecord::Refused("the voters have changed".into())),
+                );
                 Ok(())
             }
         }
@@ -231,14 +234,14 @@ impl World {
             self.end_job(host, job, most, fails.into());
             return Ok(());
         }
-        let is_rough = matches!(self.faults.climate, Climate::Rough);
+        let is_rough = matches!(self.faults.mix, FaultMix::Rough);
         let others =
             self.hosts.iter().enumerate().filter(|(other, there)| *other != host && there.site.works());
         let others = others.map(|(other, there)| {
             let is_frozen = there.is_paused || self.now < there.site.thawed_until;
             (other, is_frozen || is_rough && there.site.needs_voters)
         });
-        self.judge.begin_work(host, &others.collect::<Vec<_>>())?;
+        self.oracle.begin_work(host, &others.collect::<Vec<_>>())?;
         let (site, wishes) = (&mut self.hosts[host].site, &self.duty.wishes);
         (site.has_process, site.has_service, site.needs_voters) = (!wishes.serves, wishes.has_stop, false);
         if wishes.serves {

@@ -4,11 +4,11 @@
 mod duty;
 mod faults;
 mod guards;
-mod happening;
-mod mistakes;
+mod inject;
+pub(crate) mod planted;
 mod rules;
-mod trouble;
-mod world;
+mod scheduled;
+pub(crate) mod world;
 
 use crate::report::numbers::{count, seconds};
 use crate::seed::Seed;
@@ -30,7 +30,7 @@ struct Tally {
     worlds: u64,
     failures: u64,
     struck: BTreeMap<Fault, u64>,
-    judged: BTreeMap<&'static str, u64>,
+    checked: BTreeMap<&'static str, u64>,
     time: f64,
     inputs: u64,
 }
@@ -54,7 +54,7 @@ pub fn run(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
             tally.time += outcome.time.as_secs_f64();
             tally.inputs += outcome.inputs;
             outcome.struck.iter().for_each(|fault| *tally.struck.entry(*fault).or_default() += 1);
-            outcome.judged.iter().for_each(|(rule, count)| *tally.judged.entry(rule).or_default() += count);
+            outcome.checked.iter().for_each(|(rule, count)| *tally.checked.entry(rule).or_default() += count);
             if let Some(broken) = outcome.broken {
                 tally.failures += 1;
                 let again = format!("cargo xtask sim leases --seeds 1 --seed '{name}' --trace");
@@ -73,7 +73,7 @@ pub fn run(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
 
 fn summary(tally: &Tally) -> String {
     let faults = tally.struck.iter().map(|(fault, worlds)| format!("  {:>9} {fault:?}\n", count(*worlds)));
-    let rules = tally.judged.iter().map(|(rule, times)| format!("  {:>9} {rule}\n", count(*times)));
+    let rules = tally.checked.iter().map(|(rule, times)| format!("  {:>9} {rule}\n", count(*times)));
     let verdict = match tally.failures {
         0 => "every rule held".to_owned(),
         failures => format!("{failures} worlds broke a rule"),
@@ -86,38 +86,4 @@ fn summary(tally: &Tally) -> String {
         seconds(tally.time),
         count(tally.inputs)
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use mistakes::Mistake;
-
-    #[test]
-    fn every_rule_holds() {
-        assert!(run(&Seed::new("leases"), 50, false));
-    }
-
-    fn is_found(mistake: Mistake, rule: &str) -> bool {
-        (0..1000).any(|number| {
-            let outcome = world::live(&Seed::new(format!("mistake/{number}")), Some(mistake), false);
-            outcome.broken.is_some_and(|what| what.contains(rule))
-        })
-    }
-
-    #[test]
-    fn each_mistake_about_leases_is_found() {
-        for mistake in [Mistake::VoteAtOnce, Mistake::CountFromAnswer, Mistake::AnyList, Mistake::WrongClocks]
-        {
-            assert!(is_found(mistake, "no more holders"), "{mistake:?}");
-        }
-    }
-
-    #[test]
-    fn each_mistake_about_work_is_found() {
-        use Mistake::{DropLease, ForgetGrants, FreeWithoutWord, LeaveRest, ShortLease, TrustStop};
-        for mistake in [TrustStop, FreeWithoutWord, LeaveRest, DropLease, ShortLease, ForgetGrants] {
-            assert!(is_found(mistake, "never two at work"), "{mistake:?}");
-        }
-    }
 }

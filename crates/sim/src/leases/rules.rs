@@ -1,6 +1,6 @@
 //! Rules for every world with leases.
 //!
-//! The judge sees claims: a host claims a lease from the moment at which it is told that it holds it, until it has
+//! The oracle sees claims: a host claims a lease from the moment at which it is told that it holds it, until it has
 //! stopped, or until the end that it was told, on its own clock. Nothing else that hosts believe matters.
 
 use std::collections::BTreeMap;
@@ -31,19 +31,19 @@ struct Lease {
 
 /// Claims so far, and how often each rule was applied.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct Oracle {
     leases: BTreeMap<Text, Lease>,
     /// Times that a host has begun the work of the duty.
     begun: u32,
     /// Whether a voter has lost its disk and the time of day. Then numbers may begin anew.
     pub(super) is_number_lost: bool,
     /// How often each rule was applied.
-    pub(super) judged: BTreeMap<&'static str, u64>,
+    pub(super) checked: BTreeMap<&'static str, u64>,
 }
 
-impl Judge {
-    fn judge(&mut self, rule: &'static str, holds: bool, what: impl FnOnce() -> String) -> Verdict {
-        *self.judged.entry(rule).or_default() += 1;
+impl Oracle {
+    fn check(&mut self, rule: &'static str, holds: bool, what: impl FnOnce() -> String) -> Verdict {
+        *self.checked.entry(rule).or_default() += 1;
         if holds { Ok(()) } else { Err(format!("{rule}: {}", what())) }
     }
 
@@ -72,18 +72,18 @@ impl Judge {
         }
         lease.claims.retain(|claim| claim.until > now);
         let holders = lease.claims.clone();
-        self.judge("no more holders than allowed", holders.len() <= at_most as usize, || {
+        self.check("no more holders than allowed", holders.len() <= at_most as usize, || {
             format!("'{name}' allows at most {at_most} holders, but is held by {holders:?}")
         })?;
-        self.judge("a lease that has ended is not extended", !ended, || format!("{host} extends {number}"))?;
+        self.check("a lease that has ended is not extended", !ended, || format!("{host} extends {number}"))?;
         if is_new && !is_number_lost {
-            self.judge("numbers grow", is_number_new, || {
+            self.check("numbers grow", is_number_new, || {
                 format!("fencing token {number} of '{name}' was issued after {last}")
             })?;
         }
         if let Some(given_back) = given_back {
             let taken = now.since(given_back);
-            self.judge("a hand-over takes less than 0.2 s", taken < HAND_OVER, || format!("{taken:?}"))?;
+            self.check("a hand-over takes less than 0.2 s", taken < HAND_OVER, || format!("{taken:?}"))?;
         }
         Ok(())
     }
@@ -92,24 +92,26 @@ impl Judge {
     pub(super) fn begin_work(&mut self, host: usize, others: &[(usize, bool)]) -> Verdict {
         self.begun += 1;
         if !others.is_empty() {
-            *self.judged.entry("(excused: frozen, or late while voters may be out of reach)").or_default() +=
-                1;
+            *self
+                .checked
+                .entry("(excused: frozen, or late while voters may be out of reach)")
+                .or_default() += 1;
         }
-        self.judge("never two at work", others.iter().all(|(_, is_excused)| *is_excused), || {
+        self.check("never two at work", others.iter().all(|(_, is_excused)| *is_excused), || {
             format!("host{host} starts the job while {others:?} still run it")
         })
     }
 
     /// The world ends with this number of hosts at work. `may_move` says whether more than restarts has happened.
     pub(super) fn end_work(&mut self, working: usize, may_move: bool) -> Verdict {
-        self.judge("one host is at work after the trouble", working == 1, || {
+        self.check("one host is at work after the trouble", working == 1, || {
             format!("{working} hosts run the job")
         })?;
         let begun = self.begun;
         if may_move {
             return Ok(());
         }
-        self.judge("restarts move nothing", begun == 1, || format!("the job started {begun} times"))
+        self.check("restarts move nothing", begun == 1, || format!("the job started {begun} times"))
     }
 
     /// A host stops what it does under a lease, and has stopped at this time.
@@ -121,7 +123,7 @@ impl Judge {
         }
     }
 
-    /// A host gives a lease back while the network is well and another one waits.
+    /// A host gives a lease back while the network is healthy and another one waits.
     pub(super) fn hand_over(&mut self, now: Instant, name: &Text) {
         self.leases.entry(name.clone()).or_default().given_back = Some(now);
     }
@@ -135,11 +137,11 @@ impl Judge {
     /// The world has been well for the time that it needs.
     pub(super) fn recovered(&mut self, now: Instant, name: &Text) -> Verdict {
         let holders = self.holders(now, name);
-        self.judge("somebody holds each lease soon after the trouble", !holders.is_empty(), || {
+        self.check("somebody holds each lease soon after the trouble", !holders.is_empty(), || {
             format!("no host holds '{name}'")
         })?;
         let is_pending = self.leases.get(name).is_some_and(|lease| lease.given_back.is_some());
-        self.judge("a lease that is given back is taken", !is_pending, || {
+        self.check("a lease that is given back is taken", !is_pending, || {
             format!("no host acquires '{name}'")
         })
     }
@@ -148,7 +150,7 @@ impl Judge {
     /// `waiting` wants waited.
     pub(super) fn idle(&mut self, packets: u64, time: Duration, held: usize, waiting: usize) -> Verdict {
         let most = (2.0 * held as f64 + 0.5 * waiting as f64) * time.as_secs_f64() + 4.0;
-        self.judge("an idle lease costs a voter two packets a second", packets as f64 <= most, || {
+        self.check("an idle lease costs a voter two packets a second", packets as f64 <= most, || {
             format!("{packets} packets in {time:?} for {held} leases and {waiting} waiting requests")
         })
     }
@@ -163,44 +165,44 @@ mod tests {
     }
 
     #[test]
-    fn each_broken_rule_is_seen() {
+    fn broken_rules_are_detected() {
         let (vip, reload) = (Text::from("vip"), Text::from("reload"));
-        let mut judge = Judge::default();
-        assert_eq!(judge.hold(at(1), 0, (&vip, 1, 5), at(6)), Ok(()));
-        assert_eq!(judge.hold(at(3), 0, (&vip, 1, 5), at(8)), Ok(()));
-        assert_eq!(judge.hold(at(8), 1, (&vip, 1, 7), at(12)), Ok(()));
-        judge.stop(at(8), 1, &vip, 7);
-        assert_eq!(judge.hold(at(9), 0, (&vip, 1, 8), at(14)), Ok(()));
-        let two = judge.hold(at(13), 1, (&vip, 1, 9), at(18));
+        let mut check = Oracle::default();
+        assert_eq!(check.hold(at(1), 0, (&vip, 1, 5), at(6)), Ok(()));
+        assert_eq!(check.hold(at(3), 0, (&vip, 1, 5), at(8)), Ok(()));
+        assert_eq!(check.hold(at(8), 1, (&vip, 1, 7), at(12)), Ok(()));
+        check.stop(at(8), 1, &vip, 7);
+        assert_eq!(check.hold(at(9), 0, (&vip, 1, 8), at(14)), Ok(()));
+        let two = check.hold(at(13), 1, (&vip, 1, 9), at(18));
         assert!(two.is_err_and(|what| what.starts_with("no more holders")));
         for host in 0..3 {
-            assert_eq!(judge.hold(at(1), host, (&reload, 3, 9 - host as u64), at(6)), Ok(()));
+            assert_eq!(check.hold(at(1), host, (&reload, 3, 9 - host as u64), at(6)), Ok(()));
         }
-        assert!(judge.hold(at(2), 3, (&reload, 3, 20), at(6)).is_err());
+        assert!(check.hold(at(2), 3, (&reload, 3, 20), at(6)).is_err());
 
-        let mut judge = Judge::default();
-        assert_eq!(judge.hold(at(1), 0, (&vip, 1, 5), at(6)), Ok(()));
-        let late = judge.hold(at(6), 0, (&vip, 1, 5), at(12));
+        let mut check = Oracle::default();
+        assert_eq!(check.hold(at(1), 0, (&vip, 1, 5), at(6)), Ok(()));
+        let late = check.hold(at(6), 0, (&vip, 1, 5), at(12));
         assert!(late.is_err_and(|what| what.starts_with("a lease that has ended")));
-        judge.stop(at(6), 0, &vip, 5);
-        let low = judge.hold(at(7), 1, (&vip, 1, 5), at(12));
+        check.stop(at(6), 0, &vip, 5);
+        let low = check.hold(at(7), 1, (&vip, 1, 5), at(12));
         assert!(low.is_err_and(|what| what.starts_with("numbers grow")));
-        judge.stop(at(7), 1, &vip, 5);
+        check.stop(at(7), 1, &vip, 5);
 
-        assert!(judge.holders(at(8), &vip).is_empty());
-        assert!(judge.recovered(at(8), &vip).is_err());
-        judge.hand_over(at(8), &vip);
-        let slow = judge.hold(at(9), 1, (&vip, 1, 9), at(12));
+        assert!(check.holders(at(8), &vip).is_empty());
+        assert!(check.recovered(at(8), &vip).is_err());
+        check.hand_over(at(8), &vip);
+        let slow = check.hold(at(9), 1, (&vip, 1, 9), at(12));
         assert!(slow.is_err_and(|what| what.starts_with("a hand-over")));
-        assert_eq!(judge.recovered(at(9), &vip), Ok(()));
-        judge.hand_over(at(9), &vip);
-        assert!(judge.recovered(at(9), &vip).is_err_and(|what| what.contains("no host acquires")));
+        assert_eq!(check.recovered(at(9), &vip), Ok(()));
+        check.hand_over(at(9), &vip);
+        assert!(check.recovered(at(9), &vip).is_err_and(|what| what.contains("no host acquires")));
 
-        assert_eq!((judge.begin_work(0, &[(1, true)]), judge.end_work(1, false)), (Ok(()), Ok(())));
-        assert!(judge.begin_work(1, &[(0, false)]).is_err());
-        assert!(judge.end_work(1, false).is_err() && judge.end_work(0, true).is_err());
+        assert_eq!((check.begin_work(0, &[(1, true)]), check.end_work(1, false)), (Ok(()), Ok(())));
+        assert!(check.begin_work(1, &[(0, false)]).is_err());
+        assert!(check.end_work(1, false).is_err() && check.end_work(0, true).is_err());
 
-        assert_eq!(judge.idle(24, Duration::from_secs(10), 1, 0), Ok(()));
-        assert!(judge.idle(25, Duration::from_secs(10), 1, 0).is_err());
+        assert_eq!(check.idle(24, Duration::from_secs(10), 1, 0), Ok(()));
+        assert!(check.idle(25, Duration::from_secs(10), 1, 0).is_err());
     }
 }

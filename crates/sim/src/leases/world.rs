@@ -4,11 +4,11 @@
 //! A world has a time of trouble and a time of peace; in peace each lease must find a holder soon.
 
 use super::duty::{Duty, Site};
-use super::faults::{Climate, Fault, Faults};
+use super::faults::{Fault, FaultMix, Faults};
 use super::guards::Guard;
-use super::happening::Happening;
-use super::mistakes::Mistake;
-use super::rules::{HAND_OVER, Judge, Verdict};
+use super::planted::PlantedBug;
+use super::rules::{HAND_OVER, Oracle, Verdict};
+use super::scheduled::Scheduled;
 use crate::agenda::Agenda;
 use crate::host::Drift;
 use crate::say;
@@ -27,7 +27,7 @@ const DRIFT: usize = 100_000;
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
     pub(super) struck: BTreeSet<Fault>,
-    pub(super) judged: BTreeMap<&'static str, u64>,
+    pub(super) checked: BTreeMap<&'static str, u64>,
     pub(super) time: Duration,
     pub(super) inputs: u64,
 }
@@ -59,13 +59,13 @@ pub(super) struct Host {
     /// Whether it knows the time of day.
     pub(super) has_time: bool,
     pub(super) is_paused: bool,
-    pub(super) held: Vec<Happening>,
+    pub(super) held: Vec<Scheduled>,
     alarm: Instant,
     pub(super) works: BTreeMap<WantId, Work>,
     next_id: WantId,
     /// Packets that it got and sent as a voter.
     packets: u64,
-    /// Number of its boot, and the voter's file in the run folder.
+    /// Number of its boot, and the voter's file in the run directory.
     pub(super) boot: u64,
     pub(super) memory: Vec<u8>,
     pub(super) guard: Option<Guard>,
@@ -104,7 +104,7 @@ impl Host {
 
 pub(super) struct World {
     pub(super) now: Instant,
-    pub(super) agenda: Agenda<Happening>,
+    pub(super) agenda: Agenda<Scheduled>,
     pub(super) hosts: Vec<Host>,
     pub(super) goals: Vec<Goal>,
     pub(super) duty: Duty,
@@ -118,46 +118,51 @@ pub(super) struct World {
     end: Instant,
     pub(super) rng: Rng,
     pub(super) seed: Seed,
-    pub(super) judge: Judge,
-    pub(super) mistake: Option<Mistake>,
+    pub(super) oracle: Oracle,
+    pub(super) bug: Option<PlantedBug>,
     is_traced: bool,
     pub(super) inputs: u64,
 }
 
+/// Runs a world with a planted bug, and describes the first broken rule.
+pub fn violation_with(bug: PlantedBug, seed: &Seed) -> Option<String> {
+    live(seed, Some(bug), false).broken
+}
+
 /// Lets a world live, and returns what has become of it.
-pub(super) fn live(seed: &Seed, mistake: Option<Mistake>, is_traced: bool) -> Outcome {
-    let mut world = World::new(seed, mistake, is_traced);
+pub(super) fn live(seed: &Seed, bug: Option<PlantedBug>, is_traced: bool) -> Outcome {
+    let mut world = World::new(seed, bug, is_traced);
     let start = world.now;
     let broken = world.live().err();
     Outcome {
         broken: broken.map(|what| format!("after {:.3} s: {what}", world.now.since(start).as_secs_f64())),
         struck: world.faults.struck,
-        judged: world.judge.judged,
+        checked: world.oracle.checked,
         time: world.now.since(start),
         inputs: world.inputs,
     }
 }
 
 impl World {
-    fn new(seed: &Seed, mistake: Option<Mistake>, is_traced: bool) -> World {
+    fn new(seed: &Seed, bug: Option<PlantedBug>, is_traced: bool) -> World {
         let mut rng = seed.rng("options");
         let voters = [3, 3, 3, 5, 5, 7, 1, 3][rng.below(8)];
         // Grants of an old list matter where the new one shares no voter with it.
-        let voters = if mistake == Some(Mistake::ForgetGrants) { 1 } else { voters };
+        let voters = if bug == Some(PlantedBug::ForgetGrants) { 1 } else { voters };
         let count = voters + rng.below(4);
         let names: Vec<Text> = (0..=count).map(|number| format!("host{number}").into()).collect();
         let time = Duration::from_millis([1000, 2000, 5000][rng.below(3)]);
         let now = Instant::from_nanos(1 << 40);
         let end = now + time * (20 + rng.below(20) as u32);
-        let mild = [Climate::Connected, Climate::Connected, Climate::Switching, Climate::Restarting];
-        let climate = mild.get(rng.below(10)).copied().unwrap_or(Climate::Rough);
-        let kinds = mistake.map_or((climate, climate.faults()), Mistake::faults);
+        let mild = [FaultMix::Connected, FaultMix::Connected, FaultMix::Switching, FaultMix::Restarting];
+        let mix = mild.get(rng.below(10)).copied().unwrap_or(FaultMix::Rough);
+        let kinds = bug.map_or((mix, mix.faults()), PlantedBug::faults);
         // A mild world is whole before anything happens to it.
-        let begin = if kinds.0 == Climate::Rough { now } else { now + time * 4 };
+        let begin = if kinds.0 == FaultMix::Rough { now } else { now + time * 4 };
         let faults = Faults::draw(seed, kinds, count, time, (begin, end));
         // The second list shares some voters with the first one, as it does when one host is replaced.
         let second = names[..count].iter().rev().take(voters).cloned().collect();
-        let drift = if mistake == Some(Mistake::WrongClocks) { 4 * DRIFT } else { DRIFT };
+        let drift = if bug == Some(PlantedBug::WrongClocks) { 4 * DRIFT } else { DRIFT };
         let host = |name: &Text, rng: &mut Rng| {
             let drift = match faults.struck.contains(&Fault::Drift) {
                 true if rng.below(2) == 0 => [-1, 1][rng.below(2)] * drift as i32,
@@ -172,7 +177,7 @@ impl World {
             at_most: [1, 1, 1, 2, 3][rng.below(5)],
         });
         // A restart and two round trips must fit into the time that a lease leaves for them.
-        let slowest = if kinds.0 == Climate::Rough { time } else { time / 40 };
+        let slowest = if kinds.0 == FaultMix::Rough { time } else { time / 40 };
         World {
             now,
             agenda: Agenda::default(),
@@ -187,8 +192,8 @@ impl World {
             end,
             rng: seed.rng("world"),
             seed: seed.clone(),
-            judge: Judge::default(),
-            mistake,
+            oracle: Oracle::default(),
+            bug,
             is_traced,
             inputs: 0,
         }
@@ -196,11 +201,11 @@ impl World {
 
     fn live(&mut self) -> Verdict {
         for host in 0..self.hosts.len() {
-            self.agenda.plan(self.now + self.rng.duration_below(self.time), Happening::Start(host));
+            self.agenda.plan(self.now + self.rng.duration_below(self.time), Scheduled::Start(host));
         }
         self.plan_faults();
         self.run(self.end)?;
-        self.end_trouble();
+        self.end_faults();
         let is_relisted =
             [Fault::Relist, Fault::Switch].iter().any(|fault| self.faults.struck.contains(fault));
         while is_relisted && self.hosts.iter().any(|host| host.list != 2) {
@@ -213,31 +218,31 @@ impl World {
         let names: Vec<(Text, u8)> =
             self.goals.iter().map(|goal| (goal.name.clone(), goal.at_most)).collect();
         for (name, _) in &names {
-            self.judge.recovered(self.now, name)?;
+            self.oracle.recovered(self.now, name)?;
         }
         self.rest()?;
         // Work is handed over by whoever has it, one lease after the other.
         for (name, at_most) in names {
-            let holder = self.judge.holders(self.now, &name)[0];
+            let holder = self.oracle.holders(self.now, &name)[0];
             let works = &self.hosts[holder].works;
             let holds = |work: &Work| work.receipt.as_ref().is_some_and(|receipt| receipt.name == name);
             let id = works.iter().find_map(|(id, work)| holds(work).then_some(*id));
             let id = id.expect("whoever claims a lease works under it");
             let life = self.hosts[holder].life;
             let is_clear = self.agree_on_the_next(&name);
-            self.happen(Happening::GiveBack { host: holder, life, id })?;
+            self.happen(Scheduled::GiveBack { host: holder, life, id })?;
             if is_clear && self.hosts.len() > at_most as usize && self.latency < HAND_OVER / 10 {
-                self.judge.hand_over(self.now, &name);
+                self.oracle.hand_over(self.now, &name);
             }
             self.run(self.now + self.time)?;
-            self.judge.recovered(self.now, &name)?;
+            self.oracle.recovered(self.now, &name)?;
         }
         // A `stop` that has failed is tried again within 30 s.
         let working = |world: &World| world.hosts.iter().filter(|host| host.site.works()).count();
         if working(self) != 1 {
             self.run(self.now + Duration::from_secs(35))?;
         }
-        self.judge.end_work(working(self), self.faults.climate != Climate::Restarting)
+        self.oracle.end_work(working(self), self.faults.mix != FaultMix::Restarting)
     }
 
     /// Whether all voters have the same host first in the queue. Of hosts that have waited equally long they may not, and
@@ -260,7 +265,7 @@ impl World {
         // A lease of five seconds costs what is promised; a shorter one is renewed more often.
         let equal = Duration::from_secs(5) * 10;
         // One host holds the duty, and the others wait for it.
-        self.judge.idle(
+        self.oracle.idle(
             packets.max().unwrap_or(0),
             equal,
             held.len() + 1,
@@ -269,70 +274,70 @@ impl World {
     }
 
     fn run(&mut self, end: Instant) -> Verdict {
-        while let Some((at, happening)) = self.agenda.take(end) {
+        while let Some((at, scheduled)) = self.agenda.take(end) {
             self.now = at;
-            self.happen(happening)?;
+            self.happen(scheduled)?;
         }
         self.now = end;
         Ok(())
     }
 
-    pub(super) fn say(&self, what: impl FnOnce() -> String) {
+    pub(super) fn trace(&self, what: impl FnOnce() -> String) {
         if self.is_traced {
             say::line(format_args!("{:10.4} {}", self.now.as_nanos() as f64 / 1e9 - 1099.0, what()));
         }
     }
 
-    fn happen(&mut self, happening: Happening) -> Verdict {
-        if let Some(host) = happening.of().filter(|host| self.hosts[*host].is_paused) {
-            self.hosts[host].held.push(happening);
+    fn happen(&mut self, scheduled: Scheduled) -> Verdict {
+        if let Some(host) = scheduled.of().filter(|host| self.hosts[*host].is_paused) {
+            self.hosts[host].held.push(scheduled);
             return Ok(());
         }
-        match happening {
-            Happening::Packet { from, to, bytes } => self.arrive(from, to, bytes),
-            Happening::Alarm(host) => {
+        match scheduled {
+            Scheduled::Packet { from, to, bytes } => self.arrive(from, to, bytes),
+            Scheduled::Alarm(host) => {
                 self.hosts[host].alarm = Instant::NEVER;
                 self.give(host, Input::Tick)
             }
-            Happening::Saved { host, life, bound } if self.hosts[host].life == life => {
+            Scheduled::Saved { host, life, bound } if self.hosts[host].life == life => {
                 self.hosts[host].bound = bound;
                 self.give(host, Input::Saved(bound))
             }
-            Happening::SavedTime { host, life, time } if self.hosts[host].life == life => {
+            Scheduled::SavedTime { host, life, time } if self.hosts[host].life == life => {
                 self.hosts[host].longest = time;
                 self.give(host, Input::SavedTime(time))
             }
-            Happening::Want { host, life, goal } if self.hosts[host].life == life => self.want(host, goal),
-            Happening::GiveBack { host, life, id } if self.hosts[host].life == life => {
+            Scheduled::Want { host, life, goal } if self.hosts[host].life == life => self.want(host, goal),
+            Scheduled::GiveBack { host, life, id } if self.hosts[host].life == life => {
                 self.give_back(host, id)
             }
-            Happening::Ended { host, receipt } => {
-                self.say(|| format!("host{host} reports that {} has ended", receipt.number));
+            Scheduled::Ended { host, receipt } => {
+                self.trace(|| format!("host{host} reports that {} has ended", receipt.number));
                 self.give(host, Input::Ended(receipt))
             }
-            Happening::Kill { host, has_power, loses_disk } => {
+            Scheduled::Kill { host, has_power, loses_disk } => {
                 self.kill(host, has_power, loses_disk);
                 Ok(())
             }
-            Happening::Start(host) => self.start(host),
-            Happening::Pause(host) => {
-                self.say(|| format!("host{host} is paused"));
+            Scheduled::Start(host) => self.start(host),
+            Scheduled::Pause(host) => {
+                self.trace(|| format!("host{host} is paused"));
                 self.hosts[host].is_paused = true;
                 Ok(())
             }
-            Happening::Resume(host) => {
-                self.say(|| format!("host{host} resumes"));
+            Scheduled::Resume(host) => {
+                self.trace(|| format!("host{host} resumes"));
                 self.thaw(host);
                 std::mem::take(&mut self.hosts[host].held).into_iter().try_for_each(|held| self.happen(held))
             }
-            Happening::Configure { host, list } => self.configure(host, list),
-            Happening::Strike(fault, hosts) => self.strike(fault, hosts),
-            Happening::StartGuard(host) => {
+            Scheduled::Configure { host, list } => self.configure(host, list),
+            Scheduled::Strike(fault, hosts) => self.strike(fault, hosts),
+            Scheduled::StartGuard(host) => {
                 self.start_guard(host);
                 Ok(())
             }
-            Happening::Guard { host, id, news } => self.on_news(host, id, *news),
-            Happening::ChangeList => {
+            Scheduled::Guard { host, id, news } => self.on_news(host, id, *news),
+            Scheduled::ChangeList => {
                 self.change_list();
                 Ok(())
             }
@@ -359,18 +364,18 @@ impl World {
     fn give_back(&mut self, host: usize, id: WantId) -> Verdict {
         let Some(work) = self.hosts[host].works.remove(&id) else { return Ok(()) };
         if let Some(receipt) = &work.receipt {
-            self.say(|| format!("host{host} releases {}", receipt.number));
-            self.judge.stop(self.now, host, &receipt.name, receipt.number);
+            self.trace(|| format!("host{host} releases {}", receipt.number));
+            self.oracle.stop(self.now, host, &receipt.name, receipt.number);
         }
         let (life, at) = (self.hosts[host].life, self.now + self.rng.duration_below(self.time));
-        self.agenda.plan(at, Happening::Want { host, life, goal: work.goal });
+        self.agenda.plan(at, Scheduled::Want { host, life, goal: work.goal });
         self.give(host, Input::GiveBack { id })
     }
 
     fn arrive(&mut self, from: usize, to: usize, mut bytes: Vec<u8>) -> Verdict {
         self.hosts[to].packets += u64::from(is_for_voter(&bytes));
         let name = self.hosts[from].name.clone();
-        if self.mistake == Some(Mistake::AnyList)
+        if self.bug == Some(PlantedBug::AnyList)
             && let Some(leases) = &self.hosts[to].leases
         {
             let own = leases.terms().list();
@@ -398,7 +403,7 @@ impl World {
                 Action::Save(bound) => {
                     let (life, at) =
                         (self.hosts[host].life, self.now + self.rng.duration_below(self.time / 50));
-                    self.agenda.plan(at, Happening::Saved { host, life, bound });
+                    self.agenda.plan(at, Scheduled::Saved { host, life, bound });
                 }
                 Action::Spread(bytes) => {
                     for to in self.hosts.iter().map(|host| host.name.clone()).collect::<Vec<Text>>() {
@@ -410,7 +415,7 @@ impl World {
                 Action::SaveTime(time) => {
                     let (life, at) =
                         (self.hosts[host].life, self.now + self.rng.duration_below(self.time / 50));
-                    self.agenda.plan(at, Happening::SavedTime { host, life, time });
+                    self.agenda.plan(at, Scheduled::SavedTime { host, life, time });
                 }
                 Action::Event(id, event) => self.on_event(host, id, event)?,
             }
@@ -419,7 +424,7 @@ impl World {
         let due = host_now.drift.world(deadline).max(self.now);
         if due < host_now.alarm {
             host_now.alarm = due;
-            self.agenda.plan(due, Happening::Alarm(host));
+            self.agenda.plan(due, Scheduled::Alarm(host));
         }
         Ok(())
     }
@@ -431,27 +436,27 @@ impl World {
         if may_pause && is_for_voter(bytes) && self.rng.below(200) == 0 {
             // The worst time to stand still is while answers are under way.
             let length = self.rng.duration_below(self.time * 4);
-            self.agenda.plan(self.now, Happening::Pause(from));
-            self.agenda.plan((self.now + length).min(self.end), Happening::Resume(from));
+            self.agenda.plan(self.now, Scheduled::Pause(from));
+            self.agenda.plan((self.now + length).min(self.end), Scheduled::Resume(from));
         }
         for delay in self.faults.delays((from, to), self.now, (self.time, self.end), &mut self.rng) {
             let at = self.now + delay + self.latency / 2 + self.rng.duration_below(self.latency / 2);
-            self.agenda.plan(at, Happening::Packet { from, to, bytes: bytes.to_vec() });
+            self.agenda.plan(at, Scheduled::Packet { from, to, bytes: bytes.to_vec() });
         }
     }
 
     fn on_event(&mut self, host: usize, id: WantId, event: Event) -> Verdict {
-        self.say(|| format!("host{host} {id} {event:?}"));
+        self.trace(|| format!("host{host} {id} {event:?}"));
         let (life, is_peace) = (self.hosts[host].life, self.now >= self.end);
         let drift = self.hosts[host].drift;
         let Some(work) = self.hosts[host].works.get_mut(&id) else {
             self.on_guard_event(host, id, event);
             return Ok(());
         };
-        let again = Happening::GiveBack { host, life, id };
+        let again = Scheduled::GiveBack { host, life, id };
         match event {
             Event::Held { receipt, mut until, .. } => {
-                if self.mistake == Some(Mistake::CountFromAnswer) {
+                if self.bug == Some(PlantedBug::CountFromAnswer) {
                     until = drift.local(self.now) + self.time * 9 / 10;
                 }
                 let goal = &self.goals[work.goal];
@@ -459,7 +464,7 @@ impl World {
                 let number = receipt.number;
                 work.receipt = Some(receipt);
                 let lease = (&goal.name, goal.at_most, number);
-                self.judge.hold(self.now, host, lease, drift.world(until))?;
+                self.oracle.hold(self.now, host, lease, drift.world(until))?;
                 if is_new && !is_peace && self.rng.below(3) > 0 {
                     let at = self.now + self.rng.duration_below(self.time * 3);
                     self.agenda.plan(at.min(self.end), again);
@@ -467,11 +472,11 @@ impl World {
             }
             Event::Stop { by } => {
                 let left = drift.world(by).since(self.now);
-                if self.mistake != Some(Mistake::CountFromAnswer) && self.rng.below(2) == 0 {
+                if self.bug != Some(PlantedBug::CountFromAnswer) && self.rng.below(2) == 0 {
                     self.agenda.plan(self.now + self.rng.duration_below(left), again);
                 }
             }
-            Event::Lost if self.mistake == Some(Mistake::CountFromAnswer) => {
+            Event::Lost if self.bug == Some(PlantedBug::CountFromAnswer) => {
                 self.agenda.plan(self.now + self.time, again);
             }
             Event::GiveWay | Event::Lost | Event::Refused(_) => {

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn any_values_make_an_axis_with_a_width_and_names() {
+    fn any_values_yield_labelled_axis() {
         let values = [
             &[][..],
             &[7.0],

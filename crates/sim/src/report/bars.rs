@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_length_is_written() {
+    fn value_without_bar_is_printed() {
         let bars = Bars::new("", "", ["a", "b", "c"]).series("ours", [0.0, f64::NAN, f64::INFINITY]);
         for bars in [bars.clone(), bars.log()] {
             let svg = bars.svg();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn no_category_and_endless_names_make_pictures_too() {
+    fn empty_and_long_categories_render() {
         assert!(Bars::new("title", "", [""; 0]).series("ours", []).svg().contains("\nours\n"));
         let long = "a_name_without_end".repeat(20);
         let bars = Bars::new(&long, &long, [&long]).series(&long, [1.0]).reference(&long, [2.0]);

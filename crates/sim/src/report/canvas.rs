@@ -240,7 +240,7 @@ impl<'a> Canvas<'a> {
 }
 
 impl Chart<'_> {
-    /// Position of a remark that replaces the values.
+    /// Position of a note that replaces the values.
     pub(super) fn middle(&self) -> Point {
         let (x, y) = self.area.get_pixel_range();
         (i32::midpoint(x.start, x.end), i32::midpoint(y.start, y.end))
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_shares_the_colour_of_the_series_before_it() {
+    fn reference_shares_colour_of_previous_series() {
         let looks = looks([true, false, true, true, false].into_iter());
         let colours: Vec<_> = looks.iter().map(|look| look.colour).collect();
         assert_eq!(colours, [QUIET, DISTINCT[0], DISTINCT[0], DISTINCT[0], DISTINCT[1]]);

@@ -20,8 +20,8 @@ pub fn number(value: f64) -> String {
 pub fn percent(share: f64) -> String {
     let percent = share * 100.0;
     let rest = 100.0 - percent;
-    let telling = if rest > 1e-9 && rest < percent { rest } else { percent };
-    unit(&with_digits_of(percent, telling), "%")
+    let significant = if rest > 1e-9 && rest < percent { rest } else { percent };
+    unit(&with_digits_of(percent, significant), "%")
 }
 
 /// Formats seconds: `41.7 µs`, `12 ms`, `1.8 s`, `2.5 min`, `3.1 h`
@@ -50,9 +50,9 @@ pub(super) fn fixed(value: f64, places: usize) -> String {
     }
 }
 
-/// Formats `value` with as many decimal places as show three digits of `telling`.
-fn with_digits_of(value: f64, telling: f64) -> String {
-    let magnitude = if telling == 0.0 { 0.0 } else { telling.abs().log10().floor() };
+/// Formats `value` with as many decimal places as show three digits of `significant`.
+fn with_digits_of(value: f64, significant: f64) -> String {
+    let magnitude = if significant == 0.0 { 0.0 } else { significant.abs().log10().floor() };
     let text = fixed(value, (2.0 - magnitude).clamp(0.0, 12.0) as usize);
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_for_people() {
+    fn figures_are_readable() {
         assert_eq!(count(999), "999");
         assert_eq!(count(1_234_567), "1,234,567");
         assert_eq!(number(1858.4), "1,858");
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn almost_all_is_not_all() {
+    fn percentage_never_rounds_to_all() {
         assert_eq!(percent(0.0031), "0.31 %");
         assert_eq!(percent(0.9999), "99.99 %");
         assert_eq!(percent(0.999_999), "99.9999 %");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_a_dash() {
+    fn nan_is_a_dash() {
         for value in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
             assert_eq!(number(value), NOTHING);
             assert_eq!(percent(value), NOTHING);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_extremes_lie_in_the_corners_of_the_grid() {
+    fn extremes_lie_in_grid_corners() {
         let plot = Plot::new("", "", "").line("", [(0.0, 0.0), (5.0, 80.0), (10.0, 100.0)]);
         for plot in [plot.clone(), plot.line("", [(3.0, 7.0)])] {
             let svg = plot.svg();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_legend_follows_the_ends_of_the_lines() {
+    fn legend_follows_line_ends() {
         let plot = Plot::new("", "", "")
             .line("low", [(0.0, 9.0), (1.0, 1.0)])
             .line("high", [(0.0, 0.0), (1.0, 9.0)])
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_place_is_left_out() {
+    fn unplottable_points_are_omitted() {
         let plot = |points: &[(f64, f64)]| Plot::new("", "", "").line("", points.iter().copied());
         let (nan, infinite) = (f64::NAN, f64::INFINITY);
         let clean = plot(&[(1.0, 1.0), (4.0, 200.0)]);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_stay_until_the_next_point() {
+    fn steps_hold_until_next_point() {
         let steps = Plot::new("", "", "").steps("", [(0.0, 1.0), (2.0, 5.0), (3.0, 4.0)]);
         let lines =
             Plot::new("", "", "").line("", [(0.0, 1.0), (2.0, 1.0), (2.0, 5.0), (3.0, 5.0), (3.0, 4.0)]);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn little_data_makes_a_picture_too() {
+    fn sparse_data_renders() {
         let empty = Plot::new("", "", "");
         assert!(empty.svg().contains("no values"));
         assert!(empty.clone().line("zero", [(1.0, 0.0)]).log_y().svg().contains("no values"));
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_no_more_points_than_can_be_seen() {
+    fn dense_line_is_thinned() {
         let svg = Plot::new("", "", "").line("", (0..100_000).map(|x| (f64::from(x), 0.5))).svg();
         let longest = points(&svg, "#0072B2").iter().map(Vec::len).max();
         assert!(longest.is_some_and(|points| (100..1000).contains(&points)), "{longest:?}");

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_line_up_also_with_wide_letters() {
+    fn columns_align_with_wide_characters() {
         let table = Table::new("", ["name", "nodes", "note"])
             .row(["東京", "1,858", "a"])
             .row(["Zürich", "–", "a"])
@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[test]
-    fn a_column_is_numeric_if_all_of_it_is() {
+    fn column_is_numeric_if_all_cells_are() {
         let table = Table::new("", ["a", "b"]).row(["≈ 3 s", "3"]).row(["-0.5", "three"]);
         assert!(table.is_numeric(0) && !table.is_numeric(1));
     }
 
     #[test]
     #[should_panic(expected = "a cell for each column")]
-    fn a_row_has_a_cell_for_each_column() {
+    fn row_has_cell_per_column() {
         let _ = Table::new("sizes", ["a", "b"]).row(["1"]);
     }
 }

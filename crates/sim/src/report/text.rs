@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_as_long_as_they_may_be() {
+    fn lines_wrap_at_width() {
         assert_eq!(wrapped("one two  three", 7), ["one two", "three"]);
         assert_eq!(wrapped("東京 東京", 8), ["東京", "東京"]);
         assert_eq!(wrapped("endless a", 3), ["endless", "a"]);

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_taken_by_their_names_or_refused_with_a_remedy() {
+    fn settings_parse_or_fail_with_remedy() {
         let mut profile = Profile::LAN;
         set(&mut profile, "suspicion_mult=6").unwrap();
         set(&mut profile, "gossip_interval=100ms").unwrap();
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_cannot_be_is_refused() {
+    fn impossible_cluster_is_refused() {
         for flag in ["--latency=0", "--loss=100", "--serf=33.3", "--nodes=2"] {
             assert_eq!(profile(flag), Ok(Profile::LAN), "{flag}");
         }

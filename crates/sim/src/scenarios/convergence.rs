@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_formula_gives_its_published_points() {
+    fn formula_matches_published_points() {
         for (nodes, loss, published) in
             [(30.0, 0.0, 1.8), (1000.0, 0.0, 2.2), (10_000.0, 0.0, 2.6), (1000.0, 0.5, 4.4)]
         {

@@ -56,7 +56,7 @@ fn maps(seed: &Seed) -> [Map; 5] {
 }
 
 /// Number of round trips that each node has measured when its estimates are judged, as in Serf's tests.
-const JUDGED: u64 = 1000;
+const PROBES: u64 = 1000;
 
 /// Average and largest relative error of the estimates.
 type Errors = (f64, f64);
@@ -70,7 +70,7 @@ pub(super) fn run(request: &Request) -> Report {
     let mut report =
         Report::new("coordinates", "How accurately do network coordinates estimate round-trip times?");
     report.text(format!(
-        "Five topologies with known distances are evaluated after {JUDGED} probes per node, as in the \
+        "Five topologies with known distances are evaluated after {PROBES} probes per node, as in the \
          reference's tests, and again after {hours} h. For each pair of nodes, the estimate is compared \
          with the true round-trip time."
     ));
@@ -118,9 +118,9 @@ fn settle(seed: &Seed, map: &Map, hours: u64) -> (Vec<(f64, f64)>, Errors, Error
         map.round_trips.iter().map(|row| row.iter().map(way).collect()).collect();
     let world = World::on(seed, Network::with_zones(seed, &latencies));
     let mut cluster = Cluster::settle(world, map.round_trips.len(), |number| number, |_| {});
-    progress::run(map.name, &mut cluster.world, Duration::from_secs(JUDGED), &mut ());
+    progress::run(map.name, &mut cluster.world, Duration::from_secs(PROBES), &mut ());
     let judged = errors(&cluster, map);
-    let mut course = vec![(JUDGED as f64 / 60.0, judged.0)];
+    let mut course = vec![(PROBES as f64 / 60.0, judged.0)];
     while cluster.world.now().as_nanos() < hours * 3600 * 1_000_000_000 {
         progress::run(map.name, &mut cluster.world, Duration::from_mins(2), &mut ());
         course.push((cluster.world.now().as_nanos() as f64 / 60e9, errors(&cluster, map).0));

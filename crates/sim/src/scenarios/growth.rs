@@ -22,12 +22,12 @@ const KINDS: [&str; 5] =
 
 fn measure(request: &Request, nodes: usize) -> [Cost; KINDS.len()] {
     let Cluster { mut world, hosts } = Cluster::settled(&request.seed, nodes, |_| {});
-    let somebody = |number: usize| hosts[number * 7919 % nodes];
+    let pick_host = |number: usize| hosts[number * 7919 % nodes];
     let event = |length: usize| {
         move |world: &mut World, number: usize| {
             let payload = Some(vec![number as u8; length].into());
             let event = Command::UserEvent { name: "deploy".into(), payload, coalesce: false };
-            world.tell(world.now(), somebody(number), event);
+            world.tell(world.now(), pick_host(number), event);
         }
     };
     let mut newcomers = Vec::new();
@@ -38,7 +38,7 @@ fn measure(request: &Request, nodes: usize) -> [Cost; KINDS.len()] {
         Cost::of(&mut world, CHANGES, |world, number| {
             newcomers.push(world.add_host(0, &format!("new{number}"), |_| {}));
             world.act(Deed::Start(newcomers[number]));
-            world.join(world.now(), newcomers[number], &[somebody(number)]);
+            world.join(world.now(), newcomers[number], &[pick_host(number)]);
         }),
         Cost::of(&mut world, CHANGES, |world, number| world.act(Deed::Kill(newcomers[number]))),
     ]

@@ -99,7 +99,7 @@ mod tests {
     use crate::seed::Seed;
 
     #[test]
-    fn small_and_large_changes_reach_every_catalog_through_the_nodes() {
+    fn small_and_large_changes_reach_every_catalog() {
         let seed = Seed::new("catalogs");
         let Cluster { mut world, hosts } = Cluster::settled(&seed, 12, |_| {});
         let lists: Vec<List> = (0..hosts.len()).map(|host| list(host, State::Well)).collect();

@@ -11,7 +11,7 @@ use villein_core::time::{Duration, Instant};
 
 /// Start of the faults, their length, and the time for which the cluster is observed afterwards.
 const BEGIN: Duration = Duration::from_secs(20);
-const TROUBLE: Duration = Duration::from_secs(200);
+const FAULT_TIME: Duration = Duration::from_secs(200);
 const AFTERWARDS: Duration = Duration::from_secs(200);
 
 /// Length of each period in which members receive nothing, and of each period in which they receive everything.
@@ -27,7 +27,7 @@ pub(super) fn flipflop(request: &Request) -> Report {
     let phases = |begin: Instant| {
         let mut phases = Vec::new();
         let mut at = begin;
-        while at < begin + TROUBLE {
+        while at < begin + FAULT_TIME {
             phases.push((at, deaf, at + PHASE));
             at = at + PHASE + PHASE;
         }
@@ -48,7 +48,7 @@ pub(super) fn loss(request: &Request) -> Report {
         Report::new("loss80", "How stable is membership while some members lose 80 % of their packets?");
     let loss = Loss { incoming: Chance::of(0.8), outgoing: Chance::of(0.8) };
     observe(request, &mut report, "lose 80 % of what they send and receive", |begin| {
-        vec![(begin, loss, begin + TROUBLE)]
+        vec![(begin, loss, begin + FAULT_TIME)]
     });
     report
 }
@@ -65,27 +65,27 @@ fn observe(
     };
     let mut cluster = Cluster::settled(&request.seed, nodes, |_| {});
     let begin = cluster.world.now();
-    let (ill, well) = cluster.hosts.split_at(nodes / 100);
+    let (faulty, healthy) = cluster.hosts.split_at(nodes / 100);
     for (at, loss, until) in phases(begin + BEGIN) {
-        for host in ill {
+        for host in faulty {
             cluster.world.plan(at, Deed::Network(Change::Lossy(*host, loss, until)));
         }
     }
     let mut beliefs = Beliefs::from(begin);
     let stage = "trouble";
-    beliefs.watch((stage, &mut cluster.world), well, (None, BEGIN + TROUBLE), &mut ());
-    let in_trouble = beliefs.distinct.len();
+    beliefs.watch((stage, &mut cluster.world), healthy, (None, BEGIN + FAULT_TIME), &mut ());
+    let during_faults = beliefs.distinct.len();
     let agrees =
         beliefs.watch((stage, &mut cluster.world), &cluster.hosts, (Some(nodes), AFTERWARDS), &mut ());
-    let recovered = cluster.world.now().since(begin + BEGIN + TROUBLE).as_secs_f64();
+    let recovered = cluster.world.now().since(begin + BEGIN + FAULT_TIME).as_secs_f64();
     report.text(format!(
         "{} nodes; {} of them {what}, from second {} to {}. The figures show the member counts of the {} \
          healthy nodes.",
         count(nodes as u64),
-        ill.len(),
+        faulty.len(),
         BEGIN.as_secs(),
-        (BEGIN + TROUBLE).as_secs(),
-        count(well.len() as u64)
+        (BEGIN + FAULT_TIME).as_secs(),
+        count(healthy.len() as u64)
     ));
     let lowest = beliefs.counts.iter().map(|(_, [low, ..])| *low).fold(f64::INFINITY, f64::min);
     report.claim(
@@ -98,9 +98,9 @@ fn observe(
             .row(["minimum during the fault".to_owned(), number(lowest)])
             .row([
                 "healthy members missing at that point".to_owned(),
-                number((well.len() as f64 - lowest).max(0.0)),
+                number((healthy.len() as f64 - lowest).max(0.0)),
             ])
-            .row(["distinct counts during the fault".to_owned(), count(in_trouble as u64)]),
+            .row(["distinct counts during the fault".to_owned(), count(during_faults as u64)]),
     );
     report.plot(
         Plot::new("Member count per node: minimum, median, maximum", "seconds", "members")

@@ -259,8 +259,8 @@ fn crash(
 ) -> Option<(f64, f64)> {
     let (host, begin) = (cluster.hosts[number], cluster.world.now());
     let name = cluster.world.host(host).name().clone();
-    let told = |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, BTreeMap::len);
-    if told(obituaries) > 0 {
+    let reporter_count = |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, BTreeMap::len);
+    if reporter_count(obituaries) > 0 {
         return None;
     }
     cluster.world.act(deed(host));
@@ -268,7 +268,7 @@ fn crash(
     let survivors = cluster.world.hosts().filter(|(_, host)| host.node().is_some()).count();
     let limit = Duration::from_mins(10);
     progress::run_while("a crash", &mut cluster.world, limit, obituaries, |_, obituaries| {
-        told(obituaries) < survivors
+        reporter_count(obituaries) < survivors
     });
     let tellers = obituaries.tellers.get(&name).into_iter().flat_map(BTreeMap::values);
     let mut after: Vec<f64> = tellers.map(|at| at.since(begin).as_secs_f64()).collect();
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_reach_everybody_is_not_everywhere() {
+    fn partial_delivery_is_not_convergence() {
         let mut cluster = Cluster::settled(&Seed::new("silence"), 4, |_| {});
         let mut obituaries = FailureReports::default();
         let (after, missed) = fire(&mut cluster, 0, &mut obituaries);
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_wrongly_called_failed_once_until_all_know_better() {
+    fn false_failure_counts_once_until_refuted() {
         let Cluster { world, hosts } = Cluster::settled(&Seed::new("rumours"), 3, |_| {});
         let mut obituaries = FailureReports::default();
         let (name, ip) = (Text::from("n2"), crate::host::addr(hosts[2]).ip());

@@ -79,7 +79,7 @@ impl Coverage {
     }
 
     /// Counts how often each rule was applied in a world.
-    pub(super) fn judge(&mut self, court: &Court) {
+    pub(super) fn count_rules(&mut self, court: &Court) {
         for (rule, count) in court.judged() {
             *self.rules.entry(rule).or_default() += count;
         }
@@ -150,14 +150,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_beyond_a_swarm_exists() {
+    fn exempt_items_exist() {
         for name in BEYOND.iter().flat_map(|(_, names)| *names) {
             assert!(Note::NAMES.contains(name), "{name}");
         }
     }
 
     #[test]
-    fn what_was_never_seen_is_named() {
+    fn uncovered_items_are_named() {
         let mut coverage = Coverage::default();
         coverage.plan(BTreeSet::from([Fault::Loss]));
         let gaps = coverage.gaps(&BTreeSet::from([Fault::Part]));

@@ -100,7 +100,7 @@ pub(super) struct Faults<'a> {
 
 /// Fault that lasts for a while.
 #[derive(Clone, Copy, Debug)]
-struct Spell {
+struct Episode {
     fault: Fault,
     from: Instant,
     until: Instant,
@@ -125,18 +125,22 @@ impl Faults<'_> {
             for _ in 0..count {
                 let from = self.from + rng.duration_below(self.until.since(self.from));
                 let length = Duration::from_secs(1) + rng.duration_below(Duration::from_secs(40));
-                let spell =
-                    Spell { fault: *fault, from, until: (from + length).min(self.until), share: rng.unit() };
-                weather.push(spell);
-                self.strike(spell, &mut rng, world);
+                let episode = Episode {
+                    fault: *fault,
+                    from,
+                    until: (from + length).min(self.until),
+                    share: rng.unit(),
+                };
+                weather.push(episode);
+                self.strike(episode, &mut rng, world);
             }
         }
         Self::plan_weather(&weather, world);
         struck
     }
 
-    fn strike(&self, spell: Spell, rng: &mut Rng, world: &mut World) {
-        let Spell { fault, from, until, .. } = spell;
+    fn strike(&self, episode: Episode, rng: &mut Rng, world: &mut World) {
+        let Episode { fault, from, until, .. } = episode;
         let (host, other) = (self.any(rng), self.any(rng));
         let change = |change| Deed::Network(change);
         let deeds = match fault {
@@ -187,14 +191,14 @@ impl Faults<'_> {
             Fault::Restart | Fault::Reboot => {
                 // A node that behaves like Serf's agent forgets its cluster when it leaves, perhaps after all was mended.
                 world.join(until + LONGEST_LEAVE, host, &self.hosts[..2]);
-                vec![(from, Deed::Return(host, course(spell, rng)))]
+                vec![(from, Deed::Return(host, course(episode, rng)))]
             }
         };
         let returns = deeds.iter().filter(|(_, deed)| matches!(deed, Deed::Start(_))).count();
         for (at, deed) in deeds {
             let started = if let Deed::Start(host) = deed { Some(host) } else { None };
             world.plan(at, deed);
-            // A host that comes back is told to join, as service files do.
+            // A host that comes back is asked to join, as service files do.
             if let Some(host) = started.filter(|_| returns > 0) {
                 world.join(at, host, &[other]);
             }
@@ -202,13 +206,14 @@ impl Faults<'_> {
     }
 
     /// Combines all weather faults into one [`Weather`] for each period.
-    fn plan_weather(spells: &[Spell], world: &mut World) {
-        let turns: BTreeSet<Instant> = spells.iter().flat_map(|spell| [spell.from, spell.until]).collect();
+    fn plan_weather(episodes: &[Episode], world: &mut World) {
+        let turns: BTreeSet<Instant> =
+            episodes.iter().flat_map(|episode| [episode.from, episode.until]).collect();
         for turn in turns {
             let mut weather = Weather::CALM;
-            for spell in spells.iter().filter(|spell| spell.from <= turn && turn < spell.until) {
-                let share = spell.share;
-                match spell.fault {
+            for episode in episodes.iter().filter(|episode| episode.from <= turn && turn < episode.until) {
+                let share = episode.share;
+                match episode.fault {
                     Fault::Loss => weather.loss = Chance::of(share * 0.5),
                     Fault::Duplication => weather.duplication = Chance::of(share * 0.5),
                     Fault::Reordering => {
@@ -231,7 +236,7 @@ impl Faults<'_> {
 }
 
 /// Draws the course of a restart or a reboot. Half of them are over at once.
-fn course(Spell { fault, from, until, .. }: Spell, rng: &mut Rng) -> Return {
+fn course(Episode { fault, from, until, .. }: Episode, rng: &mut Rng) -> Return {
     let away = Duration::from_secs(1) + rng.duration_below(Duration::from_secs(60));
     Return {
         outage: if fault == Fault::Restart { Outage::Restart } else { Outage::Shutdown(away) },
@@ -250,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_may_be_called_a_part() {
+    fn partition_accepts_alias_part() {
         for name in ["part", "partition"] {
             assert_eq!(Fault::from_str(name, false), Ok(Fault::Part));
         }

@@ -13,7 +13,7 @@ pub(super) struct Options {
     pub(super) nodes: usize,
     pub(super) profile: Profile,
     /// Length of the time with faults.
-    pub(super) trouble: Duration,
+    pub(super) fault_time: Duration,
     /// Keys of the cluster; none if it does not encrypt.
     pub(super) keys: Vec<Key>,
     pub(super) latencies: Vec<Vec<Latency>>,
@@ -41,7 +41,7 @@ impl Options {
         Options {
             nodes,
             profile,
-            trouble: Duration::from_secs(60) + rng.duration_below(Duration::from_secs(120)),
+            fault_time: Duration::from_secs(60) + rng.duration_below(Duration::from_secs(120)),
             keys: keys(&mut rng),
             latencies: (0..zones).map(|from| (0..zones).map(|to| latency(from, to)).collect()).collect(),
             is_mixed: rng.below(2) == 0,

@@ -95,7 +95,7 @@ fn check_attribute(state: &State, arguments: &[Value]) {
     let lacks = |item: Value| is_map(&item) && !has(&item, key);
     if !has(named, "default") && length(list) > 0 && list.try_iter().is_ok_and(|mut all| all.all(lacks)) {
         let why = "which no item has: correct the name, or add default=''";
-        Run::of(state).remark(format!("map uses the attribute {}, {why}", quoted(key)));
+        Run::of(state).warn(format!("map uses the attribute {}, {why}", quoted(key)));
     }
 }
 

@@ -7,8 +7,8 @@ mod collections;
 mod data;
 pub(crate) mod numbers;
 mod patterns;
+pub(crate) mod quoting;
 mod texts;
-pub(crate) mod words;
 
 use crate::costs;
 use minijinja::value::{FunctionArgs, FunctionResult, Rest};
@@ -25,7 +25,7 @@ pub(crate) fn add(environment: &mut Environment<'static>) {
     environment.remove_global("debug");
     add_unchanged(&mut Collection { environment, prefixes: &[""] });
     let mut builtin = Collection { environment, prefixes: &["", "ansible.builtin."] };
-    for add in [collections::add, data::add, numbers::add, patterns::add, texts::add, words::add] {
+    for add in [collections::add, data::add, numbers::add, patterns::add, texts::add, quoting::add] {
         add(&mut builtin);
     }
     addresses::add(&mut Collection { prefixes: &["", "ansible.utils.", "ansible.netcommon."], ..builtin });

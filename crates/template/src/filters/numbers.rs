@@ -39,7 +39,7 @@ fn truth(state: &State, value: &Value) -> Outcome<bool> {
         "true" | "yes" | "on" | "1" | "y" | "t" => true,
         "false" | "no" | "off" | "0" | "n" | "f" | "" => false,
         _ => {
-            Run::of(state).remark(format!(
+            Run::of(state).warn(format!(
                 "{} | bool is treated as true, but is not a recognised boolean: use true or false",
                 quoted(word)
             ));

@@ -104,7 +104,7 @@ fn search(state: &State, value: &Value, pattern: Value, arguments: Arguments) ->
 
 fn find_all(state: &State, value: &Value, arguments: Arguments) -> Outcome {
     let [pattern, multiline, ignores_case] = bind(&arguments, ["regex", "multiline", "ignorecase"])?;
-    let told = |found: Captures<'_>| {
+    let captured = |found: Captures<'_>| {
         let group = |number| Value::from(found.get(number).map_or("", |group| group.as_str()));
         if found.len() <= 2 { group(found.len() - 1) } else { (1..found.len()).map(group).collect() }
     };
@@ -114,5 +114,5 @@ fn find_all(state: &State, value: &Value, arguments: Arguments) -> Outcome {
     budget.room(groups, 2 * SLOT)?;
     budget.work(groups, VISIT)?;
     budget.text(regex.captures_len(), value.len())?;
-    Ok(regex.captures_iter(&value).map(told).collect())
+    Ok(regex.captures_iter(&value).map(captured).collect())
 }

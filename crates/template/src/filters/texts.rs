@@ -47,7 +47,7 @@ fn by_name<const N: usize>(arguments: &[Value], names: [&'static str; N]) -> Out
 
 fn dirname(path: String) -> String {
     let head = path.trim_end_matches(|character| character != '/');
-    Some(head.trim_end_matches('/')).filter(|folder| !folder.is_empty()).unwrap_or(head).to_owned()
+    Some(head.trim_end_matches('/')).filter(|dir| !dir.is_empty()).unwrap_or(head).to_owned()
 }
 
 fn center(text: String, arguments: Arguments) -> Outcome<String> {

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_renewal_does_not_revive_a_lease() {
+    fn late_renewal_does_not_revive_lease() {
         let (mut leases, mut io) = after([held(3, 5)]);
         io.now = Duration::from_secs(3);
         leases.expire(&mut io);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_on_another_clock_is_refused() {
+    fn lease_on_another_clock_is_refused() {
         for record in [Held { boot: "elsewhere".into(), ..held(3, 5) }, Held { clock: SECOND, ..held(3, 5) }]
         {
             assert!(matches!(after([record]).0.outcome(1), Some(Err(Error::Rejected(_)))));

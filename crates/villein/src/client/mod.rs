@@ -31,7 +31,7 @@ use villein_rpc::response::Stats;
 use villein_rpc::session::Response;
 
 /// Longest wait for the last reply of a leave. An agent that works takes a few seconds.
-const FAREWELL_TIME: Duration = Duration::from_secs(30);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Identifies what one handle of the program stands for.
 pub(crate) type Id = u64;
@@ -313,7 +313,7 @@ impl Client {
         } else {
             return self.close(None);
         }
-        self.phase = Phase::Parting(self.io.now + FAREWELL_TIME);
+        self.phase = Phase::Parting(self.io.now + LEAVE_TIMEOUT);
     }
 
     fn close(&mut self, failure: Option<Error>) {

@@ -15,11 +15,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use villein_agent::Agent;
-use villein_agent::config::{File, HostFacts, Machine, Sources, settings};
+use villein_agent::config::{HostFacts, Machine};
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::extension::{Extension, SourcesExtension};
-use villein_agent::internal::io::{ExtAction, ExtInput};
-use villein_agent::io::{Action, Caller, ChildStatus, Conn, ConnEvent, ConnOp, Input, Probe, ProcessEnv};
+use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::internal::config::setup::{RawSources, Setup};
+use villein_agent::internal::config::values;
+use villein_agent::internal::io::{Action, Input};
+use villein_agent::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, Probe, ProcessEnv};
 use villein_core::internal::Snapshot;
 use villein_core::time::Instant;
 use villein_sim::internal::agents::world::{Environment, Message, World};
@@ -123,15 +125,17 @@ impl Environment for Hosts {
                     if matches!(probe, Probe::Listeners { .. }) { "0.0.0.0\n" } else { "HTTP/1.1 200 OK" };
                 world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output.into()));
             }
+            Action::ListListeners { id: child, ports } => {
+                let output = ports.iter().flat_map(|port| format!("0.0.0.0:{port}\n").into_bytes()).collect();
+                world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output));
+            }
+            // These hosts have neither containers nor permissions.
+            Action::CheckWritable(_)
+            | Action::ProbeAccepts { .. }
+            | Action::UnixRequest { .. }
+            | Action::UnixClose(_) => {}
             Action::Print(bytes) | Action::PrintError(bytes) => world.hosts[id.index()].log.push(bytes),
             _ => world.perform(id, action),
-        }
-    }
-
-    fn perform_extension(world: &mut World<Hosts>, id: HostId, action: &ExtAction) {
-        if let ExtAction::ListListeners { id: child, ports } = action {
-            let output = ports.iter().flat_map(|port| format!("0.0.0.0:{port}\n").into_bytes()).collect();
-            world.post(id, Duration::ZERO, Message::Exited(*child, ChildStatus::Exited(0), output));
         }
     }
 }
@@ -156,22 +160,21 @@ pub(super) fn add(world: &mut World<Hosts>, builder: Builder, program: Program) 
 
 /// An agent that starts now, from this snapshot and seed.
 fn agent(builder: &Builder, index: usize, (snapshot, seed): (&[u8], [u8; 32]), now: Instant) -> Agent {
-    let file = File {
+    let file = RawConfig {
         bind: Some(address(index).to_string().into()),
         advertise: None,
         retry_join: (0..SEEDS).map(|seed| address(seed).to_string().into()).collect(),
         log_level: Some(Log::level().into()),
         ..builder.settings.clone()
     };
-    let config = || {
+    let setup = || {
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 1 };
-        let (tags, keyring) =
-            (settings::tags(&file)?, settings::key(&file)?.map(settings::keyring).transpose()?);
+        let (tags, keyring) = (values::tags(&file)?, values::key(&file)?.map(values::keyring).transpose()?);
         let facts = HostFacts { tags, keyring, ..HostFacts::new(address(index), machine) };
-        Extension::default().config(Sources { merged: file.clone(), ..Sources::default() }, facts)
+        Setup::new(RawSources { merged: file.clone(), ..RawSources::default() }, facts, None)
     };
-    let config = config().unwrap_or_else(|why: String| panic!("{}", Error::InvalidConfig(why)));
-    new_extended(config, SourcesExtension::default(), seed, Snapshot::parse(snapshot, true), now)
+    let setup = setup().unwrap_or_else(|why: String| panic!("{}", Error::InvalidConfig(why)));
+    new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
 }
 
 /// Starts the agent and the program of a host that is off.
@@ -193,7 +196,7 @@ pub(super) fn boot(world: &mut World<Hosts>, id: HostId) {
     (host.has_power, host.boots, host.paused_until) = (true, host.boots + 1, Instant::ORIGIN);
     let boot = host.boots.to_string();
     world.replace_agent(id, agent);
-    world.give(id, ExtInput::Enable);
+    world.give(id, Input::Enable);
     world.give(id, Input::Surroundings(ProcessEnv { boot, ..ProcessEnv::default() }));
     world.give(id, Input::Started);
     world.give(id, Input::Boottime { ahead: Duration::ZERO });

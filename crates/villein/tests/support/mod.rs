@@ -1,5 +1,7 @@
 //! Waiting, and members on loopback.
 
+pub(crate) mod guest;
+
 use futures_lite::future;
 use smol::Timer;
 use std::net::SocketAddr;

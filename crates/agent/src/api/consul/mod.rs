@@ -15,7 +15,7 @@ mod tags;
 use self::cache::Cache;
 use self::routes::{Next, Query};
 use super::http::response::{JSON, Response};
-use super::http::session::{Doing, Incoming, Session};
+use super::http::session::{Activity, Incoming, Session};
 use crate::cx::Cx;
 use crate::cx::request::{RegisterError, RequestId, Response as Outcome};
 use crate::io::{Conn, ConnEvent, ConnOp};
@@ -100,7 +100,7 @@ impl Consul {
             routes::choose_token(&mut request);
             session.count_token(&request, cx);
             let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
-            session.doing = Doing::Looking { has_body, services: None };
+            session.doing = Activity::Looking { has_body, services: None };
             match routes::next(&request, &body, (client, session.peer), from.view, cx)
                 .unwrap_or_else(Next::Answer)
             {

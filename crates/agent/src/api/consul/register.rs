@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_honoured_or_named() {
+    fn registration_keys_are_honoured_or_reported() {
         for (keys, expected) in [
             (
                 r#", "Check": null, "Checks": null, "Proxy": {"MeshGateway": {}}, "Weights": {"Passing": 1}"#,
@@ -322,7 +322,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_check_runs_a_command_or_leaves_its_instance(
+        fn checks_cannot_run_commands_or_target_other_instances(
             key in "HTTP|TCP|Args|Script|TTL",
             value in "(http://|tcp://|sh )?(localhost|10.0.0.9)?(:80|:81)?[a-z0-9:/@.#? ]{0,6}",
         ) {

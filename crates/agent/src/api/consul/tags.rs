@@ -114,7 +114,7 @@ mod tests {
         }
 
         #[test]
-        fn every_id_has_a_valid_one_of_its_own(one in "\\PC{1,200}", other in "[a/:._]{1,4}", third in "[a/:._]{1,4}") {
+        fn any_service_id_maps_to_a_distinct_valid_id(one in "\\PC{1,200}", other in "[a/:._]{1,4}", third in "[a/:._]{1,4}") {
             prop_assert!(is_id(native_id(&one).as_bytes()));
             prop_assert_eq!(native_id(&other) == native_id(&third), other == third);
         }

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_what() {
+    fn authorization_depends_on_peer_token_and_route() {
         use Need::{Change, Nothing, Read};
         let (near, far, socket) = ("127.0.0.1:4000", "10.0.0.9:4000", "0.0.0.0:0");
         let (change, read) = ("Authorization: Bearer c\r\n", "Authorization: Bearer r\r\n");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn no_web_site_reaches_an_agent_through_a_browser() {
+    fn cross_site_browser_requests_are_refused() {
         for (headers, expected) in [
             ("Host: localhost:7380\r\n", 200),
             ("Host: [::1]:7380\r\n", 200),

@@ -28,7 +28,7 @@ const HALF: usize = 8;
 /// Numbered events.
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
-    life: String,
+    run_id: String,
     /// Number of the last entry.
     last: u64,
     /// Identifier before the first entry.
@@ -65,7 +65,7 @@ struct Kept {
 
 /// Events that a returning client has not seen.
 #[derive(Debug)]
-pub(super) struct Sequel {
+pub(super) struct MissedEvents {
     /// Identifier before the first record.
     pub(super) after: String,
     pub(super) records: Vec<Vec<u8>>,
@@ -88,8 +88,8 @@ impl EventLog {
     }
 
     fn new(node: &[u8], start: &[u8]) -> EventLog {
-        let life = format!("{:0HALF$x}{:0HALF$x}", crc32fast::hash(node), crc32fast::hash(start));
-        EventLog { before: format!("{life}-0"), life, ..EventLog::default() }
+        let run_id = format!("{:0HALF$x}{:0HALF$x}", crc32fast::hash(node), crc32fast::hash(start));
+        EventLog { before: format!("{run_id}-0"), run_id, ..EventLog::default() }
     }
 
     /// The operation that must end before a client gets events.
@@ -142,7 +142,7 @@ impl EventLog {
 
     fn next_id(&mut self) -> String {
         self.last = self.last.wrapping_add(1);
-        format!("{}-{}", self.life, self.last)
+        format!("{}-{}", self.run_id, self.last)
     }
 
     /// Numbers and appends an event. Returns its record.
@@ -183,24 +183,24 @@ impl EventLog {
 
     /// Events after the one with this identifier. `None` if the identifier is not of this node: its client may have got
     /// each of them from another agent.
-    pub(super) fn since(&self, id: &str) -> Option<Sequel> {
+    pub(super) fn since(&self, id: &str) -> Option<MissedEvents> {
         let known = (0..=self.entries.len()).rfind(|&place| self.id_before(place) == id);
         let first = known.or_else(|| self.first_unseen(id))?;
         let records: Vec<_> = self.entries.range(first..).filter_map(|entry| entry.record.clone()).collect();
         let is_whole = known.is_some() && first + records.len() == self.entries.len();
-        Some(Sequel { after: self.id_before(first).to_owned(), records, is_whole })
+        Some(MissedEvents { after: self.id_before(first).to_owned(), records, is_whole })
     }
 
     /// Index of the first event of this run, if an unknown identifier is older than that.
     fn first_unseen(&self, id: &str) -> Option<usize> {
-        let (life, number) = id.split_once('-')?;
+        let (run_id, number) = id.split_once('-')?;
         let number: u64 = number.parse().ok()?;
-        let is_older = if life == self.life {
+        let is_older = if run_id == self.run_id {
             number < self.last
         } else {
-            life.len() == HALF || life.starts_with(&self.life[..HALF])
+            run_id.len() == HALF || run_id.starts_with(&self.run_id[..HALF])
         };
-        is_older.then(|| self.entries.iter().take_while(|entry| !entry.id.starts_with(&self.life)).count())
+        is_older.then(|| self.entries.iter().take_while(|entry| !entry.id.starts_with(&self.run_id)).count())
     }
 }
 
@@ -213,18 +213,18 @@ mod tests {
         Fields::from_iter([("name".to_owned(), text.into())])
     }
 
-    fn told(journal: &EventLog, id: &str) -> Option<(usize, bool)> {
+    fn replayed(journal: &EventLog, id: &str) -> Option<(usize, bool)> {
         journal.since(id).map(|sequel| (sequel.records.len(), sequel.is_whole))
     }
 
     #[test]
-    fn a_client_goes_on_or_hears_that_it_cannot() {
+    fn client_resumes_or_learns_of_a_gap() {
         let mut journal = EventLog::new(b"a", b"1");
         let (all, last) = (HTTP_JOURNAL_RECORDS, HTTP_JOURNAL_RECORDS + 5);
         for _ in 0..last {
             journal.push(event("x"));
         }
-        let id = |number: usize| format!("{}-{number}", journal.life);
+        let id = |number: usize| format!("{}-{number}", journal.run_id);
         for (id, expected) in [
             (id(last), Some((0, true))),
             (id(last - 2), Some((2, true))),
@@ -236,7 +236,7 @@ mod tests {
             (id(last + 1), None),
             (String::new(), None),
         ] {
-            assert_eq!(told(&journal, &id), expected, "{id}");
+            assert_eq!(replayed(&journal, &id), expected, "{id}");
         }
         assert_eq!(journal.recent().len(), HTTP_RECENT_RECORDS);
         let mut long = EventLog::new(b"node", b"start");
@@ -252,12 +252,12 @@ mod tests {
     proptest! {
         /// Each run has some events, and ends with a quick restart, a long pause, or a truncated file.
         #[test]
-        fn no_event_is_lost_in_silence_or_told_twice(lives in prop::collection::vec((1..4_usize, 0..3_u8), 1..6)) {
+        fn events_are_never_silently_lost_or_repeated(runs in prop::collection::vec((1..4_usize, 0..3_u8), 1..6)) {
             let (mut journal, mut ids) = (EventLog::new(b"a", b""), Vec::new());
             let mut whole_from = 0;
-            for (life, (events, end)) in lives.into_iter().enumerate() {
+            for (run_id, (events, end)) in runs.into_iter().enumerate() {
                 let file = journal.file(0);
-                journal = EventLog::new(b"a", &[life as u8]);
+                journal = EventLog::new(b"a", &[run_id as u8]);
                 journal.push(event("before the file is read"));
                 journal.resume(&file[..file.len() - usize::from(end == 2)], i64::from(end) * 3600);
                 if end > 0 {
@@ -270,7 +270,7 @@ mod tests {
                 }
             }
             for (place, id) in ids.iter().enumerate() {
-                let (records, is_whole) = told(&journal, id).expect("it is of this node");
+                let (records, is_whole) = replayed(&journal, id).expect("it is of this node");
                 let followed = ids.len() - place - 1;
                 prop_assert_eq!(is_whole, place >= whole_from);
                 prop_assert!(records == followed || !is_whole && records < followed);

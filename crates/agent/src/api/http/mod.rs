@@ -20,7 +20,7 @@ use self::event_log::EventLog;
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
-use self::session::{Doing, Incoming, Session};
+use self::session::{Activity, Incoming, Session};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
@@ -109,18 +109,19 @@ impl Http {
                 begin_stream(kind, session.in_chunks, session.is_last, cx.clock, &mut head);
                 session.write(&head, cx);
                 if request.wants_body() {
-                    session.doing = Doing::Resuming { for_browser, since };
+                    session.doing = Activity::Resuming { for_browser, since };
                     self.catch_up(conn, cx);
                 } else if session.is_last {
                     self.close(conn, cx);
                 }
             }
             Next::Forward { body, may_change } => {
-                session.doing = Doing::Looking { has_body: request.wants_body(), services: None };
+                session.doing = Activity::Looking { has_body: request.wants_body(), services: None };
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
             }
             Next::Services(selection) => {
-                session.doing = Doing::Looking { has_body: request.wants_body(), services: Some(selection) };
+                session.doing =
+                    Activity::Looking { has_body: request.wants_body(), services: Some(selection) };
                 let body = AnyRequest::Status(StatusOf::default());
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
                     id,
@@ -129,11 +130,11 @@ impl Http {
                 })));
             }
             Next::Fire(command) => {
-                session.doing = Doing::Firing;
+                session.doing = Activity::Firing;
                 cx.command(ReplyTo::Client(id, RequestKind::Event), command);
             }
             Next::Ask(asking, params) => {
-                session.doing = Doing::Asking(asking);
+                session.doing = Activity::Asking(asking);
                 cx.command(ReplyTo::Client(id, RequestKind::Query), Command::Query(params));
             }
         }
@@ -145,14 +146,14 @@ impl Http {
         let Some(session) = self.sessions.get_mut(&conn).filter(|_| journal.reading().is_none()) else {
             return;
         };
-        let Doing::Resuming { for_browser, since } = &session.doing else { return };
+        let Activity::Resuming { for_browser, since } = &session.doing else { return };
         let sequel = since.as_deref().and_then(|id| journal.since(id));
         let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
             let id = sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after);
             let recent = if sequel.is_some() { Vec::new() } else { journal.recent() };
             self.state.record(id, since.is_some(), &recent, cx)
         });
-        session.doing = Doing::Streaming { for_browser: *for_browser };
+        session.doing = Activity::Streaming { for_browser: *for_browser };
         if state.is_some() {
             session.ahead = held_members(cx.node).map(|name| (name.into(), cx.node.member(name))).collect();
             self.is_ahead |= !session.ahead.is_empty();
@@ -203,8 +204,8 @@ impl Http {
     fn send(&mut self, conn: u64, record: &[u8], cx: &mut Cx<'_>) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let is_sent = match session.doing {
-            Doing::Streaming { for_browser: true } => session.stream(&for_browser(record), cx),
-            Doing::Resuming { .. } => return,
+            Activity::Streaming { for_browser: true } => session.stream(&for_browser(record), cx),
+            Activity::Resuming { .. } => return,
             _ => session.stream(record, cx),
         };
         if !is_sent {
@@ -227,7 +228,7 @@ impl Http {
         let response = match response {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
             Outcome::Status(status) => match self.sessions.get(&conn).map(|session| &session.doing) {
-                Some(Doing::Looking { services: Some(selection), .. }) => {
+                Some(Activity::Looking { services: Some(selection), .. }) => {
                     selection.respond(&status.faults, view, cx)
                 }
                 _ => Response::new(JSON, status::json(&status).into_bytes()),
@@ -248,7 +249,7 @@ impl Http {
             Outcome::Done(Err(why)) => refuse(404, &why),
             other => unreachable!("no route makes a request with the response {other:?}"),
         };
-        if let Some(Session { doing: Doing::Looking { has_body, .. }, .. }) = self.sessions.get(&conn) {
+        if let Some(Session { doing: Activity::Looking { has_body, .. }, .. }) = self.sessions.get(&conn) {
             self.answer(conn, &response, *has_body, cx);
             self.run(conn, view, cx);
         }
@@ -284,7 +285,7 @@ impl Http {
         };
         let Some(&conn) = self.queries.get(key) else { return };
         let Some(session) = self.sessions.get_mut(&conn) else { return };
-        let Doing::Asking(asking) = &mut session.doing else { return };
+        let Activity::Asking(asking) = &mut session.doing else { return };
         let Some((record, is_last)) = asking.record(event) else { return };
         self.send(conn, &record, cx);
         if is_last {

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_served_is_refused() {
+    fn unsupported_requests_are_refused() {
         for (text, status) in [
             ("GET\r\n\r\n", 400),
             ("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 400),
@@ -243,14 +243,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), cut in 0..POST.len()) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), cut in 0..POST.len()) {
             let _ = Request::read(&bytes);
             let _ = Request::read(&[&POST[..cut], &bytes[..]].concat());
         }
 
         /// However the bytes are cut, the request is the same.
         #[test]
-        fn a_part_asks_for_more(cut in 0..POST.len() - 5) {
+        fn partial_request_needs_more_input(cut in 0..POST.len() - 5) {
             prop_assert_eq!(Request::read(&POST[..cut]), Ok(None));
         }
     }

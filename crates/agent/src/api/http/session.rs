@@ -22,7 +22,7 @@ pub(crate) struct Session {
     pub(crate) peer: SocketAddr,
     /// Bytes of requests that are not handled yet.
     input: Vec<u8>,
-    pub(crate) doing: Doing,
+    pub(crate) doing: Activity,
     wrong_tokens: u8,
     /// Whether the connection ends with the present answer.
     pub(crate) is_last: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Session {
 
 /// Present work of a connection.
 #[derive(Debug)]
-pub(crate) enum Doing {
+pub(crate) enum Activity {
     /// It reads the next request.
     Reading,
     /// The agent works on a forwarded request. With `services`, its status only supplies the reasons for them.
@@ -80,7 +80,7 @@ impl Session {
             conn,
             peer,
             input: Vec::new(),
-            doing: Doing::Reading,
+            doing: Activity::Reading,
             wrong_tokens: 0,
             ahead: Vec::new(),
             is_last: false,
@@ -160,23 +160,23 @@ impl Session {
         let mut bytes = Vec::with_capacity(response.body.len() + 512);
         response.write(self.is_last, has_body, cx.clock, &mut bytes);
         self.write(&bytes, cx);
-        self.doing = Doing::Reading;
+        self.doing = Activity::Reading;
         self.is_last
     }
 
     /// Whether the client has taken too long for its next request. One that comes byte by byte has no more time.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let since = self.began_at.filter(|_| self.is_free()).unwrap_or(self.active_at);
-        matches!(self.doing, Doing::Reading) && now.since(since) >= HTTP_IDLE
+        matches!(self.doing, Activity::Reading) && now.since(since) >= HTTP_IDLE
     }
 
     /// Whether the next request may be handled.
     fn is_free(&self) -> bool {
-        matches!(self.doing, Doing::Reading) && self.has_room()
+        matches!(self.doing, Activity::Reading) && self.has_room()
     }
 
     pub(crate) fn is_streaming(&self) -> bool {
-        matches!(self.doing, Doing::Streaming { .. } | Doing::Resuming { .. })
+        matches!(self.doing, Activity::Streaming { .. } | Activity::Resuming { .. })
     }
 
     fn has_room(&self) -> bool {
@@ -208,7 +208,7 @@ impl Session {
 
     /// Ends a stream. Returns whether the connection can be closed now.
     pub(crate) fn end_stream(&mut self, cx: &mut Cx<'_>) -> bool {
-        self.doing = Doing::Reading;
+        self.doing = Activity::Reading;
         if self.in_chunks {
             if self.has_room() {
                 self.write(LAST_CHUNK, cx);

@@ -22,7 +22,8 @@ use villein_rpc::{Reply, ResponseHeader};
 const USER: &str = "run the command with sudo, or join the group villein";
 
 /// Refusal for a client whose user the kernel does not know.
-const STRANGER: &str = "you are not a local user of the agent's host, so its token (rpc_auth) is required";
+const NOT_LOCAL_USER: &str =
+    "you are not a local user of the agent's host, so its token (rpc_auth) is required";
 
 /// What the databases of this host say about a user. The default is that of a user whom they do not know.
 #[derive(Debug, Default)]
@@ -109,7 +110,7 @@ impl Session {
     fn refuse_permission(&mut self, seq: u64, request: &Request, cx: &mut Cx<'_>) -> Outcome {
         let (why, user) = match self.user.caller {
             Caller::User(user) => (USER, format!("user {user}")),
-            Caller::Owner | Caller::Unknown => (STRANGER, "not a local user".to_owned()),
+            Caller::Owner | Caller::Unknown => (NOT_LOCAL_USER, "not a local user".to_owned()),
         };
         let text = format!(
             "Denied '{}' request from {} ({user})",

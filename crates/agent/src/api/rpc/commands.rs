@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_equal_when_all_bytes_are() {
+    fn token_comparison_covers_all_bytes() {
         assert!(equal_in_constant_time(b"", b""));
         assert!(equal_in_constant_time(b"sekret", b"sekret"));
         for wrong in [&b"sekre"[..], b"sekret1", b"sekres", b""] {

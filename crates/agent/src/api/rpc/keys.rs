@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silent_members_are_named_and_the_error_stays() {
+    fn key_report_names_unresponsive_members_and_keeps_the_error() {
         let mut report = KeyReport {
             nodes: 3,
             responses: 2,

@@ -67,9 +67,9 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
         ("tags".into(), local.tags),
     ]);
     // Programs that know Serf's sections get others only from agents that have something to say there.
-    let strangers = strangers(cx);
-    if !strangers.is_empty() {
-        stats.insert("encryption".into(), strangers);
+    let mismatches = key_mismatches(cx);
+    if !mismatches.is_empty() {
+        stats.insert("encryption".into(), mismatches);
     }
     if let Some(reason) = cx.stale {
         stats.insert("doubt".into(), section([("reason", reason.text().into())]));
@@ -136,7 +136,7 @@ fn serf(cx: &Cx<'_>) -> TextMap {
 }
 
 /// Hosts whose encryption key this agent does not have, with what to do.
-fn strangers(cx: &Cx<'_>) -> TextMap {
+fn key_mismatches(cx: &Cx<'_>) -> TextMap {
     let remedy = if cx.node.others_live() {
         "ignored: its key is not installed here. If it belongs to this cluster, copy a member's keyring file to it"
     } else {

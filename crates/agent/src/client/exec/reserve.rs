@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_begins_only_while_others_go_on() {
+    fn host_starts_only_while_enough_others_are_in_service() {
         let member = |name: &str, status: &str, out: bool| Member {
             name: name.into(),
             status: status.into(),

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_host_waits_for_a_place_and_a_pause() {
+    fn next_host_waits_for_a_free_slot_and_the_pause() {
         let now = Instant::ORIGIN;
         let mut plan = rollout(4, 2, 5, Some(2));
         let next = |plan: &mut Rollout, after: u64| {

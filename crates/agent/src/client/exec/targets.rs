@@ -97,7 +97,7 @@ mod tests {
     use villein_rpc::response::TextMap;
 
     #[test]
-    fn each_member_that_matches_is_in_one_list() {
+    fn each_matching_member_is_in_exactly_one_list() {
         let member = |name: &str, status: &str, tags: &[(&str, &str)]| Member {
             name: name.into(),
             status: status.into(),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_in_names_count_as_numbers() {
+    fn names_sort_in_natural_order() {
         let mut names: Vec<Text> =
             ["web10", "web2", "db1", "web02", "web", "2", "web2-a"].map(Text::from).into();
         names.sort_by_cached_key(natural_order);

@@ -2,12 +2,10 @@
 //!
 //! The driver only performs the probe. The request and the interpretation of the response are defined here.
 
+use super::Entry;
 use super::http_check::HttpCheck;
-use super::{Entry, entries};
 use crate::config::diagnostic::Diagnostic;
-use crate::config::extension::Extension;
-use crate::config::extension::NewEntryKeys;
-use crate::config::table::CheckSpec;
+use crate::config::raw::RawCheck;
 use crate::limits::CHECK_PAUSE;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
@@ -131,7 +129,7 @@ fn host_and_port(authority: &str, usual: u16) -> Option<(&str, u16)> {
     (port > 0).then_some((host, port))
 }
 
-impl Entry for CheckSpec {
+impl Entry for RawCheck {
     const LIST: &'static str = "checks";
     const NOUN: &'static str = "health check";
 
@@ -140,12 +138,7 @@ impl Entry for CheckSpec {
     }
 }
 
-/// Finds all errors in the entries of `checks`: the key and the reason of each.
-pub fn faults(specs: &[CheckSpec]) -> Vec<(String, String)> {
-    entries(specs, &Extension::default(), parse).error_pairs()
-}
-
-pub(crate) fn parse(spec: &CheckSpec, new_keys: &NewEntryKeys) -> Result<CheckRule, Diagnostic> {
+pub(crate) fn parse(spec: &RawCheck) -> Result<CheckRule, Diagnostic> {
     let given = |key, text: &Option<Text>| {
         text.clone().filter(|text| !text.is_empty()).ok_or_else(|| Diagnostic::missing(key, "is missing"))
     };
@@ -154,7 +147,7 @@ pub(crate) fn parse(spec: &CheckSpec, new_keys: &NewEntryKeys) -> Result<CheckRu
         CheckTarget::Host,
         name,
         Method::Command(command),
-        [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.check_successes],
+        [spec.every_ns, spec.timeout_ns, spec.failures, spec.successes],
     )
 }
 

@@ -1,6 +1,6 @@
 //! Parses the settings for Docker.
 
-use crate::config::extension::NewKeys;
+use crate::config::raw::RawConfig;
 use std::path::PathBuf;
 
 /// Where Docker listens unless it is told otherwise.
@@ -15,18 +15,16 @@ pub(crate) struct DockerRule {
 }
 
 impl DockerRule {
-    /// `None` if Docker is off, or its setting is invalid.
-    pub(crate) fn of(keys: &NewKeys) -> Option<DockerRule> {
-        Some(DockerRule {
-            socket: socket(keys).ok()??,
-            trusts_images: keys.docker_image_labels == Some(true),
-        })
+    /// `None` if Docker is off. `Err` is the message for the operator.
+    pub(crate) fn parse(file: &RawConfig) -> Result<Option<DockerRule>, String> {
+        let trusts_images = file.docker_image_labels == Some(true);
+        Ok(socket(file)?.map(|socket| DockerRule { socket, trusts_images }))
     }
 }
 
 /// The socket that the key `docker` names.
-pub(crate) fn socket(keys: &NewKeys) -> Result<Option<PathBuf>, String> {
-    let text = keys.docker.as_ref().map(ToString::to_string).unwrap_or_default();
+pub(crate) fn socket(file: &RawConfig) -> Result<Option<PathBuf>, String> {
+    let text = file.docker.as_ref().map(ToString::to_string).unwrap_or_default();
     // `DOCKER_HOST` has a scheme.
     match text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(&text) {
         "" | "false" => Ok(None),
@@ -42,8 +40,7 @@ pub(crate) fn socket(keys: &NewKeys) -> Result<Option<PathBuf>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decode::decode;
-    use crate::config::extension::of_file;
+    use crate::config::decoder::decode;
 
     #[test]
     fn docker_is_a_boolean_or_a_path() {
@@ -56,7 +53,7 @@ mod tests {
             (r#""yes""#, Err(())),
         ] {
             let decoded = decode(format!(r#"{{"docker": {value}}}"#).as_bytes()).expect("its type is right");
-            let found = socket(&of_file(&decoded).keys).map_err(drop);
+            let found = socket(&decoded.file).map_err(drop);
             assert_eq!(found, expected.map(|path| path.map(PathBuf::from)), "{value}");
         }
     }

@@ -2,9 +2,8 @@
 
 use super::{Entries, Entry, entries};
 use crate::config::diagnostic::Diagnostic;
-use crate::config::extension::Extension;
-use crate::config::extension::NewEntryKeys;
-use crate::config::table::{DutySpec, File, Record, Slot};
+use crate::config::raw::{RawConfig, RawDuty, Record, Slot};
+use crate::config::values;
 use crc32fast::Hasher;
 use villein_core::lease::{Terms, TermsError};
 use villein_core::limits::{LEASE_ENDS_IN, LEASE_NAME, LEASE_PLACES};
@@ -14,7 +13,7 @@ use villein_core::time::Duration;
 /// Default of `grace`, in nanoseconds.
 const GRACE: u64 = 10_000_000_000;
 
-/// A duty that this host offers, with defaults applied. The fields are the keys of [`DutySpec`].
+/// A duty that this host offers, with defaults applied. The fields are the keys of [`RawDuty`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct DutyRule {
     pub(crate) name: Text,
@@ -40,7 +39,7 @@ pub(crate) struct LeaseScope<'a> {
     pub(crate) voters: &'a [Text],
 }
 
-impl Entry for DutySpec {
+impl Entry for RawDuty {
     const LIST: &'static str = "duties";
     const NOUN: &'static str = "duty";
 
@@ -50,18 +49,18 @@ impl Entry for DutySpec {
 }
 
 /// Parses duties without validating them.
-pub(crate) fn rules(list: &[DutySpec], extension: &Extension, scope: LeaseScope<'_>) -> Vec<DutyRule> {
-    entries(list, extension, |spec, new_keys| Ok(DutyRule::new(spec, new_keys, scope))).parsed
+pub(crate) fn rules(list: &[RawDuty], scope: LeaseScope<'_>) -> Vec<DutyRule> {
+    entries(list, |spec| Ok(DutyRule::new(spec, scope))).parsed
 }
 
 impl DutyRule {
     /// Applies the defaults, also in place of numbers that are out of range: an embedder's duties are not validated.
-    fn new(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) -> DutyRule {
+    fn new(spec: &RawDuty, scope: LeaseScope<'_>) -> DutyRule {
         let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
         let nanos = |time: i64| u64::try_from(time).unwrap_or(0);
         DutyRule {
             name: spec.name.clone().unwrap_or_default(),
-            fingerprint: fingerprint(spec, new_keys, scope),
+            fingerprint: fingerprint(spec, scope),
             run: given(&spec.run),
             start: given(&spec.start),
             stop: given(&spec.stop),
@@ -77,7 +76,7 @@ impl DutyRule {
 }
 
 /// Hashes the keys that are set, so that a later release computes the same value as long as no new key is set.
-fn fingerprint(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) -> u64 {
+fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>) -> u64 {
     let mut hash = Hasher::new();
     let mut add = |key: &str, value: &[u8]| {
         for part in [key.as_bytes(), value] {
@@ -85,8 +84,8 @@ fn fingerprint(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) 
             hash.update(part);
         }
     };
-    let (mut spec, mut new_keys) = (spec.clone(), new_keys.clone());
-    for (setting, slot) in spec.places().chain(new_keys.places()) {
+    let mut spec = spec.clone();
+    for (setting, slot) in spec.places() {
         match slot {
             Slot::Text(Some(text)) => add(setting.key, text),
             Slot::Flag(Some(flag)) => add(setting.key, flag.to_string().as_bytes()),
@@ -108,7 +107,7 @@ fn fingerprint(spec: &DutySpec, new_keys: &NewEntryKeys, scope: LeaseScope<'_>) 
 }
 
 /// Checks that duties have voters. The two may be set in different files, so this applies only to merged settings.
-pub(crate) fn need_voters(file: &File) -> Result<(), Diagnostic> {
+pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
     if file.lease_voters.is_empty() && !file.duties.is_empty() {
         let reason = "need voters: set lease_voters to the same 1, 3, 5 or 7 node names on every host";
         return Err(Diagnostic::fatal("duties", reason));
@@ -117,11 +116,9 @@ pub(crate) fn need_voters(file: &File) -> Result<(), Diagnostic> {
 }
 
 /// Validates the settings of leases and each duty.
-pub(crate) fn validate(file: &File, extension: &Extension) -> Entries<()> {
-    let mut duties = entries(&file.duties, extension, validate_entry);
-    let time = file
-        .lease_time_ns
-        .map_or(Duration::from_secs(5), |nanos| Duration::from_nanos(u64::try_from(nanos).unwrap_or(0)));
+pub(crate) fn validate(file: &RawConfig) -> Entries<()> {
+    let mut duties = entries(&file.duties, validate_entry);
+    let time = values::lease_time(file);
     if let Err(error) = Terms::new(Text::default(), file.lease_voters.clone(), time) {
         let key = if matches!(error, TermsError::Time(_)) { "lease_time" } else { "lease_voters" };
         duties.errors.insert(0, Diagnostic::fatal(key, error.to_string()));
@@ -130,13 +127,13 @@ pub(crate) fn validate(file: &File, extension: &Extension) -> Entries<()> {
 }
 
 /// Validates the duties of merged settings. `Err` is the message for the operator.
-pub(crate) fn validate_merged(file: &File, extension: &Extension) -> Result<(), String> {
-    let mut duties = validate(file, extension);
+pub(crate) fn validate_merged(file: &RawConfig) -> Result<(), String> {
+    let mut duties = validate(file);
     duties.errors.extend(need_voters(file).err());
     duties.strict().map(drop)
 }
 
-fn validate_entry(spec: &DutySpec, _new_keys: &NewEntryKeys) -> Result<(), Diagnostic> {
+fn validate_entry(spec: &RawDuty) -> Result<(), Diagnostic> {
     let is_given = |text: &Option<Text>| text.as_ref().is_some_and(|text| !text.is_empty());
     Err(match () {
         () if !is_given(&spec.name) => Diagnostic::missing("name", "is missing"),

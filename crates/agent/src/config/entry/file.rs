@@ -1,11 +1,9 @@
 //! Parses the entries of `files`: which members a generated file lists, in what format, and how it is replaced.
 
-use super::{Entry, entries};
+use super::Entry;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::extension::Extension;
-use crate::config::extension::NewEntryKeys;
-use crate::config::table::FileSpec;
-use crate::config::table::Record;
+use crate::config::raw::RawFile;
+use crate::config::raw::Record;
 use crate::model::filter::Filter;
 use crate::render::hosts::is_host_name;
 use crate::render::selector::Choice;
@@ -31,8 +29,7 @@ pub const ANY: &str = "any";
 /// A generated file.
 #[derive(Clone, Debug)]
 pub struct FileRule {
-    spec: FileSpec,
-    new_keys: NewEntryKeys,
+    spec: RawFile,
     pub(crate) plan: Plan,
     /// Command that reloads the service.
     pub(crate) reload: Option<Text>,
@@ -57,14 +54,9 @@ pub enum Source {
 pub type Fault = (&'static str, String);
 
 impl FileRule {
-    /// Checks an entry.
-    pub fn new(spec: &FileSpec) -> Result<FileRule, Fault> {
-        parse(spec, &NewEntryKeys::default()).map_err(to_fault)
-    }
-
     /// Whether both were parsed from equal entries.
     pub(crate) fn is_same(&self, other: &FileRule) -> bool {
-        self.spec == other.spec && self.new_keys == other.new_keys
+        self.spec == other.spec
     }
 
     /// Domain that a hosts file adds to the names.
@@ -83,7 +75,7 @@ impl FileRule {
     }
 }
 
-pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule, Diagnostic> {
+pub(crate) fn parse(spec: &RawFile) -> Result<FileRule, Diagnostic> {
     let path = spec.path.clone().filter(|path| path.file_name().is_some());
     let path = path.ok_or_else(|| Diagnostic::missing("path", "must name a file"))?;
     let mode = spec
@@ -93,7 +85,7 @@ pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule
         .map_err(|why| Diagnostic::fatal("mode", why))?;
     let given = |text: &Option<Text>| text.clone().filter(|text| !text.is_empty());
     let source = source(spec)?;
-    let keep_last = new_keys.file_keep_last == Some(true);
+    let keep_last = spec.keep_last == Some(true);
     reject_unused(spec, &[("keep_last", keep_last && matches!(source, Source::Format(_)))])?;
     let at_least = usize::try_from(spec.at_least.unwrap_or(1));
     let settle = u64::try_from(spec.settle_ns.unwrap_or(1_000_000_000));
@@ -116,11 +108,10 @@ pub(crate) fn parse(spec: &FileSpec, new_keys: &NewEntryKeys) -> Result<FileRule
         keep_last,
         source,
         spec: spec.clone(),
-        new_keys: new_keys.clone(),
     })
 }
 
-fn source(spec: &FileSpec) -> Result<Source, Diagnostic> {
+fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
     let format = spec.format.as_ref().map(Text::to_string);
     let form = match (format.as_deref(), &spec.template) {
         (None, Some(template)) => {
@@ -195,14 +186,14 @@ fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Fo
     }
 }
 
-fn reject_unused(spec: &FileSpec, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
+fn reject_unused(spec: &RawFile, keys: &[(&'static str, bool)]) -> Result<(), Diagnostic> {
     let unused = keys.iter().find(|(_, is_there)| *is_there);
     let what = spec.format.as_ref().map_or_else(|| "a template".to_owned(), Text::to_string);
     unused.map_or(Ok(()), |(key, _)| Err(Diagnostic::fatal(*key, format!("does not apply to {what}"))))
 }
 
 /// Expressions that choose the members.
-fn chosen(spec: &FileSpec, source: &Source) -> MemberFilter {
+fn chosen(spec: &RawFile, source: &Source) -> MemberFilter {
     let status = match spec.status.as_deref() {
         None | Some(b"") => match source {
             Source::Format(form) => form.usual_status().into(),
@@ -236,7 +227,7 @@ pub struct Plan {
     pub is_strange: bool,
 }
 
-impl Entry for FileSpec {
+impl Entry for RawFile {
     const LIST: &'static str = "files";
     const NOUN: &'static str = "generated file";
     const ID: &'static str = "path";
@@ -248,14 +239,9 @@ impl Entry for FileSpec {
     }
 }
 
-/// Finds all errors in the entries of `files` that do not depend on the machine: the key and the reason of each.
-pub fn faults(specs: &[FileSpec]) -> Vec<(String, String)> {
-    entries(specs, &Extension::default(), parse).error_pairs()
-}
-
 /// Converts an error to its released form.
-fn to_fault(error: Diagnostic) -> Fault {
-    let setting = FileSpec::KEYS.iter().find(|setting| setting.key == error.key);
+pub(crate) fn to_fault(error: Diagnostic) -> Fault {
+    let setting = RawFile::KEYS.iter().find(|setting| setting.key == error.key);
     (setting.map_or("", |setting| setting.key), error.reason)
 }
 
@@ -263,48 +249,48 @@ fn to_fault(error: Diagnostic) -> Fault {
 mod tests {
     use super::*;
 
-    fn hosts() -> FileSpec {
-        FileSpec { path: Some("/etc/hosts".into()), format: Some("hosts".into()), ..FileSpec::default() }
+    fn hosts() -> RawFile {
+        RawFile { path: Some("/etc/hosts".into()), format: Some("hosts".into()), ..RawFile::default() }
     }
 
     #[test]
     fn an_entry_has_defaults() {
-        let rule = FileRule::new(&hosts()).expect("it is right");
+        let rule = parse(&hosts()).expect("it is right");
         assert_eq!((rule.plan.mode, rule.at_least, rule.settle), (0o644, 1, Duration::from_secs(1)));
         assert_eq!(rule.source, Source::Format(Form::Hosts { domain: None }));
     }
 
     #[test]
     fn faults_are_named_with_their_key() {
-        let template = FileSpec { format: None, template: Some("/t".into()), ..hosts() };
+        let template = RawFile { format: None, template: Some("/t".into()), ..hosts() };
         for (spec, key, told) in [
-            (FileSpec::default(), "path", "must name a file"),
-            (FileSpec { path: Some("/".into()), ..hosts() }, "path", "must name a file"),
-            (FileSpec { format: None, ..hosts() }, "format", "is missing"),
-            (FileSpec { format: Some("host".into()), ..hosts() }, "format", "did you mean hosts?"),
-            (FileSpec { format: Some("yaml".into()), ..hosts() }, "format", "valid formats are hosts"),
-            (FileSpec { template: Some("/t".into()), ..hosts() }, "format", "conflicts with"),
-            (FileSpec { format: Some("prometheus".into()), ..hosts() }, "port", "is missing"),
-            (FileSpec { port: Some(1), ..hosts() }, "port", "does not apply to hosts"),
+            (RawFile::default(), "path", "must name a file"),
+            (RawFile { path: Some("/".into()), ..hosts() }, "path", "must name a file"),
+            (RawFile { format: None, ..hosts() }, "format", "is missing"),
+            (RawFile { format: Some("host".into()), ..hosts() }, "format", "did you mean hosts?"),
+            (RawFile { format: Some("yaml".into()), ..hosts() }, "format", "valid formats are hosts"),
+            (RawFile { template: Some("/t".into()), ..hosts() }, "format", "conflicts with"),
+            (RawFile { format: Some("prometheus".into()), ..hosts() }, "port", "is missing"),
+            (RawFile { port: Some(1), ..hosts() }, "port", "does not apply to hosts"),
             (
-                FileSpec { domain: Some("lan".into()), ..template.clone() },
+                RawFile { domain: Some("lan".into()), ..template.clone() },
                 "domain",
                 "does not apply to a template",
             ),
-            (FileSpec { domain: Some("a b".into()), ..hosts() }, "domain", "is not a valid domain"),
-            (FileSpec { mode: Some("rw".into()), ..hosts() }, "mode", "octal"),
-            (FileSpec { mode: Some("4755".into()), ..hosts() }, "mode", "octal"),
-            (FileSpec { name: Some("(".into()), ..hosts() }, "tags", "compile"),
-            (FileSpec { at_least: Some(-1), ..hosts() }, "at_least", "negative"),
-            (FileSpec { status: Some("aliv".into()), ..hosts() }, "status", "matches no status"),
-            (FileSpec { settle_ns: Some(-1), ..hosts() }, "settle", "negative"),
+            (RawFile { domain: Some("a b".into()), ..hosts() }, "domain", "is not a valid domain"),
+            (RawFile { mode: Some("rw".into()), ..hosts() }, "mode", "octal"),
+            (RawFile { mode: Some("4755".into()), ..hosts() }, "mode", "octal"),
+            (RawFile { name: Some("(".into()), ..hosts() }, "tags", "compile"),
+            (RawFile { at_least: Some(-1), ..hosts() }, "at_least", "negative"),
+            (RawFile { status: Some("aliv".into()), ..hosts() }, "status", "matches no status"),
+            (RawFile { settle_ns: Some(-1), ..hosts() }, "settle", "negative"),
         ] {
-            let (found, why) = FileRule::new(&spec).expect_err(told);
+            let (found, why) = FileRule::new(&(&spec).into()).expect_err(told);
             assert_eq!(found, key, "{why}");
             assert!(why.contains(told), "{why}");
         }
-        let keep_last = NewEntryKeys { file_keep_last: Some(true), ..NewEntryKeys::default() };
-        assert!(parse(&template, &keep_last).is_ok_and(|rule| rule.keep_last));
-        assert!(parse(&hosts(), &keep_last).is_err_and(|error| error.key == "keep_last"));
+        let keep_last = |spec| RawFile { keep_last: Some(true), ..spec };
+        assert!(parse(&keep_last(template)).is_ok_and(|rule| rule.keep_last));
+        assert!(parse(&keep_last(hosts())).is_err_and(|error| error.key == "keep_last"));
     }
 }

@@ -112,7 +112,7 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decode::decode;
+    use crate::config::decoder::decode;
     use crate::config::entry::check::Method;
     use crate::config::entry::{entries, service};
     use crate::io::http_response::ResponseReader;
@@ -125,7 +125,7 @@ mod tests {
         let text =
             format!(r#"{{"services": [{{"name": "web", "port": 8080, "check": "http://:8080/up"{keys}}}]}}"#);
         let decoded = decode(text.as_bytes()).expect("the types are right");
-        let rules = match entries(&decoded.file.services, &decoded.extension, service::parse).strict() {
+        let rules = match entries(&decoded.file.services, service::parse).strict() {
             Ok(rules) => rules,
             Err(why) => return why,
         };

@@ -13,8 +13,6 @@ pub(crate) mod registration;
 pub(crate) mod service;
 
 use super::diagnostic::Diagnostic;
-use crate::config::extension::Extension;
-use crate::config::extension::NewEntryKeys;
 use std::collections::BTreeSet;
 use villein_core::text::Text;
 
@@ -34,8 +32,8 @@ pub(crate) trait Entry {
     /// Value of the key [`ID`](Entry::ID).
     fn id(&self) -> Option<Text>;
 
-    /// What must be unique instead, where a key of a later release says so: that key, and its value.
-    fn own_id(_: &NewEntryKeys) -> Option<(&'static str, Text)> {
+    /// What must be unique instead, if the entry has an ID of its own: that key, and its value.
+    fn own_id(&self) -> Option<(&'static str, Text)> {
         None
     }
 }
@@ -50,20 +48,15 @@ pub(crate) struct Entries<T> {
 }
 
 /// Parses every entry of a list, and finds duplicates. `parse` names keys relative to its entry.
-pub(crate) fn entries<E: Entry, T>(
-    list: &[E],
-    extension: &Extension,
-    parse: impl Fn(&E, &NewEntryKeys) -> Result<T, Diagnostic>,
-) -> Entries<T> {
+pub(crate) fn entries<E: Entry, T>(list: &[E], parse: impl Fn(&E) -> Result<T, Diagnostic>) -> Entries<T> {
     let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, entry) in list.iter().enumerate() {
         let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
-        let new_keys = extension.entry(E::LIST, index);
-        match parse(entry, &new_keys) {
+        match parse(entry) {
             Ok(value) => parsed.push(value),
             Err(error) => errors.push(Diagnostic { key: full(&error.key), ..error }),
         }
-        let (key, id) = E::own_id(&new_keys).map_or_else(|| (E::ID, entry.id()), |(key, id)| (key, Some(id)));
+        let (key, id) = entry.own_id().map_or_else(|| (E::ID, entry.id()), |(key, id)| (key, Some(id)));
         let id = id.map(|id| if E::IGNORES_CASE { id.to_ascii_lowercase() } else { id.to_vec() });
         if id.is_some_and(|id| !ids.insert(id)) {
             errors.push(Diagnostic::fatal(
@@ -82,10 +75,5 @@ impl<T> Entries<T> {
             Some(Diagnostic { key, reason, .. }) => Err(format!("Invalid {}: '{key}' {reason}", self.noun)),
             None => Ok(self.parsed),
         }
-    }
-
-    /// The errors in their released form: key and reason.
-    fn error_pairs(self) -> Vec<(String, String)> {
-        self.errors.into_iter().map(|error| (error.key, error.reason)).collect()
     }
 }

@@ -6,8 +6,7 @@
 use super::check::{Method, Url};
 use super::service::{self, ServiceRule, Source};
 use crate::config::diagnostic::Diagnostic;
-use crate::config::extension::NewEntryKeys;
-use crate::config::table::ServiceSpec;
+use crate::config::raw::RawService;
 use crate::limits::{INSTANCE_CHECK_EVERY, INSTANCE_CHECK_TIMEOUT, INSTANCE_PAUSE};
 use crate::text::escape;
 use crate::text::suggest::nearest;
@@ -30,7 +29,7 @@ pub(crate) fn parse(
     let pairs = |map: &BTreeMap<Text, Text>| map.clone().into_iter().collect();
     let nanos = |time: Duration| Some(time.as_nanos() as i64);
     let path = check_path(&request.check)?;
-    let spec = ServiceSpec {
+    let spec = RawService {
         name: given(&request.name),
         port: count(request.port),
         tags: pairs(&request.tags),
@@ -40,16 +39,14 @@ pub(crate) fn parse(
             duration("timeout", &request.timeout, Duration::ZERO)?.unwrap_or(INSTANCE_CHECK_TIMEOUT),
         ),
         failures: count(request.failures),
+        id: given(&request.id),
+        address: given(&request.address),
+        successes: count(request.successes),
+        headers: pairs(&request.headers),
+        statuses: given(&request.statuses),
+        ..RawService::default()
     };
-    let new_keys = NewEntryKeys {
-        service_id: given(&request.id),
-        service_address: given(&request.address),
-        service_successes: count(request.successes),
-        service_headers: pairs(&request.headers),
-        service_statuses: given(&request.statuses),
-        ..NewEntryKeys::default()
-    };
-    let mut rule = service::parse(&spec, &new_keys)?;
+    let mut rule = service::parse(&spec)?;
     rule.endpoint.address.take_if(|address| *address == own);
     if rule
         .endpoint

@@ -4,8 +4,7 @@ use super::Entry;
 use crate::config::diagnostic::Diagnostic;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use crate::config::entry::http_check::HttpCheck;
-use crate::config::extension::NewEntryKeys;
-use crate::config::table::ServiceSpec;
+use crate::config::raw::RawService;
 use crate::model::service::endpoint::{Endpoint, is_id};
 use crate::model::service::{Service, State, is_name};
 use crate::model::tags::is_reserved;
@@ -81,7 +80,7 @@ pub(crate) fn for_tag<'a>(rules: impl IntoIterator<Item = &'a ServiceRule>) -> V
     plain
 }
 
-impl Entry for ServiceSpec {
+impl Entry for RawService {
     const LIST: &'static str = "services";
     const NOUN: &'static str = "service";
     // Services have names in DNS.
@@ -93,12 +92,12 @@ impl Entry for ServiceSpec {
         self.name.clone()
     }
 
-    fn own_id(new_keys: &NewEntryKeys) -> Option<(&'static str, Text)> {
-        Some(("id", new_keys.service_id.clone().filter(|id| !id.is_empty())?))
+    fn own_id(&self) -> Option<(&'static str, Text)> {
+        Some(("id", self.id.clone().filter(|id| !id.is_empty())?))
     }
 }
 
-pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<ServiceRule, Diagnostic> {
+pub(crate) fn parse(spec: &RawService) -> Result<ServiceRule, Diagnostic> {
     let name = spec.name.as_ref().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| Diagnostic::missing("name", "is missing"))?;
     if !is_name(name) {
@@ -114,32 +113,26 @@ pub(crate) fn parse(spec: &ServiceSpec, new_keys: &NewEntryKeys) -> Result<Servi
         let reason = "has a reserved tag: the agent sets port, villein_out and villein_services itself";
         return Err(Diagnostic::fatal("tags", reason));
     }
-    let id = ServiceSpec::own_id(new_keys).map_or_else(|| name.clone(), |(_, id)| id);
+    let id = spec.own_id().map_or_else(|| name.clone(), |(_, id)| id);
     if !is_id(&id) {
         return Err(Diagnostic::fatal(
             "id",
             "is not a valid ID: write up to 128 letters, digits, '-', '_' and '.'",
         ));
     }
-    let address =
-        new_keys.service_address.as_ref().filter(|text| !text.is_empty()).map(address).transpose()?;
+    let address = spec.address.as_ref().filter(|text| !text.is_empty()).map(address).transpose()?;
     let tags = spec.tags.iter().cloned().collect();
     let service = Service { name: name.to_string(), port, tags, state: State::Unknown };
     let endpoint = Endpoint { id: id.to_string(), address, service };
-    let method = match method(spec, new_keys, port)? {
+    let method = match method(spec, port)? {
         // The kernel knows only the sockets of this host.
         Method::Listens(_) if address.is_some() => Method::Tcp(Url::own(port)),
         method => method,
     };
-    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, new_keys.service_successes];
+    let timing = [spec.every_ns, spec.timeout_ns, spec.failures, spec.successes];
     let check =
         CheckRule { address, ..CheckRule::new(CheckTarget::Service, endpoint.label(), method, timing)? };
-    Ok(ServiceRule {
-        endpoint,
-        check,
-        may_fail: new_keys.service_may_fail == Some(true),
-        source: Source::File,
-    })
+    Ok(ServiceRule { endpoint, check, may_fail: spec.may_fail == Some(true), source: Source::File })
 }
 
 fn address(text: &Text) -> Result<IpAddr, Diagnostic> {
@@ -152,8 +145,8 @@ fn address(text: &Text) -> Result<IpAddr, Diagnostic> {
     })
 }
 
-fn method(spec: &ServiceSpec, new_keys: &NewEntryKeys, port: u16) -> Result<Method, Diagnostic> {
-    let (headers, statuses) = (&new_keys.service_headers, new_keys.service_statuses.as_ref());
+fn method(spec: &RawService, port: u16) -> Result<Method, Diagnostic> {
+    let (headers, statuses) = (&spec.headers, spec.statuses.as_ref());
     let needs_http =
         |key| Diagnostic::fatal(key, "needs an HTTP check: remove it, or start 'check' with http://");
     match Method::of_service(spec.check.as_deref().unwrap_or_default(), port) {

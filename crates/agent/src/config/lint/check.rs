@@ -6,8 +6,8 @@
 use super::command::{Line, Token, is_or_fail, quoted};
 use super::name::listed;
 use super::{Flaw, general, has_variable};
-use crate::config::File;
 use crate::config::entry::check::{Method, Url};
+use crate::config::raw::RawConfig;
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -35,7 +35,7 @@ pub fn is_check(key: &str) -> bool {
 }
 
 /// The warnings about all checks, each with its key.
-pub(super) fn lint(file: &File) -> Vec<(String, Flaw)> {
+pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
     let services = file.services.iter().enumerate().filter_map(|(at, spec)| {
         let (text, port) = (spec.check.as_ref()?, u16::try_from(spec.port?).ok()?);
         // What cannot be parsed has an error already.
@@ -283,7 +283,7 @@ fn is_separator(token: &Token) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decode::decode;
+    use crate::config::decoder::decode;
     use crate::config::diagnostic::key_errors;
     use proptest::prelude::*;
 
@@ -293,10 +293,7 @@ mod tests {
             Ok(decoded) => decoded,
             Err(error) => return error.problems.into_iter().map(|one| (one.reason, one.remedy)).collect(),
         };
-        let all = [
-            key_errors(&decoded.file, &decoded.extension),
-            crate::config::lint::lint(&decoded.file, &decoded.extension),
-        ];
+        let all = [key_errors(&decoded.file), crate::config::lint::lint(&decoded.file)];
         let mistakes = decoded.mistakes.into_iter().map(|one| (one.reason, one.remedy));
         all.concat().into_iter().map(|one| (one.reason, one.remedy)).chain(mistakes).collect()
     }

@@ -4,7 +4,7 @@
 //! (`leases.md 5`). A command that runs the script through another script is not recognised.
 
 use super::Flaw;
-use crate::config::{DutySpec, File};
+use crate::config::raw::{RawConfig, RawDuty};
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
 
@@ -16,7 +16,7 @@ const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 const EXPIRY_DELAY: Duration = Duration::from_millis(1100);
 
 /// Returns the key and the warning for each duty whose address can outlast its lease.
-pub(super) fn lint(file: &File) -> impl Iterator<Item = (String, Flaw)> {
+pub(super) fn lint(file: &RawConfig) -> impl Iterator<Item = (String, Flaw)> {
     file.duties.iter().enumerate().filter_map(|(at, duty)| {
         // The default is long enough.
         let lease_time = non_negative(file.lease_time_ns)?;
@@ -24,7 +24,7 @@ pub(super) fn lint(file: &File) -> impl Iterator<Item = (String, Flaw)> {
     })
 }
 
-fn of_duty(duty: &DutySpec, lease_time: Duration) -> Option<Flaw> {
+fn of_duty(duty: &RawDuty, lease_time: Duration) -> Option<Flaw> {
     let command = duty.run.as_ref()?.to_string();
     let mut words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     words.find(|word| word.rsplit('/').next() == Some("hold-address"))?;

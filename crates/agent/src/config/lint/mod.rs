@@ -17,14 +17,13 @@ pub(crate) mod unknown_key;
 
 use self::address::Purpose;
 use self::suspicious::lint_invisible_ends;
-use crate::config::File;
-use crate::config::decode::Problem;
+use crate::config::decoder::Problem;
 use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::entry::check::Method;
 use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
-use crate::config::extension::Extension;
-use crate::config::table::{Record, Slot};
+use crate::config::raw::RawConfig;
+use crate::config::raw::{Record, Slot};
 use crate::model::service::endpoint;
 use crate::model::tags;
 use villein_core::gotext::duration;
@@ -117,14 +116,9 @@ impl Flaw {
 }
 
 /// All texts of these settings that have a kind and are UTF-8.
-pub fn values(file: &File) -> Vec<Value> {
-    all_values(file, &Extension::default())
-}
-
-/// The same, including new keys.
-pub fn all_values(file: &File, extension: &Extension) -> Vec<Value> {
+pub fn values(file: &RawConfig) -> Vec<Value> {
     let mut found = Vec::new();
-    walk_all(file, extension, |key, slot| {
+    walk(&mut file.clone(), "", &mut |key, slot| {
         let Some(kind) = Kind::of(key) else { return };
         let mut add = |key: String, text: &[u8]| {
             found.extend(str::from_utf8(text).map(|text| Value { key, kind, text: text.to_owned() }));
@@ -150,21 +144,16 @@ pub fn all_values(file: &File, extension: &Extension) -> Vec<Value> {
     found
 }
 
-/// Warnings about merged settings that hold on every machine. Line numbers are not known here.
-pub fn remarks(file: &File) -> Vec<Problem> {
-    lint(file, &Extension::default()).into_iter().map(Problem::from).collect()
-}
-
 /// Warnings about merged settings that hold on every machine, without line numbers.
-pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
+pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
     let warning = |problem| Diagnostic::of(Severity::Warning, problem);
     let correction = |problem| Diagnostic { is_correction: true, ..warning(problem) };
     let of_value = |value: Value| {
         let is_correction = !matches!(value.kind, Kind::Command | Kind::OwnName);
         Some(Diagnostic { is_correction, ..warning(lint_value(&value, file)?.at(&value.key)) })
     };
-    let mut found: Vec<Diagnostic> = all_values(file, extension).into_iter().filter_map(of_value).collect();
-    walk_all(file, extension, |key, slot| {
+    let mut found: Vec<Diagnostic> = values(file).into_iter().filter_map(of_value).collect();
+    walk(&mut file.clone(), "", &mut |key, slot| {
         found.extend(match (general(key).as_str(), slot) {
             (_, Slot::Duration(Some(nanos @ ..0))) => {
                 let meant = duration(Duration::from_nanos(nanos.unsigned_abs()));
@@ -194,14 +183,13 @@ pub fn lint(file: &File, extension: &Extension) -> Vec<Diagnostic> {
     }));
     found.extend(check::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(floating::lint(file).map(|(key, flaw)| warning(flaw.at(&key))));
-    found.extend(of_services(file, extension).map(|flaw| warning(flaw.at("services"))));
+    found.extend(of_services(file).map(|flaw| warning(flaw.at("services"))));
     found
 }
 
 /// Checks that the services fit into the tags.
-fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
-    let rules =
-        Some(entries(&file.services, extension, service::parse).parsed).filter(|all| !all.is_empty())?;
+fn of_services(file: &RawConfig) -> Option<Flaw> {
+    let rules = Some(entries(&file.services, service::parse).parsed).filter(|all| !all.is_empty())?;
     let size = rules.iter().fold(Size::default(), |size, rule| size + Size::of(&rule.endpoint.listed()));
     if !size.fits(Size::HOST) {
         return Some(Flaw::new(
@@ -217,7 +205,7 @@ fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
             "remove the 'protocol' setting",
         ));
     }
-    let excess = tags::excess(&crate::config::settings::tags(file).ok()?, &services, 5);
+    let excess = tags::excess(&crate::config::values::tags(file).ok()?, &services, 5);
     (excess > 0).then(|| {
         Flaw::new(
             format!("and tags together exceed the size limit by {excess} bytes, so Serf and releases before 0.4 do not see all services"),
@@ -226,7 +214,7 @@ fn of_services(file: &File, extension: &Extension) -> Option<Flaw> {
     })
 }
 
-fn lint_value(Value { key, kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
+fn lint_value(Value { key, kind, text, .. }: &Value, file: &RawConfig) -> Option<Flaw> {
     let unfilled = |remedy: &str| {
         has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not expanded"), remedy))
     };
@@ -267,12 +255,6 @@ pub(crate) fn general(key: &str) -> String {
     key.split(['[', ']']).step_by(2).collect()
 }
 
-/// Visits each setting with its full key, including new keys.
-fn walk_all(file: &File, extension: &Extension, mut visit: impl FnMut(&str, Slot<'_>)) {
-    walk(&mut file.clone(), "", &mut visit);
-    extension.visit(visit);
-}
-
 /// Visits each setting with its whole key, also those within lists of objects.
 fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
     fn walk_list(records: &mut [impl Record], key: &str, visit: &mut impl FnMut(&str, Slot<'_>)) {
@@ -295,16 +277,16 @@ fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMut(&str, Slo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{CheckSpec, DutySpec, FileSpec, ServiceSpec};
+    use crate::config::raw::{RawCheck, RawDuty, RawFile, RawService};
 
     #[test]
     fn every_command_address_and_path_of_the_table_has_a_kind() {
         let tables = [
-            ("", File::KEYS),
-            ("files.", FileSpec::KEYS),
-            ("checks.", CheckSpec::KEYS),
-            ("duties.", DutySpec::KEYS),
-            ("services.", ServiceSpec::KEYS),
+            ("", RawConfig::KEYS),
+            ("files.", RawFile::KEYS),
+            ("checks.", RawCheck::KEYS),
+            ("duties.", RawDuty::KEYS),
+            ("services.", RawService::KEYS),
         ];
         let mut seen = 0;
         for (prefix, settings) in tables {

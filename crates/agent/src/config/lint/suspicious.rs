@@ -4,9 +4,9 @@
 //! The values are left unchanged. Two names that differ by a space look the same to people, but never compare equal.
 //! Settings whose parser trims or rejects such characters are not checked here.
 
-use crate::config::decode::Problem;
+use crate::config::decoder::Problem;
 use crate::config::entry::handler::{Handler, HandlerSpec};
-use crate::config::table::{File, Slot};
+use crate::config::raw::{RawConfig, Record, Slot};
 use villein_core::character;
 use villein_core::crypto::{decode_base64, is_hex};
 use villein_core::text::Text;
@@ -24,10 +24,10 @@ const KEYS: [&str; 9] = [
 ];
 
 /// Finds suspicious values in these settings, without line numbers.
-pub(crate) fn lint_source(file: &File) -> Vec<Problem> {
+pub(crate) fn lint_source(file: &RawConfig) -> Vec<Problem> {
     let mut file = file.clone();
     let mut found = Vec::new();
-    for (setting, slot) in file.slots() {
+    for (setting, slot) in file.places() {
         let key = setting.key;
         let text = match slot {
             Slot::Tags(tags) => {
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn ends_that_nobody_sees_are_told() {
-        let file = File {
+        let file = RawConfig {
             node_name: Some("web-1\u{3000}".into()),
             tags: vec![
                 ("role ".into(), " web".into()),
@@ -114,7 +114,7 @@ mod tests {
             rpc_auth: Some("token\n".into()),
             tags_file: Some("/t ".into()),
             bind: Some("127.0.0.1 ".into()),
-            ..File::default()
+            ..RawConfig::default()
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let text = "with an invisible character";
@@ -129,17 +129,17 @@ mod tests {
                 format!("f: 'rpc_auth': it ends {text}: line break: {remedy}"),
             ]
         );
-        assert_eq!(lint_source(&File { node_name: Some("".into()), ..File::default() }), []);
+        assert_eq!(lint_source(&RawConfig { node_name: Some("".into()), ..RawConfig::default() }), []);
     }
 
     #[test]
     fn no_key_and_no_event_are_told() {
-        let file = File {
+        let file = RawConfig {
             encrypt_key: Some("".into()),
             event_handlers: ["user=a.sh", "user:dep*=b.sh"]
                 .map(|line| HandlerSpec::Line(line.into()))
                 .to_vec(),
-            ..File::default()
+            ..RawConfig::default()
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let expected = [

@@ -6,7 +6,7 @@
 use crate::config::entry::check::Method;
 use crate::config::lint::name::{listed, names};
 use crate::config::lint::{Kind, address, check, command, general};
-use crate::config::table::{CheckSpec, DutySpec, FileSpec, Record, ServiceSpec, Slot};
+use crate::config::raw::{RawCheck, RawDuty, RawFile, RawService, Record, Slot};
 use crate::text::json::{Entry, Json};
 
 /// Remedy for the value of a setting.
@@ -22,13 +22,13 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         Slot::Tags(_) => tags(value)?,
         Slot::Texts(_) => format!("[{}]", listed(&texts(key, value)?)),
         Slot::Handlers(_) => handlers(value)?,
-        Slot::Files(_) => records::<FileSpec>(value, "template")?,
-        Slot::Checks(_) => records::<CheckSpec>(value, "command")?,
-        Slot::Duties(_) => records::<DutySpec>(value, "run")?,
+        Slot::Files(_) => records::<RawFile>(value, "template")?,
+        Slot::Checks(_) => records::<RawCheck>(value, "command")?,
+        Slot::Duties(_) => records::<RawDuty>(value, "run")?,
         Slot::Services(_) if matches!(value, Json::Text(_)) => {
             return Some(format!("{} in a list", of_object(key, value)));
         }
-        Slot::Services(_) => records::<ServiceSpec>(value, "check")?,
+        Slot::Services(_) => records::<RawService>(value, "check")?,
         Slot::Secret(_) | Slot::Number(_) | Slot::Positive(_) => return None,
     };
     Some(format!("write {meant}"))
@@ -194,6 +194,9 @@ fn handlers(value: &Json) -> Option<String> {
     Some(format!("[{}]", listed(&lines)))
 }
 
+/// Keys of entries that count as the name of an entry when they stand in an object in place of the list.
+const NAMES: [&str; 7] = ["address", "headers", "id", "keep_last", "may_fail", "statuses", "successes"];
+
 /// The list for an object that has entries by their names. A text in place of an entry is the value of `main`.
 fn records<R: Record>(value: &Json, main: &str) -> Option<String> {
     let name = R::KEYS[0].key;
@@ -209,7 +212,12 @@ fn records<R: Record>(value: &Json, main: &str) -> Option<String> {
         let others: Vec<String> = match value {
             Json::Map(inner) => inner.iter().filter(|entry| entry.key != name.as_bytes()).map(pair).collect(),
             // The object is one entry itself, and lacks only the brackets.
-            _ if R::KEYS.iter().any(|setting| setting.key.as_bytes() == key) => return None,
+            _ if R::KEYS
+                .iter()
+                .any(|setting| setting.key.as_bytes() == key && !NAMES.contains(&setting.key)) =>
+            {
+                return None;
+            }
             other if main == "check" => of_service(other),
             other => vec![format!("\"{main}\": {}", written(other))],
         };

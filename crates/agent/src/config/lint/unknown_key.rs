@@ -2,8 +2,8 @@
 //!
 //! Invariant: the suggested key is valid in the same object.
 
-use crate::config::extension::{all_settings, find_setting};
 use crate::config::lint::general;
+use crate::config::raw::{all_settings, find_setting};
 use crate::text::suggest::{fold, nearest};
 
 /// Other words for keys: the object, our key, the words, and the tool that has them, if one is known for it.
@@ -84,7 +84,7 @@ fn of_flag(folded: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decode::decode;
+    use crate::config::decoder::decode;
 
     #[test]
     fn other_words_are_unknown_and_lead_to_known_keys() {

@@ -161,7 +161,7 @@ impl Connectivity {
 
     /// Whether no member is missing. Those of before the restart count until they fail, so one that has died meanwhile does
     /// not take the names of all others away.
-    pub(crate) fn misses_nobody(&self) -> bool {
+    pub(crate) fn misses_no_member(&self) -> bool {
         let is_in_contact = !(self.seeks || self.is_partitioned || self.hears_few || self.is_mute);
         is_in_contact && self.reunion.is_none() && (!self.awaits || self.recalls_tags)
     }
@@ -170,7 +170,7 @@ impl Connectivity {
     /// other members come and go.
     #[inline]
     pub(crate) fn stale_reason_for_files(&self) -> Option<StaleReason> {
-        self.stale_reason().filter(|_| self.lacks_tags || !self.misses_nobody())
+        self.stale_reason().filter(|_| self.lacks_tags || !self.misses_no_member())
     }
 
     /// Records that the start is complete.

@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn bullets_stand_in_the_order_of_the_texts() {
+    fn join_errors_are_listed_in_target_order() {
         let attempt = |text: &str, found| Attempt { text: text.into(), found };
         let join = Join {
             purpose: JoinPurpose::Start,

@@ -234,7 +234,7 @@ impl Cluster {
             is_ready: self.connectivity.is_ready(),
             stale: self.connectivity.stale_reason(),
             stale_for_files: self.connectivity.stale_reason_for_files(),
-            is_complete: self.connectivity.misses_nobody(),
+            is_complete: self.connectivity.misses_no_member(),
             partitioned_since: self.connectivity.partitioned_since,
             silence_limit: self.connectivity.silence_limit,
             join_failure: self.joins.last_failure.as_ref(),

@@ -142,13 +142,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(all in prop::collection::vec((text(), prop::option::of(text()), prop::option::of(text())), 0..4)) {
+        fn tag_changes_round_trip(all in prop::collection::vec((text(), prop::option::of(text()), prop::option::of(text())), 0..4)) {
             let changes = || all.iter().cloned().map(|(name, value, configured)| Change { name, value, configured });
             prop_assert_eq!(read(&write(changes())), changes().collect::<Vec<_>>());
         }
 
         #[test]
-        fn damage_costs_one_word(before in "[a-zA-Z0-9=:-]{0,12}") {
+        fn corruption_loses_only_one_entry(before in "[a-zA-Z0-9=:-]{0,12}") {
             let changes = read(format!("{before} cm9sZQ==:ZGI=:-").as_bytes());
             let whole = Change { name: "role".into(), value: Some("db".into()), configured: None };
             prop_assert_eq!(changes.last(), Some(&whole));

@@ -27,7 +27,7 @@ pub(crate) struct SendFailures {
     unheard: Option<(Instant, u64)>,
     /// First failure since a packet was last sent successfully.
     failing_since: Option<Instant>,
-    said_at: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl SendFailures {
@@ -40,13 +40,13 @@ impl SendFailures {
             own,
             unheard: None,
             failing_since: None,
-            said_at: None,
+            logged_at: None,
         }
     }
 
     /// Whether nothing can be sent, which the log has told.
     pub(crate) fn cannot_send(&self) -> bool {
-        self.said_at.is_some()
+        self.logged_at.is_some()
     }
 
     /// Records that a packet was handed to the driver.
@@ -93,7 +93,7 @@ impl SendFailures {
     /// Checks whether packets can be sent again. Call this with every input that is not a failure, so that all failures
     /// of earlier packets are known.
     pub(crate) fn poll(&mut self, cx: &mut Cx<'_>) {
-        if let Some(since) = self.end_of_silence(cx.clock.now) {
+        if let Some(since) = self.end_of_outage(cx.clock.now) {
             let seconds = cx.clock.now.since(since).as_secs();
             let text = format!("packets can be sent from {} again, after {seconds} s", self.from);
             cx.log(Level::Info, "agent", &text);
@@ -107,19 +107,19 @@ impl SendFailures {
         let others = |(since, count): (Instant, u64)| (count > 1).then(|| (since, count - 1));
         self.unheard = self.unheard.and_then(others);
         let since = *self.failing_since.get_or_insert(now);
-        let due = self.said_at.map_or(since + MUTE_PATIENCE, |said_at| said_at + MUTE_REMINDER);
+        let due = self.logged_at.map_or(since + MUTE_PATIENCE, |logged_at| logged_at + MUTE_REMINDER);
         let is_due = self.unheard.is_none() && now >= due;
         if is_due {
-            self.said_at = Some(now);
+            self.logged_at = Some(now);
         }
         is_due
     }
 
     /// Beginning of the outage that is over now, if its beginning was logged.
-    fn end_of_silence(&mut self, now: Instant) -> Option<Instant> {
+    fn end_of_outage(&mut self, now: Instant) -> Option<Instant> {
         self.unheard.take_if(|(since, _)| *since + SEND_SETTLED <= now)?;
         let since = self.failing_since.take();
-        self.said_at.take().and(since)
+        self.logged_at.take().and(since)
     }
 }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_is_the_one_that_packets_come_from() {
+    fn source_address_follows_the_bind_address() {
         let cases = [
             ("192.0.2.1:7946", "192.0.2.1"),
             ("10.0.0.5:7946", "10.0.0.5"),
@@ -171,37 +171,37 @@ mod tests {
     }
 
     #[test]
-    fn a_silence_is_said_after_a_while_and_then_rarely() {
+    fn send_outage_is_logged_after_a_delay_then_rarely() {
         let mut reach = SendFailures::new(&Settings::new(config()));
         let start = at(500);
-        let mut said = Vec::new();
+        let mut logged = Vec::new();
         for step in 0..72_000_u32 {
             let now = start + Duration::from_millis(100) * step;
-            assert_eq!(reach.end_of_silence(now), None);
+            assert_eq!(reach.end_of_outage(now), None);
             if fail(&mut reach, now, &[peer(2), peer(3), peer(2)]) > 0 {
-                said.push(now);
+                logged.push(now);
             }
         }
         let first = start + MUTE_PATIENCE;
-        assert_eq!(said, [first, first + MUTE_REMINDER]);
+        assert_eq!(logged, [first, first + MUTE_REMINDER]);
     }
 
     #[test]
-    fn a_packet_that_gets_out_ends_a_silence() {
+    fn successful_send_ends_the_outage() {
         let mut reach = SendFailures::new(&Settings::new(config()));
         assert_eq!(fail(&mut reach, at(0), &[peer(2)]), 0);
         assert_eq!(fail(&mut reach, at(3000), &[peer(2), peer(3)]), 1);
         reach.on_sent(at(4000), peer(2));
-        assert_eq!(reach.end_of_silence(at(4999)), None, "it may still fail");
-        assert_eq!(reach.end_of_silence(at(5000)), Some(at(0)));
+        assert_eq!(reach.end_of_outage(at(4999)), None, "it may still fail");
+        assert_eq!(reach.end_of_outage(at(5000)), Some(at(0)));
         reach.on_sent(at(5000), peer(2));
-        assert_eq!(reach.end_of_silence(at(6000)), None, "it is said once");
+        assert_eq!(reach.end_of_outage(at(6000)), None, "it is said once");
         assert_eq!(fail(&mut reach, at(6000), &[peer(2)]), 0, "the next silence begins anew");
         assert_eq!(fail(&mut reach, at(9000), &[peer(2)]), 1);
     }
 
     #[test]
-    fn a_short_silence_is_not_worth_a_line() {
+    fn short_outage_is_not_logged() {
         let mut reach = SendFailures::new(&Settings::new(config()));
         for round in 0..100 {
             let start = round * 5000;
@@ -209,15 +209,15 @@ mod tests {
             assert_eq!(fail(&mut reach, at(start + 2900), &[peer(2), peer(3)]), 0);
             reach.on_sent(at(start + 2950), peer(3));
             assert_eq!(fail(&mut reach, at(start + 3000), &[peer(2)]), 0, "another one was just sent");
-            assert_eq!(reach.end_of_silence(at(start + 3950)), None);
+            assert_eq!(reach.end_of_outage(at(start + 3950)), None);
         }
     }
 
     #[test]
-    fn while_one_destination_can_be_sent_to_nothing_is_said() {
+    fn one_reachable_destination_suppresses_the_warning() {
         let mut reach = SendFailures::new(&Settings::new(config()));
         for second in 0..10_000 {
-            assert_eq!(reach.end_of_silence(at(second * 1000)), None);
+            assert_eq!(reach.end_of_outage(at(second * 1000)), None);
             assert_eq!(fail(&mut reach, at(second * 1000), &[peer(2), peer(3)]), 0, "after {second} s");
             if second % 2 == 0 {
                 reach.on_sent(at(second * 1000 + 500), peer(4));
@@ -227,14 +227,14 @@ mod tests {
 
     /// The host reaches itself even if its interface is down, because the interface still has its address.
     #[test]
-    fn what_a_node_sends_to_itself_makes_no_difference() {
+    fn packets_to_self_are_ignored() {
         let mut reach = SendFailures::new(&Settings::new(config()));
         assert_eq!(fail(&mut reach, at(0), &[peer(1), peer(2)]), 0);
         reach.on_sent(at(1000), peer(1));
-        assert_eq!(reach.end_of_silence(at(3000)), None);
+        assert_eq!(reach.end_of_outage(at(3000)), None);
         assert_eq!(fail(&mut reach, at(3000), &[peer(1)]), 0);
         assert_eq!(fail(&mut reach, at(3000), &[peer(2)]), 1);
         reach.on_sent(at(4000), peer(1));
-        assert_eq!(reach.end_of_silence(at(9000)), None);
+        assert_eq!(reach.end_of_outage(at(9000)), None);
     }
 }

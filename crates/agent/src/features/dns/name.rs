@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_domain_begins_at_a_label() {
+    fn domain_matches_only_at_a_label_boundary() {
         assert_eq!(strip(b"\x03web\x03LAN", b"\x03lan"), Some(&b"\x03web"[..]));
         assert_eq!(strip(b"\x03lan", b"\x03lan"), Some(&b""[..]));
         assert_eq!(strip(b"\x07web\x03lan", b"\x03lan"), None);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_that_are_about_equally_near_or_not_measured_take_turns() {
+    fn equally_near_or_unmeasured_hosts_rotate() {
         const NEW: u64 = u64::MAX;
         let cases: [(&[u64], &[u64], &[u64]); 5] = [
             (&[], &[], &[]),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pattern_of_questions_starves_a_host() {
+    fn no_query_pattern_starves_a_host() {
         for near in 2..=6 {
             for period in 1..=12 {
                 let (mut turns, mut firsts) = (Turns::new(b"lb1"), [0; 8]);

@@ -77,7 +77,7 @@ fn shown(record: &ResourceRecord<'_>) -> String {
 }
 
 /// Outcome of a question and the records of each section.
-fn told(name: &str, kind: u16, index: Option<&Index>) -> String {
+fn resolved(name: &str, kind: u16, index: Option<&Index>) -> String {
     let bytes = answer_to(&asked(name, kind, None), index);
     let packet = Packet::parse(&bytes).expect("an answer can be read");
     assert!(packet.has_flags(PacketFlag::RESPONSE | PacketFlag::RECURSION_DESIRED) && packet.id() == 0x1234);
@@ -90,7 +90,7 @@ fn told(name: &str, kind: u16, index: Option<&Index>) -> String {
 const SOA: &str = "cluster.internal SOA db1.cluster.internal 1";
 
 #[test]
-fn names_have_their_meaning() {
+fn each_name_and_record_type_gets_its_answer() {
     let index = cluster();
     let empty = format!("NoError:  | {SOA} | ");
     let unknown = format!("NameError:  | {SOA} | ");
@@ -159,14 +159,17 @@ fn names_have_their_meaning() {
         ),
     ];
     for (name, kind, wanted) in cases {
-        assert_eq!(told(name, kind, Some(&index)), wanted, "{name} {kind}");
+        assert_eq!(resolved(name, kind, Some(&index)), wanted, "{name} {kind}");
     }
     let v6 = format!("7{}.0.0.d.f.ip6.arpa", ".0".repeat(27));
-    assert_eq!(told(&v6, kind::PTR, Some(&index)), format!("NoError: {v6} PTR db1.cluster.internal |  | "));
+    assert_eq!(
+        resolved(&v6, kind::PTR, Some(&index)),
+        format!("NoError: {v6} PTR db1.cluster.internal |  | ")
+    );
 }
 
 #[test]
-fn who_does_not_know_says_so() {
+fn missing_index_answers_servfail() {
     for (name, wanted) in [
         ("web1.cluster.internal", "ServerFailure:  |  | "),
         ("web.role.cluster.internal", "ServerFailure:  |  | "),
@@ -174,7 +177,7 @@ fn who_does_not_know_says_so() {
         ("example.org", "Refused:  |  | "),
         ("cluster.internal", &format!("NoError: {SOA} |  | ")),
     ] {
-        assert_eq!(told(name, kind::SOA, None), wanted, "{name}");
+        assert_eq!(resolved(name, kind::SOA, None), wanted, "{name}");
     }
 }
 
@@ -187,7 +190,7 @@ fn servers(count: u16) -> Index {
 }
 
 #[test]
-fn an_answer_that_does_not_fit_is_cut_and_has_the_nearest() {
+fn oversized_answer_is_truncated_to_the_nearest_hosts() {
     let index = servers(600);
     for (edns, most) in [(None, 512), (Some(100), 512), (Some(900), 900), (Some(4096), usize::from(DATAGRAM))]
     {
@@ -207,7 +210,7 @@ fn an_answer_that_does_not_fit_is_cut_and_has_the_nearest() {
 }
 
 #[test]
-fn srv_has_every_host_that_the_transport_has_room_for() {
+fn srv_answer_fills_the_transport_limit() {
     for (count, transport, edns, most, fits) in [
         (600, Transport::Stream, None, 65_535, true),
         (2000, Transport::Stream, None, 65_535, false),
@@ -230,7 +233,7 @@ fn srv_has_every_host_that_the_transport_has_room_for() {
 }
 
 #[test]
-fn what_is_no_question_is_told_so() {
+fn malformed_query_gets_an_error_code_or_no_answer() {
     let index = cluster();
     let outcome = |message: &[u8]| {
         Question::read(message)?;
@@ -255,15 +258,18 @@ fn what_is_no_question_is_told_so() {
     assert_eq!(outcome(&class), Some(5));
     // The upper bits of "unknown version" are in the OPT record.
     let version = good.len() - 5;
-    let told = answer_to(&changed(version, 1), Some(&index));
-    assert_eq!((told[3] & 0xf, &told[told.len() - 11..]), (0, &b"\0\0\x29\x04\xd0\x01\0\x80\0\0\0"[..]));
-    let told = answer_to(&changed(version + 1, 0xff), Some(&index));
-    assert_eq!(told[told.len() - 4..], [0x80, 0, 0, 0], "of the flags only DNSSEC OK comes back");
+    let resolved = answer_to(&changed(version, 1), Some(&index));
+    assert_eq!(
+        (resolved[3] & 0xf, &resolved[resolved.len() - 11..]),
+        (0, &b"\0\0\x29\x04\xd0\x01\0\x80\0\0\0"[..])
+    );
+    let resolved = answer_to(&changed(version + 1, 0xff), Some(&index));
+    assert_eq!(resolved[resolved.len() - 4..], [0x80, 0, 0, 0], "of the flags only DNSSEC OK comes back");
 }
 
 /// Types that the library does not know are asked for by programs such as `ssh`.
 #[test]
-fn a_type_that_nobody_has_is_no_error() {
+fn absent_record_type_is_not_an_error() {
     const SSHFP: u16 = 44;
     let bytes = answer_to(&asked("web1.cluster.internal", SSHFP, None), Some(&cluster()));
     assert_eq!((bytes[3] & 0xf, bytes[7], bytes[9]), (0, 0, 1), "no answer, and the start of the domain");
@@ -289,7 +295,7 @@ proptest! {
 
     /// Every answer can be read, and no label ends another name, for any names and tags of members.
     #[test]
-    fn every_answer_can_be_read(
+    fn every_answer_parses(
         members in proptest::collection::vec(any_member(), 0..12),
         name in "([a-c]|role|port|[ -~]{1,9})(\\.(role|port|node|service|dc1|[a-c])){0,3}",
         edns in proptest::option::of(any::<u16>()),
@@ -312,7 +318,7 @@ proptest! {
 
     /// No bytes are too strange, and an answer is never longer than a resolver takes.
     #[test]
-    fn any_bytes_are_borne(
+    fn arbitrary_bytes_never_panic(
         start in 0..48_usize,
         bytes in proptest::collection::vec(any::<u8>(), 0..64),
         transport in prop_oneof![Just(Transport::Datagram), Just(Transport::LocalDatagram), Just(Transport::Stream)],

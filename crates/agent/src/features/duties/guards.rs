@@ -18,12 +18,12 @@ use villein_rpc::response::LeaseRecord;
 pub(super) struct Guards(BTreeMap<Conn, (RequestId, LockState)>);
 
 impl Guards {
-    fn record(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
-        let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, told)| told.state);
-        let name = escape::line(&told.name).into_owned();
-        if before != told.state {
-            let why = escape::line(&told.why);
-            let (level, text) = match told.state {
+    fn record(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
+        let before = self.0.get(&client.conn).map_or(Ability::Able, |(_, reported)| reported.state);
+        let name = escape::line(&reported.name).into_owned();
+        if before != reported.state {
+            let why = escape::line(&reported.why);
+            let (level, text) = match reported.state {
                 Ability::Able => (Level::Info, format!("this host can run {name} again")),
                 Ability::Unable => (Level::Warn, format!("this host cannot run {name}: {why}")),
                 Ability::Idle => {
@@ -35,7 +35,7 @@ impl Guards {
             };
             cx.log(level, "agent", &text);
         }
-        self.0.insert(client.conn, (client, told));
+        self.0.insert(client.conn, (client, reported));
     }
 
     pub(super) fn forget(&mut self, conn: Conn) {
@@ -49,35 +49,42 @@ impl Guards {
 
     /// The worst that a guard of this lease has told, and whether it keeps the lease because of that.
     pub(super) fn blocker(&self, name: &Text) -> Option<(&[u8], bool)> {
-        let all = self.0.values().map(|(_, told)| told).filter(|told| told.name == *name);
-        let worst = all.max_by_key(|told| told.state).filter(|told| told.state != Ability::Able)?;
+        let all = self.0.values().map(|(_, reported)| reported).filter(|reported| reported.name == *name);
+        let worst =
+            all.max_by_key(|reported| reported.state).filter(|reported| reported.state != Ability::Able)?;
         Some((&worst.why, worst.state != Ability::Unable))
     }
 
     /// Names of the leases under which something runs that its guard cannot end.
     pub(super) fn stuck(&self) -> impl Iterator<Item = &Text> {
-        self.0.values().filter(|(_, told)| told.state == Ability::Stuck).map(|(_, told)| &told.name)
+        self.0
+            .values()
+            .filter(|(_, reported)| reported.state == Ability::Stuck)
+            .map(|(_, reported)| &reported.name)
     }
 
     /// Names of the leases whose guards run nothing because a command has ended at once.
     pub(super) fn idle(&self) -> impl Iterator<Item = &Text> {
-        self.0.values().filter(|(_, told)| told.state == Ability::Idle).map(|(_, told)| &told.name)
+        self.0
+            .values()
+            .filter(|(_, reported)| reported.state == Ability::Idle)
+            .map(|(_, reported)| &reported.name)
     }
 }
 
 impl Duties {
     /// Takes note of what a guard says of itself.
-    pub(super) fn on_state(&mut self, client: RequestId, told: LockState, cx: &mut Cx<'_>) {
-        if told.duty != 0 {
-            self.supervisor.on_guard_request(client, (&told.name, told.duty), cx);
+    pub(super) fn on_state(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
+        if reported.duty != 0 {
+            self.supervisor.on_guard_request(client, (&reported.name, reported.duty), cx);
         }
-        self.guards.record(client, told, cx);
+        self.guards.record(client, reported, cx);
     }
 
     /// Passes on to the guards of this lease that an operator has confirmed its end. It fails if no guard waits for that.
     pub(super) fn confirm_ended(&self, operator: RequestId, name: &Text, cx: &mut Cx<'_>) {
-        let is_meant = |(_, told): &&(RequestId, LockState)| {
-            told.name == *name && matches!(told.state, Ability::Idle | Ability::Stuck)
+        let is_meant = |(_, reported): &&(RequestId, LockState)| {
+            reported.name == *name && matches!(reported.state, Ability::Idle | Ability::Stuck)
         };
         let guards: Vec<RequestId> =
             self.guards.0.values().filter(is_meant).map(|(client, _)| *client).collect();

@@ -20,12 +20,12 @@ use villein_core::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     own: Vec<Offer>,
-    heard: BTreeMap<Text, Heard>,
+    heard: BTreeMap<Text, PeerOffers>,
 }
 
 /// Last offers of another host, by name.
 #[derive(Debug, Default)]
-struct Heard {
+struct PeerOffers {
     sum: u32,
     at: Instant,
     offers: BTreeMap<Text, Offer>,
@@ -61,7 +61,7 @@ impl Offers {
         let offers = offers.into_iter().filter(is_sound).take(OFFERS.saturating_sub(kept));
         heard.offers.extend(offers.map(|offer| (offer.name.clone(), offer)));
         if !heard.offers.is_empty() && cx.node.member(from).is_some() {
-            self.heard.insert(from.into(), Heard { sum, at: cx.clock.now, ..heard });
+            self.heard.insert(from.into(), PeerOffers { sum, at: cx.clock.now, ..heard });
         }
     }
 

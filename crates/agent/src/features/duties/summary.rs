@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_says_who_holds_a_lease() {
+    fn quorum_determines_the_lease_holder() {
         let held = lease(&[("a", 7, 3)], &["b"]);
         let told = duty("vip".into(), &[held.clone(), lease(&[("a", 7, 4)], &["c", "b"])], (3, 2));
         assert_eq!(told.holders, [Holder { node: "a".into(), number: 7, seconds: 4 }]);

@@ -33,7 +33,7 @@ fn a_lease_without_a_quorum_is_reported_as_waiting_until_it_is_released() {
 }
 
 #[test]
-fn a_guard_is_blocked_for_as_long_as_it_says_so_and_is_connected() {
+fn guard_is_blocked_while_it_reports_so_and_is_connected() {
     let (mut duties, mut test) = start();
     for (state, why, cause) in [
         (Ability::Unable, "its check fails with status 1", Some(Cause::CheckFails)),

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     /// All parts together: output and errors, with the number of bytes that are missing before a piece.
-    fn told(mut output: Output) -> (String, String, usize) {
+    fn collected(mut output: Output) -> (String, String, usize) {
         let (mut texts, mut parts) = ([String::new(), String::new()], 0);
         loop {
             let (part, is_last) = output.next();
@@ -109,19 +109,19 @@ mod tests {
     #[test]
     fn a_short_output_is_one_part() {
         let output = Output::new(ChildStatus::Exited(3), &printed("a\n", "b", 3), &printed("", "oh", 2));
-        assert_eq!(told(output), ("a\nb".to_owned(), "oh".to_owned(), 1));
+        assert_eq!(collected(output), ("a\nb".to_owned(), "oh".to_owned(), 1));
         let silent = Output::new(ChildStatus::Exited(3), &printed("", "", 0), &printed("", "", 0));
-        assert_eq!(told(silent), (String::new(), String::new(), 1));
+        assert_eq!(collected(silent), (String::new(), String::new(), 1));
     }
 
     #[test]
-    fn a_long_output_lacks_whole_lines_in_its_middle() {
+    fn long_output_drops_whole_lines_from_the_middle() {
         let output = printed("one\ntwo\nthr", "ur\nfive\n", 1000);
         let output = Output::new(ChildStatus::Exited(3), &output, &printed("", "", 0));
-        assert_eq!(told(output).0, "one\ntwo\n[987]five\n");
+        assert_eq!(collected(output).0, "one\ntwo\n[987]five\n");
         let long = "x".repeat(EXEC_PART + 1);
         let output =
             Output::new(ChildStatus::Exited(3), &printed(&long, "", long.len() as u64), &printed("e", "", 1));
-        assert_eq!(told(output), (long, "e".to_owned(), 2));
+        assert_eq!(collected(output), (long, "e".to_owned(), 2));
     }
 }

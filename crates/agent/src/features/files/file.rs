@@ -38,7 +38,7 @@ pub(super) struct GeneratedFile {
     /// Whether the contents that were made last had too few members.
     has_too_few: bool,
     /// Warnings about the contents that were rendered last.
-    remarks: BTreeSet<String>,
+    warnings: BTreeSet<String>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -64,7 +64,7 @@ impl GeneratedFile {
             held_for: None,
             fault: None,
             has_too_few: false,
-            remarks: BTreeSet::new(),
+            warnings: BTreeSet::new(),
             members: 0,
             distances: Distances::default(),
             made: None,
@@ -217,17 +217,17 @@ impl GeneratedFile {
         let lacking = contents.left_out.iter().map(|why| format!("{name} omits a member: {why}"));
         let all: Vec<String> =
             lacking.chain(contents.remarks.iter().map(|text| format!("{name}: {text}"))).collect();
-        let some = |remarks: Vec<&String>| {
-            let more = remarks.len().saturating_sub(LEFT_OUT_NAMED);
+        let some = |warnings: Vec<&String>| {
+            let more = warnings.len().saturating_sub(LEFT_OUT_NAMED);
             let rest =
                 (more > 0).then(|| format!("{name}: {more} more warnings; 'villein render' shows them all"));
-            remarks.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
+            warnings.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
         };
-        for text in some(all.iter().filter(|text| !self.remarks.contains(*text)).collect()) {
+        for text in some(all.iter().filter(|text| !self.warnings.contains(*text)).collect()) {
             cx.log(Level::Warn, "agent", &format!("file {text}"));
         }
         self.report.warnings = some(all.iter().collect());
-        self.remarks = all.into_iter().collect();
+        self.warnings = all.into_iter().collect();
     }
 
     /// Leaves the file as it is, and logs why, once.

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_names_and_addresses_count() {
+    fn mentions_match_only_whole_names_and_addresses() {
         let text = b"server web10 10.0.0.10:80\nweb2";
         for (word, is_there) in [
             ("web10", true),

@@ -26,7 +26,7 @@ pub(super) struct Manifest {
     is_read: bool,
     /// Whether files were added since the list was last handed to the disk.
     is_behind: bool,
-    ours: BTreeSet<PathBuf>,
+    generated: BTreeSet<PathBuf>,
 }
 
 impl Manifest {
@@ -65,7 +65,7 @@ impl Manifest {
             Ok(Some(list)) if !self.is_read => {
                 let paths = list.strip_prefix(HEAD).unwrap_or(list);
                 let lines = paths.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
-                self.ours.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
+                self.generated.extend(lines.map(|line| PathBuf::from(OsString::from_vec(line.to_vec()))));
             }
             Ok(_) => {}
             Err(why) => {
@@ -81,12 +81,12 @@ impl Manifest {
     }
 
     pub(super) fn has(&self, path: &Path) -> bool {
-        self.ours.contains(path)
+        self.generated.contains(path)
     }
 
     /// Puts a file on the list. A list that cannot be written costs a needless copy later.
     pub(super) fn add(&mut self, path: &Path, cx: &mut Cx<'_>) {
-        self.is_behind |= self.ours.insert(path.to_owned());
+        self.is_behind |= self.generated.insert(path.to_owned());
         self.write(cx);
     }
 
@@ -97,7 +97,7 @@ impl Manifest {
         };
         self.is_behind = false;
         let mut bytes = HEAD.to_vec();
-        for path in &self.ours {
+        for path in &self.generated {
             bytes.extend_from_slice(path.as_os_str().as_bytes());
             bytes.push(b'\n');
         }

@@ -461,7 +461,7 @@ mod tests {
         /// Commands that fail, and files that cannot be made. The service fails only with new contents.
         refused: &'static str,
         /// Somebody changes the first file before it is replaced.
-        meddler: Option<&'static str>,
+        concurrent_edit: Option<&'static str>,
     }
 
     fn plan(name: &str) -> Plan {
@@ -523,7 +523,7 @@ mod tests {
                 FileOp::Remove => drop(self.files.remove(&path)),
                 FileOp::Take | FileOp::ReadLocked => panic!("other programs need the file"),
                 FileOp::Replace { old, new, .. } => {
-                    if let Some(text) = self.meddler.take() {
+                    if let Some(text) = self.concurrent_edit.take() {
                         self.files.insert(path.clone(), text.into());
                     }
                     let now = self.files.get(&path).cloned();
@@ -537,12 +537,12 @@ mod tests {
         }
 
         /// The files without their directory, as `NAME=TEXT`.
-        fn told(&self) -> String {
-            let told = self.files.iter().map(|(path, text)| {
+        fn listing(&self) -> String {
+            let listing = self.files.iter().map(|(path, text)| {
                 let name = path.file_name().unwrap_or_default().display();
                 format!("{name}={}", String::from_utf8_lossy(text))
             });
-            told.collect::<Vec<_>>().join(" ")
+            listing.collect::<Vec<_>>().join(" ")
         }
     }
 
@@ -554,19 +554,19 @@ mod tests {
     fn a_round_checks_replaces_and_reloads() {
         let mut world = World::holding(&[("f", "a")]);
         assert_eq!(changes(world.run(&[plan("f")], "b", 99)), [Ok(Change::Written)]);
-        assert_eq!(world.told(), "f=b");
+        assert_eq!(world.listing(), "f=b");
         assert_eq!(world.commands, ["check /d/.f.villein-new", "reload"]);
         assert_eq!(changes(world.run(&[plan("f")], "b", 99)), [Ok(Change::None)]);
         assert_eq!(world.commands.len(), 2, "nothing is done when nothing changed");
     }
 
     #[test]
-    fn after_a_failure_the_old_file_is_there_and_read() {
+    fn failed_check_or_reload_restores_the_old_file() {
         for (refused, commands) in [("check", 1), ("reload", 3)] {
             let mut world = World { refused, ..World::holding(&[("f", "a")]) };
             let why = changes(world.run(&[plan("f")], "b", 99)).remove(0).expect_err("it fails");
             assert!(why.starts_with(refused), "{why}");
-            assert_eq!((world.told().as_str(), &world.read), ("f=a", &World::holding(&[("f", "a")]).read));
+            assert_eq!((world.listing().as_str(), &world.read), ("f=a", &World::holding(&[("f", "a")]).read));
             assert_eq!(world.commands.len(), commands);
         }
         let mut world = World { refused: "reload", ..World::default() };
@@ -582,26 +582,26 @@ mod tests {
             changes(world.run(&plans, "b", 99)),
             [Ok(Change::Written), Ok(Change::Written), Ok(Change::None)]
         );
-        assert_eq!(world.told(), "f=b g=b h=b");
+        assert_eq!(world.listing(), "f=b g=b h=b");
         assert_eq!(world.commands, ["check /d/.f.villein-new", "check /d/.g.villein-new", "reload"]);
         world.refused = "reload";
         assert!(changes(world.run(&plans, "c", 99)).iter().all(Result::is_err));
-        assert_eq!(world.told(), "f=b g=b h=b");
+        assert_eq!(world.listing(), "f=b g=b h=b");
         // What is wrong with one does not hold up the others.
         for refused in ["make/d/g", ".g.villein-new"] {
             let mut world = World { refused, ..World::holding(&[("f", "a"), ("g", "a"), ("h", "a")]) };
             let ends = changes(world.run(&plans, "b", 99));
             assert_eq!(ends.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, true]);
             assert_eq!(
-                (world.told().as_str(), world.commands.last().map(String::as_str)),
+                (world.listing().as_str(), world.commands.last().map(String::as_str)),
                 ("f=b g=a h=b", Some("reload"))
             );
         }
     }
 
     #[test]
-    fn what_somebody_writes_meanwhile_is_seen() {
-        let mut world = World { meddler: Some("mine"), ..World::holding(&[("f", "a")]) };
+    fn concurrent_edit_is_rendered_again() {
+        let mut world = World { concurrent_edit: Some("mine"), ..World::holding(&[("f", "a")]) };
         let mut round = Round::new([plan("f")], Some("reload".into()));
         let mut seen = Vec::new();
         let ends = loop {
@@ -615,37 +615,37 @@ mod tests {
             }
         };
         assert_eq!((seen.join(" "), changes(Some(ends))), ("a mine".to_owned(), vec![Ok(Change::Written)]));
-        assert_eq!(world.told(), "f=b");
+        assert_eq!(world.listing(), "f=b");
     }
 
     #[test]
-    fn a_file_of_somebody_else_is_kept_once() {
+    fn foreign_file_is_backed_up_once() {
         let strange = [Plan { is_strange: true, ..plan("f") }];
         let mut world = World::holding(&[("f", "mine")]);
         let ends = world.run(&strange, "b", 99).expect("it ends");
         assert_eq!(ends[0].kept.as_deref(), Some(Path::new("/d/.f.before-villein")));
-        assert_eq!(world.told(), ".f.before-villein=mine f=b");
+        assert_eq!(world.listing(), ".f.before-villein=mine f=b");
         assert_eq!(world.run(&strange, "c", 99).expect("it ends")[0].kept, None);
-        assert_eq!(world.told(), ".f.before-villein=mine f=c");
+        assert_eq!(world.listing(), ".f.before-villein=mine f=c");
     }
 
     #[test]
-    fn what_somebody_wrote_since_is_what_comes_back() {
+    fn rollback_restores_manual_edits_not_a_stale_backup() {
         for beside in ["ANCIENT", "00000000-0 file\nANCIENT", ""] {
             let mut world = World { refused: "reload", ..World::holding(&[("f", "mine")]) };
             world.files.insert("/d/.f.villein-old".into(), beside.into());
             assert!(changes(world.run(&[plan("f")], "b", 99))[0].is_err());
-            assert_eq!(world.told(), "f=mine", "{beside}");
+            assert_eq!(world.listing(), "f=mine", "{beside}");
         }
         let mut world = World { refused: "reload", ..World::holding(&[("f", "")]) };
         assert!(changes(world.run(&[plan("f")], "b", 99))[0].is_err());
-        assert_eq!(world.told(), "f=", "an empty file is a file");
+        assert_eq!(world.listing(), "f=", "an empty file is a file");
     }
 
     proptest! {
         /// An agent may end at any moment. The next one brings files and service together.
         #[test]
-        fn what_was_interrupted_is_made_up_for(
+        fn interrupted_rounds_are_repaired_by_the_next(
             ends in prop::collection::vec(
                 (0_usize..24, "[bcd]", prop::sample::select(vec!["", "check", "reload", "make/d/g", ".f."])),
                 0..4,
@@ -659,7 +659,7 @@ mod tests {
             }
             world.refused = "";
             prop_assert!(changes(world.run(&plans, "e", 99)).iter().all(Result::is_ok));
-            prop_assert_eq!(world.told(), "f=e g=e");
+            prop_assert_eq!(world.listing(), "f=e g=e");
             prop_assert_eq!(world.read, world.files);
         }
     }

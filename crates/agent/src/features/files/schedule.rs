@@ -142,14 +142,14 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_die_together_are_two_rounds() {
+    fn burst_of_host_failures_takes_two_rounds() {
         let dying: Vec<(u64, Urgency)> = (50..80).map(|tenth| (tenth, Urgency::Bad)).collect();
         assert_eq!(rounds(&dying), [50, 89]);
         assert_eq!(rounds(&[(50, Urgency::Bad), (200, Urgency::Bad)]), [50, 200]);
     }
 
     #[test]
-    fn changes_wait_for_each_other_but_not_for_ever() {
+    fn changes_are_debounced_up_to_a_limit() {
         use Urgency::{Awaited, Bad, Usual};
         for (changes, expected) in [
             (&[(50, Usual)][..], &[60][..]),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_tried_again_after_longer_and_longer_pauses() {
+    fn failures_are_retried_with_backoff() {
         let mut schedule = Schedule::new(Instant::ORIGIN);
         schedule.begin(Instant::ORIGIN);
         let pauses: Vec<u64> =

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn records_together_say_what_is_left() {
+    fn replayed_records_yield_the_pending_events() {
         let members = Job::of_members(MemberEventKind::Leave, b"a\t.1\t\t\n".to_vec());
         let (one, two) = (job("one"), job("two"));
         let handler =
@@ -298,7 +298,7 @@ mod tests {
 
     /// Any later change of the records must leave this file readable.
     #[test]
-    fn the_file_of_the_first_release_with_one_is_read() {
+    fn oldest_released_format_is_read() {
         let kept = Kept::parse(include_bytes!("../../../tests/golden/events"));
         assert!(!kept.is_damaged);
         let commands: Vec<bool> = kept.handlers.values().map(|handler| handler.command == b"cat").collect();
@@ -320,7 +320,7 @@ mod tests {
 
     /// An agent that is killed may leave a part of its last record.
     #[test]
-    fn a_file_that_was_cut_off_says_what_was_whole() {
+    fn truncated_file_yields_its_complete_records() {
         let jobs = ["a", "b", "c"].map(job);
         let records: Vec<_> =
             (1..).zip(&jobs).map(|(number, job)| event(number, &[1], job, job.values())).collect();
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_byte_costs_one_record() {
+    fn corrupt_byte_loses_one_record() {
         let jobs = ["a", "b", "c"].map(job);
         let records: Vec<_> =
             (1..).zip(&jobs).map(|(number, job)| event(number, &[1], job, job.values())).collect();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_events_file_is_written_to() {
+    fn foreign_file_is_never_overwritten() {
         for (file, is_ours) in [
             (&b""[..], true),
             (b"villein ev", true),

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn of_tags_that_share_a_variable_the_last_counts() {
+    fn last_of_colliding_tag_variables_wins() {
         let tags = tags(&[("a-b", "1"), ("a.b", "2"), ("a_b", "3"), ("c", "4")]);
         let variables: Vec<_> = tag_variables(&tags).into_iter().collect();
         assert_eq!(
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn processes_get_what_the_reference_gives_them() {
+    fn environment_and_stdin_match_serf() {
         let beta = |pairs: &[(&str, &str)]| member("beta", 2, pairs);
         let changed = || vec![beta(&[("role", "db"), ("v", "2")])];
         let gamma = || member("ga\tm\nma", 3, &[("a", "x\ty"), ("b", "l1\nl2"), ("c", "p,q=r")]);
@@ -425,7 +425,7 @@ mod tests {
 
     /// The recorded agent ended before it had written the line of input to its handler; the environment is complete.
     #[test]
-    fn the_own_leave_is_an_event_like_others() {
+    fn own_leave_event_runs_handlers_normally() {
         let recorded = recorded(include_bytes!("../../../tests/golden/handlers/member-leave-self.txt"));
         let job = Job::new(&members(MemberEventKind::Leave, vec![alpha()])).expect("it is for handlers");
         let spawn = job.spawn(&handler("x"), &alpha()).expect("no variable holds a NUL byte");
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_have_to_be_ended_leaves_the_group_of_the_agent() {
+    fn only_handlers_with_a_timeout_get_a_process_group() {
         let job = Job::new(&user(1, b"a", None)).expect("the event is for handlers");
         let spawn = |text: &str| job.spawn(&handler(text), &alpha()).expect("no variable holds a NUL byte");
         assert!(!spawn("x.sh").own_group && !spawn("{concurrency=2}x.sh").own_group);
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nul_byte_fits_no_environment() {
+    fn nul_byte_in_the_environment_is_refused() {
         let spawn = |event: &Event, local: &Member| {
             Job::new(event).expect("the event is for handlers").spawn(&handler("x"), local)
         };

@@ -99,7 +99,7 @@ fn a_failure_is_reported_by_its_program_until_it_passes_or_expires() {
 }
 
 #[test]
-fn only_scripts_that_run_are_looked_after() {
+fn only_running_scripts_have_deadlines() {
     let mut bench = Bench::new(&["{timeout=1m}user=x", "{concurrency=9,timeout=300ms}user=y"]);
     assert_eq!(bench.handlers.deadline(), None);
     bench.fire("a");
@@ -112,7 +112,7 @@ fn only_scripts_that_run_are_looked_after() {
 }
 
 #[test]
-fn the_handlers_of_the_moment_decide_what_is_next() {
+fn reloaded_handlers_take_over_queued_events() {
     // In the first case the second event is dropped to make room for the third.
     for (reload, expected) in [
         (&["{queue=1}user=x"][..], &["x a", "x c"][..]),
@@ -133,7 +133,7 @@ fn the_handlers_of_the_moment_decide_what_is_next() {
 }
 
 #[test]
-fn the_next_script_starts_when_the_one_before_it_becomes_slow() {
+fn next_script_starts_when_the_previous_becomes_slow() {
     let mut bench = Bench::new(&["user=slow", "user=next"]);
     bench.fire("a");
     assert_eq!(bench.started(), ["slow a"]);
@@ -148,7 +148,7 @@ fn the_next_script_starts_when_the_one_before_it_becomes_slow() {
 }
 
 #[test]
-fn a_handler_that_stays_keeps_its_queue_and_its_numbers() {
+fn reload_keeps_queue_and_counters_of_unchanged_handlers() {
     let mut bench = Bench::new(&["user=goes", "{queue=2}user=stays"]);
     for name in ["a", "b", "c", "d"] {
         bench.fire(name);
@@ -174,7 +174,7 @@ fn a_handler_that_stays_keeps_its_queue_and_its_numbers() {
 }
 
 #[test]
-fn of_handlers_with_one_filter_those_that_stay_are_found_first() {
+fn reload_matches_unchanged_handlers_first_within_a_filter() {
     let mut bench = Bench::new(&["user=old", "user=stays", "user=older"]);
     bench.fire("a");
     bench.fire("b");
@@ -191,7 +191,7 @@ fn of_handlers_with_one_filter_those_that_stay_are_found_first() {
 }
 
 #[test]
-fn the_same_configuration_changes_nothing() {
+fn reload_of_the_same_configuration_changes_nothing() {
     let texts = ["user=x", "user=x", "query=y"];
     let mut bench = Bench::new(&texts);
     bench.fire("a");
@@ -207,7 +207,7 @@ fn the_same_configuration_changes_nothing() {
 }
 
 #[test]
-fn a_script_of_a_handler_that_is_gone_may_answer() {
+fn running_script_of_a_removed_handler_may_respond() {
     let mut bench = Bench::new(&["query=goes", "query=stays"]);
     bench.ask();
     bench.replace(&["query=stays"]);
@@ -217,7 +217,7 @@ fn a_script_of_a_handler_that_is_gone_may_answer() {
 }
 
 #[test]
-fn nobody_waits_for_the_answer_of_a_handler_that_is_gone() {
+fn query_does_not_wait_for_a_removed_handler() {
     let mut bench = Bench::new(&["user=busy", "query=goes", "{concurrency=2}query=quick"]);
     bench.fire("a");
     bench.ask();

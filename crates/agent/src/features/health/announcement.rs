@@ -20,7 +20,7 @@ impl Health {
         let mut in_tag = self.services.for_tag();
         let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
-        let room = if cx.settings.has_catalog { Size::HOST } else { Size::default() };
+        let room = cx.settings.catalog_room;
         let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
         // The tag has no place for an ID.
         let needs_list = |one: &Endpoint| one.id != one.service.name || !in_tag.contains(one);
@@ -36,10 +36,10 @@ impl Health {
         if left_out.is_empty() {
             self.excess = None;
         } else if self.excess.as_ref().is_none_or(|known| known.services != left_out) {
-            let why = if cx.settings.has_catalog {
-                format!("the limit is {}", host_limit())
-            } else {
+            let why = if room == Size::default() {
                 format!("tags and services are {} bytes too long", tags::excess(&tags, &wanted, protocol))
+            } else {
+                format!("the limit is {}", host_limit())
             };
             let excess = Excess { services: left_out, why, since: cx.clock.now };
             cx.log(
@@ -50,7 +50,7 @@ impl Health {
             self.excess = Some(excess);
         }
         // Others keep the list of the previous run until this one knows all of its own.
-        let list = List::new(listed).filter(|_| cx.settings.has_catalog && self.services.is_complete());
+        let list = List::new(listed).filter(|_| self.services.is_complete());
         if let Some(list) = list.filter(|list| self.list.as_ref() != Some(list)) {
             self.list = Some(list.clone());
             cx.emit(Effect::PublishInstances(list));

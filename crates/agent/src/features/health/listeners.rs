@@ -3,10 +3,10 @@
 //! The default check needs them, and `status` compares them with the address that clients are given, whatever the check is.
 //! Invariant: all checks that start at the same time share one query.
 
+use crate::config::PortQuery;
 use crate::config::entry::check::listeners;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
-use crate::io::extension::ExtAction;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::LISTENERS_PAUSE;
 use std::net::IpAddr;
@@ -32,13 +32,14 @@ impl Listeners {
         self.ports = ports;
     }
 
-    /// Starts a query, or joins one that has just started. `None` if the driver is too old for it.
+    /// Starts a query, or joins one that has just started. `None` if each check has to ask for its own port.
     pub(super) fn query(&mut self, cx: &mut Cx<'_>) -> Option<ChildId> {
         let now = cx.clock.now;
-        if cx.out.has_extensions && (self.awaited.is_none() || self.queried_at != Some(now)) {
+        if cx.settings.port_query == PortQuery::Shared
+            && (self.awaited.is_none() || self.queried_at != Some(now))
+        {
             let id = cx.ids.new_child(ChildOwner::Health);
-            let ports = self.ports.clone();
-            cx.out.extension(ExtAction::ListListeners { id, ports }).ok()?;
+            cx.out.list_listeners(id, self.ports.clone());
             (self.awaited, self.queried_at) = (Some(id), Some(now));
         }
         self.awaited

@@ -6,7 +6,6 @@ use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
 use crate::io::Probe;
-use crate::io::extension::ExtAction;
 use crate::io::{ChildId, ChildStatus};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
@@ -27,12 +26,7 @@ impl Run {
         let probe = match &rule.method {
             Method::Accepts(port) => {
                 let id = cx.ids.new_child(ChildOwner::Health);
-                // Only a driver with extensions finds containers.
-                let _ = cx.out.extension(ExtAction::ProbeAccepts {
-                    id,
-                    addr: SocketAddr::new(own, *port),
-                    longest,
-                });
+                cx.out.probe_accepts(id, SocketAddr::new(own, *port), longest);
                 return Run::Probe { id, until, longest };
             }
             Method::Nothing => unreachable!("such a check never starts"),

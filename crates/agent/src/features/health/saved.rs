@@ -190,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_state_survives_its_text(
+        fn every_state_round_trips(
             drain in drain(),
             failing_checks in prop::collection::vec("[a-z ]{1,8}", 0..3),
             boot in prop::option::of("[a-f0-9-]{0,8}"),

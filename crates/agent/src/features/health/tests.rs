@@ -57,7 +57,7 @@ fn a_host_is_out_of_service_until_its_check_has_passed() {
 }
 
 #[test]
-fn the_third_failure_in_a_row_takes_the_host_out() {
+fn third_consecutive_failure_takes_the_host_out_of_service() {
     let (mut health, mut test) = start(with_check(), "");
     for status in [0, 1, 1] {
         run_check(&mut health, status, &mut test);

@@ -154,8 +154,7 @@ impl Instances {
     fn start(&mut self, cx: &mut Cx<'_>) {
         let run_files = &cx.settings.process_env.run_files;
         let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.instances").into());
-        self.file.path =
-            cx.settings.state_file("instances").or_else(in_run_dir).filter(|_| cx.settings.has_catalog);
+        self.file.path = cx.settings.state_file("instances").or_else(in_run_dir);
         let Some(path) = self.file.path.clone() else { return self.restore(None, cx) };
         let id = cx.ids.new_file(FileOwner::Instances);
         cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
@@ -230,7 +229,7 @@ impl Instances {
 
     fn on_request(&mut self, client: RequestId, change: InstanceChange, cx: &mut Cx<'_>) {
         let result = match change {
-            _ if !cx.settings.has_catalog || self.phase != Phase::Running => {
+            _ if self.phase != Phase::Running => {
                 Err((RegisterError::Invalid, "this agent does not accept registrations now".to_owned()))
             }
             InstanceChange::Register(request, terms) => self.register(*request, terms, cx),

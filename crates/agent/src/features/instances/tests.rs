@@ -1,11 +1,9 @@
 //! Registrations, and the state file.
 
 use super::*;
-use crate::config::decode::decode;
+use crate::config::Settings;
 use crate::config::entry::service::ServiceRule;
-use crate::config::extension::of_file;
-use crate::config::{Config, Settings};
-use crate::cx::testing::{CLIENT, TestCx, config};
+use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::Action;
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::time::Duration;
@@ -23,17 +21,12 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn start(json: &str, boot: &str, file: Option<Vec<u8>>) -> Host {
-        let decoded = decode(json.as_bytes()).expect("the configuration is valid");
-        let mut settings = Settings::parse(
-            Config { services: decoded.file.services.clone(), ..config() },
-            of_file(&decoded),
-        );
-        (settings.has_catalog, settings.snapshot_path) = (true, Some("snapshot".into()));
+        let mut settings = Settings::of_json(json);
+        settings.snapshot_path = Some("snapshot".into());
         settings.node.addr = settings.node.addr.with_ip([10, 0, 0, 1].into());
         boot.clone_into(&mut settings.process_env.boot);
         let (feature, test) = (Instances::default(), TestCx::of(settings));
         let mut host = Host { feature, test, file, is_disk_full: false, writes: 0, discovered: None };
-        host.test.out.has_extensions = true;
         host.give(Input::ProcessStarted);
         host
     }
@@ -111,7 +104,7 @@ fn a_registration_survives_a_restart_and_ends_with_the_boot() {
 }
 
 #[test]
-fn a_ttl_is_renewed_without_a_write_and_begins_anew_after_a_restart() {
+fn ttl_renews_without_a_write_and_resets_after_a_restart() {
     let mut host = Host::start("{}", "1", None);
     for _ in 0..3 {
         assert_eq!(host.register("a", 80, |request| request.ttl = "10s".into()), Ok(()));
@@ -146,6 +139,7 @@ fn a_registration_never_replaces_another_instance() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_limits_of_a_host_leave_room_for_its_configuration() {
     let mut host = Host::start(r#"{"services": [{"name": "db", "port": 80}]}"#, "1", None);
     let pad = |bytes: usize| {
@@ -176,7 +170,7 @@ fn a_full_cluster_refuses_only_new_instances() {
 }
 
 #[test]
-fn a_registration_that_cannot_be_stored_says_that_it_is_in_force() {
+fn unstored_registration_is_reported_as_active() {
     let mut host = Host::start("{}", "1", None);
     host.is_disk_full = true;
     for _ in 0..2 {

@@ -216,7 +216,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_instance_in_both_places_counts_once() {
+    fn instance_in_tag_and_catalog_counts_once() {
         for (listed, expected) in [
             ("!web:a:80", "web:a Ill"),
             ("!web:web:81", "web Ill"),

@@ -74,7 +74,7 @@ pub fn among<'a>(
 
 /// One instance of a member; `None` if that has left.
 pub(crate) fn on(member: &Member, endpoint: &Endpoint) -> Option<Instance> {
-    let (state, why) = judge(member, endpoint.service.state)?;
+    let (state, why) = effective_state(member, endpoint.service.state)?;
     let mut record = endpoint.on(member);
     let addr = SocketAddr::new(record.ip()?, record.port);
     record.tags.remove(UNAVAILABLE_TAG.as_bytes());
@@ -89,7 +89,7 @@ pub(crate) fn on(member: &Member, endpoint: &Endpoint) -> Option<Instance> {
 }
 
 /// The [`state`] of an instance on this member, and the reason; `None` if the member has left.
-pub(crate) fn judge(member: &Member, own: State) -> Option<(&'static str, String)> {
+pub(crate) fn effective_state(member: &Member, own: State) -> Option<(&'static str, String)> {
     let out = member.tags.get(UNAVAILABLE_TAG.as_bytes()).map(Text::to_string);
     Some(match (&out, own) {
         _ if member.status == "left" => return None,

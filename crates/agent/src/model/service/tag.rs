@@ -126,14 +126,14 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn what_is_damaged_costs_one_service() {
+    fn corrupt_entry_loses_one_service() {
         let tag = b"+web:8080:version:1.4%20b;+a b:1;+x:0;+y:1:k;+z:1:k:%4;web2:1;!WEB:1;*new:2;-db:5432:villein_out:x";
         assert_eq!(write(&read(tag)), "+web:8080:version:1.4%20b;?new:2;-db:5432");
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn service_tag_round_trips(
             all in prop::collection::btree_map("[a-z0-9-]{1,9}", (1_u16.., 0_usize..4, any::<Vec<(Vec<u8>, Vec<u8>)>>()), 0..4)
         ) {
             let service = |(name, (port, state, tags)): (String, (u16, usize, Vec<(Vec<u8>, Vec<u8>)>))| {

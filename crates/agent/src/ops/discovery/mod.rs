@@ -11,6 +11,7 @@ use self::index::Index;
 use self::readers::Readers;
 use crate::cx::Cx;
 use crate::io::{FileContents, FileId};
+use crate::ops::Input;
 use villein_core::time::Instant;
 
 #[derive(Debug)]
@@ -25,8 +26,13 @@ impl Discovery {
         Discovery { index: Index::new(seed), readers: Readers::default(), file: ReadersFile::default() }
     }
 
-    pub(crate) fn start(&mut self, cx: &mut Cx<'_>) {
-        self.file.start(cx);
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => self.file.start(cx),
+            Input::Exit => self.sweep(cx),
+            _ => {}
+        }
     }
 
     pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, now: Instant) {

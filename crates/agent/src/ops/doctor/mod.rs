@@ -23,8 +23,8 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use crate::model::peer::{Examine, Got, PeerMessage};
 use crate::model::problem::{Placed, Severity, folded, kind};
-use crate::ops::View;
 use crate::ops::why::absence;
+use crate::ops::{Input, View};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -66,7 +66,7 @@ pub(crate) struct Examination {
 
 /// Receiver of problems.
 #[derive(Debug)]
-enum Asker {
+enum Requester {
     Client(RequestId),
     /// The log, about the member with this name.
     Log(Text),
@@ -75,7 +75,7 @@ enum Asker {
 /// Tests for one asker.
 #[derive(Debug)]
 struct Round {
-    asker: Asker,
+    asker: Requester,
     findings: Vec<Diagnosis>,
     hosts: Hosts,
     /// Number of its tests.
@@ -160,7 +160,7 @@ impl Doctor {
         self.rounds.insert(
             round,
             Round {
-                asker: Asker::Client(*client),
+                asker: Requester::Client(*client),
                 findings,
                 hosts: Hosts { reported, overloaded },
                 tests: left,
@@ -177,7 +177,7 @@ impl Doctor {
         }
         let (round, number) = (self.rng.u64(), self.rng.u64());
         self.tests.insert(number, Test::begin(round, number, member, cx));
-        let asker = Asker::Log(member.name.clone());
+        let asker = Requester::Log(member.name.clone());
         self.rounds
             .insert(round, Round { asker, findings: Vec::new(), hosts: Hosts::default(), tests: 1, left: 1 });
     }
@@ -189,7 +189,7 @@ impl Doctor {
         }
         let Some(Round { asker, mut findings, tests, .. }) = self.rounds.remove(&round) else { return };
         match asker {
-            Asker::Client(client) => {
+            Requester::Client(client) => {
                 findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
@@ -197,7 +197,7 @@ impl Doctor {
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
                 cx.respond(client, Response::Body(Body::Findings(found).into()));
             }
-            Asker::Log(name) => {
+            Requester::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)
                     && let Some(member) = cx.node.members().find(|member| member.name == name)
                 {
@@ -321,7 +321,10 @@ impl Doctor {
     }
 
     #[inline]
-    pub(crate) fn on_tick(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
+    pub(crate) fn handle(&mut self, input: Input, view: View<'_>, cx: &mut Cx<'_>) {
+        if input != Input::BeforeTicks {
+            return;
+        }
         self.settings.on_tick(cx);
         if !self.is_idle() {
             self.advance(view, cx);

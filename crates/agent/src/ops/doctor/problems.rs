@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_with_most_hosts_is_one_of_this_host() {
+    fn fault_with_most_peers_is_attributed_to_this_host() {
         let here = SocketAddr::from(([10, 0, 0, 1], 7946));
         let find = |about: &str, way| Diagnosis {
             fault: Some(Fault { way, kind: Kind::Udp }),

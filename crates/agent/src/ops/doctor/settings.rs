@@ -3,7 +3,7 @@
 //! Invariant: `doctor` shows the warnings of the configuration in effect, and they do not change its exit status.
 
 use super::problems::Diagnosis;
-use crate::config::decode::place_of;
+use crate::config::decoder::place_of;
 use crate::cx::Cx;
 use crate::limits::VOTER_UNKNOWN;
 use crate::model::problem::Severity;
@@ -14,7 +14,7 @@ use villein_core::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
-    remarks: Vec<String>,
+    warnings: Vec<String>,
     /// Whether the last reload has put its files into force; `None` before the first one.
     is_taken: Option<bool>,
     /// Time of the next look at the voters. No tick is asked for it, because probes wake the agent often enough.
@@ -23,36 +23,36 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Takes the warnings about the configuration that was read last. Those of the start have been logged already.
-    pub(crate) fn take(&mut self, remarks: Vec<String>, cx: &mut Cx<'_>) {
-        for remark in remarks.iter().filter(|_| self.is_taken.is_some()) {
-            cx.log(Level::Warn, "agent", &escape::line(remark.as_bytes()));
+    pub(crate) fn take(&mut self, warnings: Vec<String>, cx: &mut Cx<'_>) {
+        for warning in warnings.iter().filter(|_| self.is_taken.is_some()) {
+            cx.log(Level::Warn, "agent", &escape::line(warning.as_bytes()));
         }
         if self.is_taken != Some(false) {
-            self.remarks = remarks;
+            self.warnings = warnings;
         }
     }
 
     pub(crate) fn on_reload(&mut self, is_taken: bool) {
         self.is_taken = Some(is_taken);
         if is_taken {
-            self.remarks.clear();
+            self.warnings.clear();
         }
     }
 
     /// The warnings. They may quote commands, so a read-only client learns only their location.
     pub(super) fn diagnoses(&self, may_change: bool, cx: &Cx<'_>) -> Vec<Diagnosis> {
         let own = cx.node.name().into();
-        let finding = |remark: &String| {
-            let place = place_of(remark).unwrap_or("the configuration");
+        let finding = |warning: &String| {
+            let place = place_of(warning).unwrap_or("the configuration");
             let brief = format!("{place} has a warning; run 'sudo villein doctor' to see it");
             Diagnosis::new(
                 Severity::Info,
                 &own,
-                if may_change { remark } else { &brief },
+                if may_change { warning } else { &brief },
                 crate::config::lint::REMEDY,
             )
         };
-        self.remarks.iter().map(finding).collect()
+        self.warnings.iter().map(finding).collect()
     }
 
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {

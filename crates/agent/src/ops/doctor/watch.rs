@@ -26,7 +26,7 @@ pub(super) struct Watch {
     /// Members that were tested lately, with the time of the first test and the faults that it has found.
     tested: BTreeMap<Text, (Instant, Option<Vec<Fault>>)>,
     /// Faults that the log has told.
-    told: Vec<(Text, Fault, Instant)>,
+    reported: Vec<(Text, Fault, Instant)>,
 }
 
 impl Watch {
@@ -101,12 +101,13 @@ impl Watch {
             return is_odd;
         };
         let now = cx.clock.now;
-        self.told.retain(|(_, _, at)| now.since(*at) < WATCH_REMINDER);
+        self.reported.retain(|(_, _, at)| now.since(*at) < WATCH_REMINDER);
         for finding in findings {
             let Some(fault) = finding.fault.as_ref().filter(|fault| is_of_network(fault)) else { continue };
-            let is_told = self.told.iter().any(|(node, known, _)| node == name && known.is_like(fault));
-            if !is_told && first.iter().any(|known| known.is_like(fault)) {
-                self.told.push((name.clone(), fault.clone(), now));
+            let is_reported =
+                self.reported.iter().any(|(node, known, _)| node == name && known.is_like(fault));
+            if !is_reported && first.iter().any(|known| known.is_like(fault)) {
+                self.reported.push((name.clone(), fault.clone(), now));
                 let text = format!("{}. Remedy: {}", finding.what, finding.remedy);
                 cx.log(Level::Warn, "agent", &escape::line(text.as_bytes()));
             }

@@ -23,8 +23,10 @@ use crate::features::files;
 use crate::io::Conn;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
+use crate::ops::Input;
 use crate::ops::discovery::Discovery;
 use villein_core::command::Reply;
+use villein_core::internal::catalog::Size;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
@@ -96,9 +98,11 @@ impl DrainBarrier {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
-        self.responder.on_tick(parts, cx);
-        self.barrier.on_tick(parts, cx);
+    pub(crate) fn handle(&mut self, input: Input, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+        if input == Input::Tick {
+            self.responder.on_tick(parts, cx);
+            self.barrier.on_tick(parts, cx);
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -152,7 +156,9 @@ impl Announcement {
 
     fn agent_blocker(&mut self, features: &mut Features, cx: &mut Cx<'_>) -> Option<String> {
         let member = cx.node.member(&self.node);
-        let has_list = !cx.settings.has_catalog || cx.lists.version(&self.node) >= self.version;
+        // No list ever arrives in a catalog without room.
+        let has_list =
+            cx.lists.version(&self.node) >= self.version || cx.settings.catalog_room == Size::default();
         let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not received the change yet".to_owned());

@@ -69,13 +69,11 @@ fn of_check(check: ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decode::decode;
-    use crate::config::extension::of_file;
-    use crate::config::{Config, Settings};
-    use crate::cx::testing::{CLIENT, TestCx, config};
+    use crate::config::Settings;
+    use crate::cx::testing::{CLIENT, TestCx};
     use crate::features::health::{Health, Input};
     use crate::io::ChildStatus;
-    use crate::io::extension::{AnyAction, ExtAction};
+    use crate::io::inner::Action;
     use crate::io::outbox::all_actions;
     use crate::model::drain::Drain;
     use villein_core::snapshot::Restored;
@@ -92,16 +90,9 @@ mod tests {
 
     impl Host {
         fn new(json: &str) -> Host {
-            let decoded = decode(json.as_bytes()).expect("the configuration is valid");
-            let config = Config {
-                services: decoded.file.services.clone(),
-                checks: decoded.file.checks.clone(),
-                ..config()
-            };
-            let mut settings = Settings::parse(config, of_file(&decoded));
+            let mut settings = Settings::of_json(json);
             let health = Health::new(&mut settings, &Restored::default(), Instant::ORIGIN);
             let mut host = Host { health, test: TestCx::of(settings), listeners: "" };
-            host.test.out.has_extensions = true;
             host.give(Input::Start);
             host
         }
@@ -121,7 +112,7 @@ mod tests {
                 self.test.out.clear();
                 self.give(Input::Tick);
                 let query = |action| match action {
-                    AnyAction::Extension(ExtAction::ListListeners { id, .. }) => Some(*id),
+                    Action::ListListeners { id, .. } => Some(id),
                     _ => None,
                 };
                 let queries: Vec<_> = all_actions(&self.test.out).filter_map(query).collect();
@@ -182,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_service_on_purpose_may_fail() {
+    fn failing_check_of_a_drained_service_is_tolerated() {
         let name = "web".into();
         for input in [
             Input::DrainHost(CLIENT, DRAIN),

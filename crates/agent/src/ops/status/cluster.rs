@@ -21,7 +21,7 @@ use villein_core::time::Duration;
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, remove it with 'villein force-leave'";
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
-pub(super) fn judge(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
+pub(super) fn assess(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
     let (mut problems, mut services) = (of_hosts(gathered, view, cx), Services::new(view, cx));
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed));
@@ -60,12 +60,13 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
             .map(|(host, finding)| (host, &*finding.subject))
             .collect()
     };
-    let (nobody, stuck, voters) = (subjects(kind::NOBODY), subjects(kind::STUCK), subjects(kind::VOTER));
+    let (no_holder, stuck, voters) =
+        (subjects(kind::NO_HOLDER), subjects(kind::STUCK), subjects(kind::VOTER));
     let no_standby = subjects(kind::STANDBY);
     found.retain(|(host, finding)| match &*finding.kind {
         kind::DUTY => {
             let here = (host, &*finding.subject);
-            !nobody.contains(&(&own, &finding.subject))
+            !no_holder.contains(&(&own, &finding.subject))
                 && !no_standby.contains(&here)
                 && !stuck.contains(&here)
         }

@@ -36,7 +36,7 @@ pub(super) fn problems(
         if holders.is_empty() && !failing_over.contains(name) && !is_passing {
             let finding = Problem::new(
                 Severity::Critical,
-                kind::NOBODY,
+                kind::NO_HOLDER,
                 "no leader",
                 "fix the cause; the hosts retry automatically",
             );

@@ -5,10 +5,9 @@ use crate::cx::Cx;
 use crate::cx::faults::{Fault, StateFile};
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::files::{FileState, HoldReason};
-use crate::io::extension::ExtAction;
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
 use crate::model::problem::{Age, Problem, Severity, kind, listed};
-use crate::ops::View;
+use crate::ops::{Input, View};
 use crate::text::escape;
 use std::collections::BTreeMap;
 use villein_core::member::Status;
@@ -41,17 +40,28 @@ pub(crate) struct LocalState {
 }
 
 impl LocalState {
+    #[inline]
+    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload => self.check_writable(cx),
+            Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
+            _ => {}
+        }
+    }
+
     pub(crate) fn on_reload(&mut self, is_accepted: bool, now: Instant) {
         self.reload_refused_at = (!is_accepted).then_some(now);
     }
 
     /// Asks the driver whether the generated files can be written.
-    pub(crate) fn check_writable(&mut self, cx: &mut Cx<'_>) {
+    fn check_writable(&mut self, cx: &mut Cx<'_>) {
         let files = cx.settings.dynamic.files.iter();
         let paths: Vec<Vec<u8>> =
             files.map(|file| file.plan.path.as_os_str().as_encoded_bytes().to_vec()).collect();
-        if paths.is_empty() || cx.out.extension(ExtAction::CheckWritable(paths)).is_err() {
+        if paths.is_empty() {
             self.unwritable.clear();
+        } else {
+            cx.out.check_writable(paths);
         }
         self.schedule_test(cx.clock.now);
     }
@@ -69,12 +79,6 @@ impl LocalState {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.next_test
-    }
-
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        if self.next_test.is_some_and(|at| at <= cx.clock.now) {
-            self.check_writable(cx);
-        }
     }
 
     /// Warns when the configured key goes out of use.

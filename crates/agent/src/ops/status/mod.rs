@@ -171,8 +171,8 @@ impl StatusCollector {
             (self.gathered.as_ref(), (cx.clock.unix_seconds, cx.node.changes(), cx.stale.is_some()));
         self.cached.take_if(|(cached_for, _)| *cached_for != key);
         let (_, status) = self.cached.get_or_insert_with(|| {
-            let judged = cluster::judge(gathered, view, cx);
-            (key, Arc::new(overview::of_cluster(judged, gathered, view.history, view, cx)))
+            let assessed = cluster::assess(gathered, view, cx);
+            (key, Arc::new(overview::of_cluster(assessed, gathered, view.history, view, cx)))
         });
         cx.respond(client, Response::Status(status.clone()));
     }
@@ -182,7 +182,7 @@ impl StatusCollector {
         let reports =
             gathered.filter(|_| cx.stale.is_none()).into_iter().flat_map(|gathered| &gathered.reports);
         let reported = reports.filter(|(_, report)| report.is_ok()).map(|(name, _)| name.clone()).collect();
-        let (mut problems, _) = cluster::judge(gathered, view, cx);
+        let (mut problems, _) = cluster::assess(gathered, view, cx);
         problems.extend(connectivity::minority(cx).map(|problem| (cx.node.name().into(), problem)));
         for member in cx.node.members().filter(|member| is_there(member, cx)) {
             problems.extend(

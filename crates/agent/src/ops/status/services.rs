@@ -84,7 +84,9 @@ impl Services {
         let listed = cx.lists.iter().filter_map(|(name, _)| cx.node.member(name));
         for member in tagged.chain(listed).map(|member| records::of_member(&member)) {
             for one in endpoint::outline(&member.name, &member.tags, cx.lists) {
-                let Some((state, _)) = instance::judge(&member, one.service.state) else { continue };
+                let Some((state, _)) = instance::effective_state(&member, one.service.state) else {
+                    continue;
+                };
                 let summary = Summary { host: member.name.clone(), label: one.label(), state };
                 all.entry(one.service.name).or_default().instances.push(summary);
             }

@@ -140,7 +140,7 @@ impl Record {
 
 /// A member that stands out, with the other members that are the reason.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Standout {
+pub(super) struct Outlier {
     pub(super) node: Text,
     /// Members that it suspected although others reached them.
     pub(super) accused: Vec<Text>,
@@ -302,7 +302,7 @@ impl Journal {
     }
 
     /// Members of which at least `many` others were suspected although they were there, or that at least `many` suspected.
-    pub(super) fn standouts(&self, many: usize, now: Instant) -> Vec<Standout> {
+    pub(super) fn outliers(&self, many: usize, now: Instant) -> Vec<Outlier> {
         let recent = || self.members.iter().filter(|(_, record)| record.is_recent(now));
         let mut accused: BTreeMap<&Text, Vec<Text>> = BTreeMap::new();
         for (node, record) in recent() {
@@ -311,7 +311,7 @@ impl Journal {
             }
         }
         let names: BTreeSet<&Text> = accused.keys().copied().chain(recent().map(|(name, _)| name)).collect();
-        let all = names.into_iter().map(|node| Standout {
+        let all = names.into_iter().map(|node| Outlier {
             node: node.clone(),
             accused: accused.get(node).filter(|nodes| nodes.len() >= many).cloned().unwrap_or_default(),
             accusers: self.members.get(node).map(Record::accusers).into_iter().flatten().cloned().collect(),
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_failure_is_recalled_with_what_led_to_it() {
+    fn last_failure_is_recalled_with_preceding_observations() {
         let journal = journal(&[
             (0, suspected("x", "early")),
             (1, back("x")),
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_says_who_noticed_it_and_by_what() {
+    fn log_names_the_reporter_and_the_evidence() {
         let addr = SocketAddr::from(([127, 0, 0, 1], 7946));
         let refusing = Note::FoundRefusing { node: "x".into() };
         for (notes, expected) in [
@@ -433,20 +433,20 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_accuses_many_others_stands_out() {
+    fn host_that_falsely_suspects_many_is_flagged() {
         let accuse = |node: &str, time| [(time, suspected(node, "deaf")), (time + 1, back(node))];
         let mut notes: Vec<(u64, Note)> = ["a", "b", "c"].iter().flat_map(|node| accuse(node, 10)).collect();
         // This one was right.
         notes.extend([(20, suspected("d", "a")), (21, dead("d", "a")), (90_000, back("d"))]);
         let journal = journal(&notes);
-        let stands_out = |many| journal.standouts(many, at(100_000));
-        let deaf = Standout {
+        let stands_out = |many| journal.outliers(many, at(100_000));
+        let deaf = Outlier {
             node: "deaf".into(),
             accused: vec!["a".into(), "b".into(), "c".into()],
             accusers: vec![],
             failures: 0,
         };
-        let failed = Standout { node: "d".into(), accused: vec![], accusers: vec!["a".into()], failures: 1 };
+        let failed = Outlier { node: "d".into(), accused: vec![], accusers: vec!["a".into()], failures: 1 };
         assert_eq!(stands_out(3), [failed, deaf]);
         assert_eq!(stands_out(4).len(), 1);
     }

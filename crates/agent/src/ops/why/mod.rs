@@ -6,7 +6,7 @@
 pub(crate) mod absence;
 pub(crate) mod journal;
 
-use self::journal::{Standout, Trace};
+use self::journal::{Outlier, Trace};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
@@ -208,10 +208,10 @@ fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
 fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
-    let mut standouts = view.journal.standouts(many, cx.clock.now);
-    standouts.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
-    let found = standouts.into_iter().map(|one| {
-        let Standout { node, accused, accusers, failures } = one;
+    let mut outliers = view.journal.outliers(many, cx.clock.now);
+    outliers.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
+    let found = outliers.into_iter().map(|one| {
+        let Outlier { node, accused, accusers, failures } = one;
         let (weight, what, remedy) = if accused.is_empty() {
             let failed = match failures {
                 0 => "was never marked as failed".to_owned(),
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_agents_tell_one_story() {
+    fn traces_of_several_agents_merge_into_one_timeline() {
         let trace =
             |at: u64, by: &str, what| Trace { at: Instant::from_nanos(at).into(), by: by.into(), what };
         let traces = vec![

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_their_place() {
+    fn errors_report_their_location() {
         let members = [host("a", "10.0.0.1", &[])];
         for (text, told) in [
             ("a\n{{ nobody }}\n", "x.j2:2: 'nobody' is not defined"),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn who_should_get_no_work_or_could_end_a_line_is_left_out() {
+    fn drained_members_and_control_characters_are_omitted() {
         let members = [
             host("a", "10.0.0.1", &[(UNAVAILABLE_TAG, "drained")]),
             host("b\nevil", "10.0.0.2", &[]),
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_left_out_only_if_the_fault_is_its_own() {
+    fn member_is_omitted_only_if_it_causes_the_error() {
         let each = |body: &str| format!("{{% for m in members %}}{body}{{% endfor %}}");
         let ports = each("{{ m.tags.p | port }}");
         let needs_b = "{{ (members | selectattr('name', 'eq', 'b') | first).name }}";
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn only_all_services_has_those_without_a_healthy_instance() {
+    fn only_all_services_lists_services_without_healthy_instances() {
         let mut members = [
             host("a", "10.0.0.1", &[(SERVICES, "+web:80;!api:81")]),
             host("b", "10.0.0.2", &[(SERVICES, "+db:1")]),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_template_makes_no_file() {
+    fn emptied_template_produces_no_file() {
         for bytes in [
             &b""[..],
             b"\n",
@@ -430,7 +430,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn encoding_and_line_ends_mean_nothing(line in "[a-zé東😀 ]{0,9}", bom in "\u{feff}?", end in "\n|\r\n|\r") {
+        fn encoding_and_line_endings_are_ignored(line in "[a-zé東😀 ]{0,9}", bom in "\u{feff}?", end in "\n|\r\n|\r") {
             let text = format!("{bom}#!{line}\n{{% if true %}}\n{{{{ '{line}' }}}}\n{{% endif %}}\n").replace('\n', &end);
             let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
             for bytes in [text.as_bytes(), &wide(u16::to_le_bytes), &wide(u16::to_be_bytes)] {

@@ -285,7 +285,7 @@ mod tests {
     use crate::text::json::{first, only};
 
     #[test]
-    fn each_fault_has_its_remedy() {
+    fn each_syntax_error_has_its_remedy() {
         let like = "write JSON, like {\"NAME\": \"VALUE\"}";
         let cases = [
             ("", "the file is empty"),

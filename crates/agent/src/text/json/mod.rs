@@ -418,7 +418,7 @@ mod tests {
 
     /// Each text is in Serf's wording, except for characters beyond ASCII, which Serf shows as several others.
     #[test]
-    fn what_is_no_json_is_refused_in_known_words() {
+    fn invalid_json_is_refused_with_stable_messages() {
         let cases: [(&[u8], &str); 36] = [
             (b"", "EOF"),
             (b" \n", "EOF"),
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_repaired() {
+    fn invalid_unicode_in_strings_is_replaced() {
         let text = |bytes: &[u8]| match first(bytes) {
             Ok((Json::Text(text), None)) => readable(text).unwrap_or_else(|repaired| repaired),
             other => panic!("{other:?}"),
@@ -538,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_known_and_the_rest_is_not_read() {
+    fn values_carry_line_numbers_and_trailing_text_is_unread() {
         let (value, rest) =
             first(b"{\"a\":\n 1,\n\"b\": [null\n, true, -1.5e1], \"b\": {}}\n\n !").expect("it is JSON");
         let entry = |key: &str, line, value| Entry { key: key.into(), line, value };
@@ -594,14 +594,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn good_json_is_read_as_by_others(value in values(), pretty in any::<bool>()) {
+        fn valid_json_parses_like_serde_json(value in values(), pretty in any::<bool>()) {
             let text = if pretty { format!("{value:#}") } else { value.to_string() };
             let (ours, rest) = first(text.as_bytes()).expect("it is JSON");
             prop_assert!(same(&ours, &value) && rest.is_none(), "{text}");
         }
 
         #[test]
-        fn what_is_cut_or_changed_ends_with_a_value_or_a_fault(
+        fn truncated_or_mutated_input_yields_a_value_or_an_error(
             value in values(),
             cut in any::<prop::sample::Index>(),
             byte in any::<u8>(),

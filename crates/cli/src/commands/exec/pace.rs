@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_of_the_hosts_is_at_least_one() {
+    fn parallelism_is_a_count_or_percentage_of_at_least_one() {
         for (word, hosts, expected) in [
             ("2", 65, Some(2)),
             ("10%", 65, Some(6)),

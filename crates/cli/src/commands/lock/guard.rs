@@ -42,7 +42,7 @@ use crate::args::RpcArgs;
 use crate::commands::{Failure, connect, connect_quietly, warn};
 
 /// Time limit at exit for flushing to a blocked stderr or a hung disk.
-pub(super) const LAST_WORDS: Duration = Duration::from_millis(500);
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Interval between attempts to reconnect to the agent.
 const SEEK_AGAIN: Duration = Duration::from_millis(100);
@@ -60,13 +60,13 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     // Process lists would otherwise show "exe". With its own name the guard also survives `killall -9 villein` and
     // stops its command cleanly.
     let _ = prctl::set_name(c"lock-guard");
-    let order = std::env::var_os(ORDER).and_then(|order| GuardSpec::decode(order.as_bytes()));
-    let order = order
+    let spec = std::env::var_os(ORDER).and_then(|spec| GuardSpec::decode(spec.as_bytes()));
+    let spec = spec
         .filter(|_| !words.is_empty())
         .ok_or("This is an internal command. Use 'villein lock' instead.".to_owned());
-    let ended = order.and_then(|order| match order.front {
-        Some(_) => Guard::new(order, words)?.watch(),
-        None => super::lead(words, order)
+    let ended = spec.and_then(|spec| match spec.front {
+        Some(_) => Guard::new(spec, words)?.watch(),
+        None => super::lead(words, spec)
             .map(|ended| children::status_of(ended).unwrap_or(1))
             .map_err(|error| villein_host::internal::os_words(&error)),
     });
@@ -77,13 +77,13 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 }
 
 struct Guard {
-    order: GuardSpec,
+    spec: GuardSpec,
     /// The command with its arguments.
     command: Vec<OsString>,
     rpc: RpcArgs,
     request: Lock,
     place: Place,
-    course: GuardState,
+    machine: GuardState,
     children: Children,
     signals: Signals,
     timer: OwnedFd,
@@ -92,10 +92,10 @@ struct Guard {
     /// Process group of the front, if that has a terminal. The command joins it, and so has the terminal as without a
     /// guard, with its keys and in pipelines.
     terminal: Option<Pid>,
-    voice: Stderr,
-    traces: StateFile,
-    news: Inbox,
-    teller: EventSender,
+    stderr: Stderr,
+    state_file: StateFile,
+    inbox: Inbox,
+    sender: EventSender,
     /// Whether the guard has locked its state file, which allows it to outlive its agent.
     is_kept: bool,
     /// Whether a thread is reconnecting to the agent.
@@ -103,7 +103,7 @@ struct Guard {
     /// Whether an agent has closed the connection because it does not know `lock-state`.
     is_mute: bool,
     /// Last packets that give a lease back, while they are sent.
-    farewell: Option<JoinHandle<()>>,
+    direct_release: Option<JoinHandle<()>>,
     /// Inputs that have come of actions.
     pending: VecDeque<Input>,
     exit: Option<u8>,
@@ -111,17 +111,17 @@ struct Guard {
 
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
-    fn new(order: GuardSpec, words: &[OsString]) -> Result<Guard, String> {
-        let told = |error: io::Error| villein_host::internal::os_words(&error);
-        signals::reset().map_err(told)?;
-        let open = |number: Option<i32>| number.map(inherited).transpose().map_err(told);
-        let (front, notes) = (open(order.front)?, open(order.notes)?);
+    fn new(spec: GuardSpec, words: &[OsString]) -> Result<Guard, String> {
+        let describe = |error: io::Error| villein_host::internal::os_words(&error);
+        signals::reset().map_err(describe)?;
+        let open = |number: Option<i32>| number.map(inherited).transpose().map_err(describe);
+        let (front, notes) = (open(spec.front)?, open(spec.notes)?);
         let rpc = RpcArgs {
-            rpc_addr: order.rpc_addr.clone(),
-            rpc_auth: order.token.as_ref().map(|token| token.to_vec().into()),
+            rpc_addr: spec.rpc_addr.clone(),
+            rpc_auth: spec.token.as_ref().map(|token| token.to_vec().into()),
         };
-        let request = order.request(words[0].as_bytes().into());
-        prctl::set_child_subreaper(true).map_err(|error| told(error.into()))?;
+        let request = spec.request(words[0].as_bytes().into());
+        prctl::set_child_subreaper(true).map_err(|error| describe(error.into()))?;
         let client = connect(&rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
             other => format!("{other:?}"),
@@ -129,41 +129,41 @@ impl Guard {
         let (link, pending) = match client.and_then(Link::new) {
             Ok(link) => (Some(link), VecDeque::new()),
             // Work can be ended without an agent.
-            Err(why) if order.only_clears => (None, [Input::Gone(why, true)].into()),
+            Err(why) if spec.only_clears => (None, [Input::Gone(why, true)].into()),
             Err(why) => return Err(why),
         };
-        let signals = Signals::take(true).map_err(told)?;
+        let signals = Signals::take(true).map_err(describe)?;
         let terminal = File::open("/dev/tty").is_ok().then(getpgrp);
         // Keys of the terminal are for the command. A guard that leads its session is alone in its group already.
         let _ = setpgid(Pid::from_raw(0), Pid::from_raw(0));
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK);
         // Threads begin after the signals were taken, which they then leave alone.
-        let (teller, news) = events::channels().map_err(told)?;
+        let (sender, inbox) = events::channels().map_err(describe)?;
         let path = |path: &Option<Text>| path.as_ref().map(|path| OsStr::from_bytes(path).into());
-        let (mark, folder) = (path(&order.mark), path(&order.folder));
-        let about = About { name: request.name.to_vec(), is_duty: order.duty != 0, notes, mark, folder };
-        let traces = StateFile::new(about, teller.try_clone().map_err(told)?).map_err(told)?;
+        let (mark, directory) = (path(&spec.mark), path(&spec.folder));
+        let about = About { name: request.name.to_vec(), is_duty: spec.duty != 0, notes, mark, directory };
+        let state_file = StateFile::new(about, sender.try_clone().map_err(describe)?).map_err(describe)?;
         Ok(Guard {
-            course: GuardState::new(order.wishes()),
+            machine: GuardState::new(spec.wishes()),
             place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
-            order,
+            spec,
             command: words[1..].to_vec(),
             rpc,
             request,
             children: Children::default(),
             signals,
-            timer: timer.map_err(|error| told(error.into()))?,
+            timer: timer.map_err(|error| describe(error.into()))?,
             link,
             front,
             terminal,
-            voice: Stderr::new().map_err(told)?,
-            traces,
-            news,
-            teller,
+            stderr: Stderr::new().map_err(describe)?,
+            state_file,
+            inbox,
+            sender,
             is_kept: false,
             is_seeking: false,
             is_mute: false,
-            farewell: None,
+            direct_release: None,
             pending,
             exit: None,
         })
@@ -184,11 +184,11 @@ impl Guard {
 
     /// Flushes pending output, with a time limit. All jobs have exited by now.
     fn finish(self, status: u8) -> u8 {
-        if let Some(farewell) = self.farewell {
-            let _ = farewell.join();
+        if let Some(release) = self.direct_release {
+            let _ = release.join();
         }
-        self.traces.finish(LAST_WORDS);
-        self.voice.finish(LAST_WORDS);
+        self.state_file.finish(FLUSH_TIMEOUT);
+        self.stderr.finish(FLUSH_TIMEOUT);
         status
     }
 
@@ -197,8 +197,8 @@ impl Guard {
         // The guard may stand still anywhere below, and would then miss what the agent says meanwhile.
         let heard = now();
         self.read_agent();
-        while let Some(news) = self.news.next() {
-            match news {
+        while let Some(event) = self.inbox.next() {
+            match event {
                 GuardEvent::Input(input) => self.drive(input),
                 GuardEvent::Kept => self.is_kept = true,
                 GuardEvent::Connected(client) => self.take_up(*client),
@@ -219,7 +219,9 @@ impl Guard {
             match self.children.reap() {
                 Reaped::Job(job, status) => self.drive(Input::Ended(job, status)),
                 Reaped::Other => {}
-                Reaped::Alone if self.course.is_busy() && self.pending.is_empty() => self.drive(Input::Alone),
+                Reaped::Alone if self.machine.is_busy() && self.pending.is_empty() => {
+                    self.drive(Input::Alone);
+                }
                 Reaped::Alone | Reaped::Nobody => break,
             }
         }
@@ -234,8 +236,8 @@ impl Guard {
         for input in heard {
             self.drive(input);
         }
-        if let Some(held) = self.course.held().filter(|_| has_news) {
-            self.traces.extend(held);
+        if let Some(held) = self.machine.held().filter(|_| has_news) {
+            self.state_file.extend(held);
         }
         if let Err(why) = end {
             self.lose_agent(why);
@@ -250,14 +252,14 @@ impl Guard {
 
     /// Reconnects in a thread, because connecting can block.
     fn seek_agent(&mut self) {
-        if self.is_seeking || !self.course.wants_agent() {
+        if self.is_seeking || !self.machine.wants_agent() {
             return;
         }
-        let Ok(teller) = self.teller.try_clone() else { return };
+        let Ok(sender) = self.sender.try_clone() else { return };
         let rpc = self.rpc.clone();
         let seek = move || loop {
             if let Some(client) = connect_quietly(&rpc) {
-                return teller.send(GuardEvent::Connected(Box::new(client)));
+                return sender.send(GuardEvent::Connected(Box::new(client)));
             }
             thread::park_timeout(SEEK_AGAIN);
         };
@@ -295,7 +297,7 @@ impl Guard {
 
     fn drive_at(&mut self, now: Nanos, input: Input) {
         let mut actions = Vec::new();
-        self.course.handle(now, input, &mut actions);
+        self.machine.handle(now, input, &mut actions);
         for action in actions {
             self.perform(action);
         }
@@ -303,19 +305,19 @@ impl Guard {
 
     fn perform(&mut self, action: Action) {
         match action {
-            Action::Clear => self.traces.clear(),
+            Action::Clear => self.state_file.clear(),
             Action::Prepare => {
-                self.traces.prepare(self.course.held().expect("work is prepared under a lease"));
+                self.state_file.prepare(self.machine.held().expect("work is prepared under a lease"));
             }
-            Action::Settle => self.traces.settle(),
+            Action::Settle => self.state_file.settle(),
             Action::Ask { takes_back } => {
                 self.request.take_back = takes_back;
                 self.ask(None);
             }
-            Action::Resume => self.ask(self.course.held().map(GuardSpec::resume)),
+            Action::Resume => self.ask(self.machine.held().map(GuardSpec::resume)),
             Action::GiveBack => self.send_to_agent(Conversation::release),
             Action::Farewell(partings) => {
-                self.farewell = Some(thread::spawn(move || release_directly(&partings)));
+                self.direct_release = Some(thread::spawn(move || release_directly(&partings)));
             }
             Action::Run(job) => self.start(job),
             Action::Terminate => children::send_signal(&self.others(), Signal::SIGTERM),
@@ -331,7 +333,7 @@ impl Guard {
             Action::State(state, why) => self.report_state(state, &why),
             Action::Say(text) => {
                 let name = escape::line(&self.request.name);
-                self.voice.print(&format!("{name}: {}", escape::line(text.as_bytes())));
+                self.stderr.print(&format!("{name}: {}", escape::line(text.as_bytes())));
             }
             Action::Exit(status) => self.exit = Some(status),
         }
@@ -343,7 +345,7 @@ impl Guard {
     }
 
     fn number(&self) -> Option<u64> {
-        self.course.held().map(|held| held.number)
+        self.machine.held().map(|held| held.number)
     }
 
     fn ask(&mut self, resume: Option<Resume>) {
@@ -352,7 +354,7 @@ impl Guard {
     }
 
     fn report_state(&mut self, state: Ability, why: &str) {
-        let told = LockState {
+        let report = LockState {
             name: self.request.name.clone(),
             duty: self.request.duty,
             state,
@@ -360,9 +362,9 @@ impl Guard {
             ..LockState::default()
         };
         // An agent that has started this guard for a duty is of the same release.
-        let is_heard = self.order.duty != 0 && !self.is_mute;
+        let is_heard = self.spec.duty != 0 && !self.is_mute;
         if self.link.as_ref().is_some_and(|link| link.conversation.hears_states || is_heard) {
-            self.send_to_agent(|conversation| conversation.submit(told));
+            self.send_to_agent(|conversation| conversation.submit(report));
         }
     }
 
@@ -377,12 +379,12 @@ impl Guard {
         let line = |line: &Option<Text>| {
             children::shell(OsStr::from_bytes(line.as_ref().map_or(&b""[..], |line| line.as_bytes())))
         };
-        let order = &self.order;
+        let spec = &self.spec;
         let (mut command, group) = match job {
-            Job::Check => (line(&order.check), None),
-            Job::Fence => (line(&order.fence), None),
-            Job::Stop => (line(&order.stop), None),
-            Job::Main if self.order.start.is_some() => (line(&order.start), None),
+            Job::Check => (line(&spec.check), None),
+            Job::Fence => (line(&spec.fence), None),
+            Job::Stop => (line(&spec.stop), None),
+            Job::Main if self.spec.start.is_some() => (line(&spec.start), None),
             Job::Main => {
                 let mut words = self.command.iter().map(OsString::as_os_str);
                 let mut command = Command::new(words.next().unwrap_or_default());
@@ -401,9 +403,9 @@ impl Guard {
         };
         if let Err(error) = self.children.start(job, command, group) {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
-            let name = self.command.first().filter(|_| job == Job::Main && self.order.start.is_none());
+            let name = self.command.first().filter(|_| job == Job::Main && self.spec.start.is_none());
             let name = name.map_or_else(|| "/bin/sh".into(), |name| escape::line(name.as_bytes()));
-            self.voice.print(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
+            self.stderr.print(&format!("Cannot run {name}: {}", villein_host::internal::os_words(&error)));
             let status = if is_missing { NOT_FOUND } else { NOT_RUN };
             self.pending.push_back(Input::Ended(job, status));
         }
@@ -413,14 +415,14 @@ impl Guard {
     fn wait(&self) -> io::Result<()> {
         // A timer that is set to 0 never ends. It is set past the C library, as the clock is read, so that a preloaded
         // library such as faketime cannot shift one of the two.
-        let at = Duration::from_nanos(self.course.deadline().map_or(0, |deadline| deadline.max(1)));
+        let at = Duration::from_nanos(self.machine.deadline().map_or(0, |deadline| deadline.max(1)));
         let it_value = Timespec::try_from(at).map_err(io::Error::other)?;
         let once = Itimerspec { it_value, it_interval: Timespec::default() };
         timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &once)?;
         let mut watched = vec![
             PollFd::new(&self.signals, PollFlags::IN),
             PollFd::from_borrowed_fd(self.timer.as_fd(), PollFlags::IN),
-            PollFd::new(&self.news, PollFlags::IN),
+            PollFd::new(&self.inbox, PollFlags::IN),
         ];
         watched.extend(self.link.iter().map(|link| PollFd::new(link, PollFlags::IN)));
         watched.extend(self.front.iter().map(|front| PollFd::new(front, PollFlags::IN)));

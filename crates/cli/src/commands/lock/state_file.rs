@@ -60,7 +60,7 @@ pub(super) struct About {
     pub(super) notes: Option<File>,
     pub(super) mark: Option<PathBuf>,
     /// Beginning of the paths in the run directory, if it is known from the start.
-    pub(super) folder: Option<PathBuf>,
+    pub(super) directory: Option<PathBuf>,
 }
 
 /// The thread that keeps the notes.
@@ -71,11 +71,11 @@ pub(super) struct StateFile {
 }
 
 impl StateFile {
-    pub(super) fn new(about: About, teller: EventSender) -> io::Result<StateFile> {
+    pub(super) fn new(about: About, sender: EventSender) -> io::Result<StateFile> {
         let (tasks, next) = channel();
         let keeper = thread::Builder::new().name("traces".to_owned());
         let keeper =
-            keeper.spawn(move || StateWriter { about, teller, file: None, is_noted: false }.keep(&next))?;
+            keeper.spawn(move || StateWriter { about, sender, file: None, is_noted: false }.keep(&next))?;
         Ok(StateFile { tasks, keeper })
     }
 
@@ -112,7 +112,7 @@ impl StateFile {
 
 struct StateWriter {
     about: About,
-    teller: EventSender,
+    sender: EventSender,
     /// The own file in the run directory, which is locked.
     file: Option<(PathBuf, File)>,
     /// Whether the notes say that something runs.
@@ -125,13 +125,13 @@ impl StateWriter {
             match task {
                 Task::Clear => {
                     let may_run = self.clear();
-                    self.teller.send(GuardEvent::Input(Input::Cleared(may_run)));
+                    self.sender.send(GuardEvent::Input(Input::Cleared(may_run)));
                 }
                 Task::Extend(held) if self.is_noted => self.note(Some(held)),
                 Task::Extend(_) => {}
                 Task::Prepare(held) => {
                     self.prepare(held);
-                    self.teller.send(GuardEvent::Input(Input::Ready));
+                    self.sender.send(GuardEvent::Input(Input::Ready));
                 }
                 Task::Settle => self.settle(),
             }
@@ -150,8 +150,8 @@ impl StateWriter {
             self.is_noted = self.about.notes.as_ref().is_some_and(|file| self.inherit(file));
             return self.is_noted;
         }
-        if let Some(folder) = &self.about.folder {
-            let path = guard_file(folder.as_os_str().as_bytes(), &self.about.name);
+        if let Some(directory) = &self.about.directory {
+            let path = guard_file(directory.as_os_str().as_bytes(), &self.about.name);
             // Without a run directory there is nothing to find, and `-stop` does its work.
             if let Ok(file) = lock(&path, true) {
                 self.is_noted = self.inherit(&file);
@@ -168,7 +168,7 @@ impl StateWriter {
             let number = held.number;
             // An agent of release 0.2.0 tells no voters, and cannot go on with a lease.
             if !held.voters.is_empty() {
-                self.teller.send(GuardEvent::Input(Input::Inherited(held)));
+                self.sender.send(GuardEvent::Input(Input::Inherited(held)));
             }
             // The front of `villein lock` has ended them already.
             if self.about.is_duty {
@@ -196,14 +196,14 @@ impl StateWriter {
 
     fn hold(&mut self, path: PathBuf, file: File) {
         self.file = Some((path, file));
-        self.teller.send(GuardEvent::Kept);
+        self.sender.send(GuardEvent::Kept);
     }
 
     fn prepare(&mut self, held: Held) {
-        let folder = Path::new(OsStr::from_bytes(&held.folder));
+        let directory = Path::new(OsStr::from_bytes(&held.folder));
         let name = file_name(&self.about.name);
-        if !self.about.is_duty && self.file.is_none() && !folder.as_os_str().is_empty() {
-            for path in files(folder, &format!(".{name}."), OF_LOCK) {
+        if !self.about.is_duty && self.file.is_none() && !directory.as_os_str().is_empty() {
+            for path in files(directory, &format!(".{name}."), OF_LOCK) {
                 if let Ok(file) = lock(&path, false) {
                     if let Some(left) = read(&file) {
                         end_rest(&self.about.name, left.number);
@@ -211,7 +211,7 @@ impl StateWriter {
                     let _ = fs::remove_file(path);
                 }
             }
-            let path = joined(folder, &format!(".{name}.{}{OF_LOCK}", std::process::id()));
+            let path = joined(directory, &format!(".{name}.{}{OF_LOCK}", std::process::id()));
             if let Ok(file) = lock(&path, false) {
                 self.hold(path, file);
             }
@@ -228,8 +228,8 @@ impl StateWriter {
         self.note(None);
         if let Some(mark) = &self.about.mark {
             // Without the mark `-stop` runs once more than it must.
-            let folder = mark.parent().map_or(Ok(()), fs::create_dir_all);
-            let _ = folder.and_then(|()| fs::write(mark, "Nothing of this duty runs here.\n"));
+            let directory = mark.parent().map_or(Ok(()), fs::create_dir_all);
+            let _ = directory.and_then(|()| fs::write(mark, "Nothing of this duty runs here.\n"));
             let _ = sync(mark);
         }
     }
@@ -237,18 +237,18 @@ impl StateWriter {
 
 /// Syncs the parent directory, so that a creation or removal is durable.
 fn sync(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
-fn joined(folder: &Path, name: &str) -> PathBuf {
-    let mut path = OsString::from(folder);
+fn joined(directory: &Path, name: &str) -> PathBuf {
+    let mut path = OsString::from(directory);
     path.push(name);
     path.into()
 }
 
-/// Files whose paths begin with `folder` and `name`, and end with `end`.
-fn files(folder: &Path, name: &str, end: &str) -> Vec<PathBuf> {
-    let begin = joined(folder, name);
+/// Files whose paths begin with `directory` and `name`, and end with `end`.
+fn files(directory: &Path, name: &str, end: &str) -> Vec<PathBuf> {
+    let begin = joined(directory, name);
     let (Some(parent), Some(begin)) = (begin.parent(), begin.file_name()) else { return Vec::new() };
     let found = fs::read_dir(parent).into_iter().flatten().filter_map(Result::ok);
     let is_meant = |found: &fs::DirEntry| {
@@ -303,16 +303,16 @@ mod tests {
     use super::*;
 
     /// Notes about a duty in this folder, and what they tell.
-    fn traces(folder: &Path) -> (StateFile, events::Inbox) {
+    fn state_file(directory: &Path) -> (StateFile, events::Inbox) {
         let about = About {
             name: b"a/b".to_vec(),
             is_duty: true,
             notes: None,
-            mark: Some(folder.join("duties/mark")),
-            folder: Some(folder.join("web1")),
+            mark: Some(directory.join("duties/mark")),
+            directory: Some(directory.join("web1")),
         };
-        let (teller, inbox) = events::channels().expect("there are pipes");
-        (StateFile::new(about, teller).expect("threads can be started"), inbox)
+        let (sender, inbox) = events::channels().expect("there are pipes");
+        (StateFile::new(about, sender).expect("threads can be started"), inbox)
     }
 
     /// Waits for the end of the next task. Returns whether something may run.
@@ -327,22 +327,22 @@ mod tests {
     }
 
     #[test]
-    fn stop_runs_only_where_something_may_run() {
-        let folder = std::env::temp_dir().join(format!("villein-traces-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("it can be made");
+    fn stop_runs_only_if_the_job_may_be_running() {
+        let directory = std::env::temp_dir().join(format!("villein-traces-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("it can be made");
         // Nobody has said yet that nothing runs, an earlier guard has ended in order, and another one was killed.
         for (may_run, ends) in [(true, true), (false, false), (true, true), (false, true)] {
-            let (traces, mut inbox) = traces(&folder);
-            traces.clear();
+            let (state_file, mut inbox) = state_file(&directory);
+            state_file.clear();
             assert_eq!(next(&mut inbox), may_run);
-            traces.prepare(&Held { number: 7, ..Held::default() });
+            state_file.prepare(&Held { number: 7, ..Held::default() });
             next(&mut inbox);
             if ends {
-                traces.settle();
+                state_file.settle();
             }
-            traces.finish(Duration::from_mins(1));
+            state_file.finish(Duration::from_mins(1));
         }
-        assert!(files(&folder.join("web1"), ".", "").is_empty(), "nobody needs the file any more");
-        fs::remove_dir_all(folder).expect("it is ours");
+        assert!(files(&directory.join("web1"), ".", "").is_empty(), "nobody needs the file any more");
+        fs::remove_dir_all(directory).expect("it is ours");
     }
 }

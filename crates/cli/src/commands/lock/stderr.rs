@@ -54,13 +54,13 @@ mod tests {
     use std::os::fd::OwnedFd;
 
     #[test]
-    fn nobody_waits_for_a_reader() {
+    fn blocked_reader_never_blocks_the_writer() {
         let (mut reader, writer) = io::pipe().expect("there are pipes");
         let output = File::from(OwnedFd::from(writer));
-        let voice = Stderr::into(output.try_clone().expect("it is open")).expect("threads can be started");
+        let stderr = Stderr::into(output.try_clone().expect("it is open")).expect("threads can be started");
         let line = "x".repeat(10_000);
-        (0..3 * LINES).for_each(|_| voice.print(&line));
-        voice.finish(Duration::ZERO);
+        (0..3 * LINES).for_each(|_| stderr.print(&line));
+        stderr.finish(Duration::ZERO);
         drop(output);
         let mut heard = String::new();
         reader.read_to_string(&mut heard).expect("it is text");

@@ -13,7 +13,7 @@ fn subject(name: &[u8]) -> Identity {
 }
 
 /// A message of this length that is different from all others.
-fn said(length: usize, number: u64) -> Encoded {
+fn encoded(length: usize, number: u64) -> Encoded {
     Encoded { bytes: vec![3; length], native: length..length, fingerprint: number }
 }
 
@@ -27,7 +27,7 @@ fn extract(queue: &mut Queue, overhead: usize, room: usize, limit: u32) -> (Vec<
 }
 
 #[test]
-fn the_recorded_trace_is_followed() {
+fn send_order_matches_the_recorded_trace() {
     let trace: serde_json::Value =
         serde_json::from_str(include_str!("../../../tests/golden/queue-trace.json")).unwrap();
     let mut queue = Queue::default();
@@ -42,7 +42,7 @@ fn the_recorded_trace_is_followed() {
         if step["op"] == "queue" {
             let name = step["name"].as_str().unwrap();
             let about = (Some(subject(name.as_bytes())), Some(token(name)));
-            queue.push(&said(number("len"), queue.pushed), 0, about, &mut finished);
+            queue.push(&encoded(number("len"), queue.pushed), 0, about, &mut finished);
         } else {
             let (lengths, done) = extract(&mut queue, number("overhead"), number("limit"), 4);
             let wanted: Vec<usize> =
@@ -82,12 +82,12 @@ fn naive(items: &mut Vec<(u32, usize, u64)>, overhead: usize, room: usize, limit
 
 proptest! {
     #[test]
-    fn it_agrees_with_the_naive_queue(steps in prop::collection::vec((any::<bool>(), 1usize..60, 0usize..150), 1..60)) {
+    fn queue_agrees_with_a_naive_model(steps in prop::collection::vec((any::<bool>(), 1usize..60, 0usize..150), 1..60)) {
         let (mut queue, mut model, mut id) = (Queue::default(), Vec::new(), 0);
         for (push, length, room) in steps {
             if push {
                 id += 1;
-                queue.push(&said(length, id), 0, (None, None), &mut Vec::new());
+                queue.push(&encoded(length, id), 0, (None, None), &mut Vec::new());
                 model.push((0, length, id));
             } else {
                 prop_assert_eq!(extract(&mut queue, 2, room, 4).0, naive(&mut model, 2, room, 4));
@@ -99,12 +99,12 @@ proptest! {
 
 /// Old members misread a longer table of lengths (gossip.md 20.1).
 #[test]
-fn a_packet_has_no_more_messages_than_old_members_can_count() {
+fn packet_message_count_fits_older_members() {
     let mut broadcasts = Broadcasts::new(1);
     for number in 0..100u8 {
-        broadcasts.push_member(&subject(&[number]), &said(2, 1), None);
-        broadcasts.push_serf(SerfQueue::Intents, &said(2, 2), None);
-        broadcasts.push_serf(SerfQueue::Events, &said(2, 3), None);
+        broadcasts.push_member(&subject(&[number]), &encoded(2, 1), None);
+        broadcasts.push_serf(SerfQueue::Intents, &encoded(2, 2), None);
+        broadcasts.push_serf(SerfQueue::Events, &encoded(2, 3), None);
     }
     let mut packets = Vec::new();
     while !broadcasts.is_empty() {
@@ -116,14 +116,14 @@ fn a_packet_has_no_more_messages_than_old_members_can_count() {
 }
 
 #[test]
-fn what_was_sent_most_is_dropped_first() {
+fn most_transmitted_message_is_dropped_first() {
     let mut broadcasts = Broadcasts::new(4);
     broadcasts.serf_members = 5;
     // The first message is sent in two packets, those after it in one, the others in none.
     let sent = limits::COMPOUND_PARTS;
     let tokens: Vec<Token> = (0..limits::SERF_QUEUE).map(|_| broadcasts.token()).collect();
     for (number, token) in tokens.iter().enumerate() {
-        broadcasts.push_serf(SerfQueue::Events, &said(2 + number, 1), Some(*token));
+        broadcasts.push_serf(SerfQueue::Events, &encoded(2 + number, 1), Some(*token));
         if number + 1 == sent || number == 0 {
             broadcasts.fill(1 << 20, &mut Batch::default(), |_| {});
         }
@@ -132,7 +132,7 @@ fn what_was_sent_most_is_dropped_first() {
     // The message that was sent twice is dropped first, then the shortest of those that were sent once. Messages
     // that were never sent stay, though they are shorter.
     for dropped in &tokens[..sent] {
-        broadcasts.push_serf(SerfQueue::Events, &said(2, 1), None);
+        broadcasts.push_serf(SerfQueue::Events, &encoded(2, 1), None);
         assert_eq!(broadcasts.pop_finished(), Some(*dropped));
     }
     assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
@@ -142,13 +142,13 @@ fn what_was_sent_most_is_dropped_first() {
 fn a_full_queue_drops_its_last_and_counts_it() {
     let mut broadcasts = Broadcasts::new(4);
     let token = broadcasts.token();
-    broadcasts.push_serf(SerfQueue::Events, &said(2, 1), Some(token));
+    broadcasts.push_serf(SerfQueue::Events, &encoded(2, 1), Some(token));
     for _ in 1..limits::SERF_QUEUE {
-        broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
+        broadcasts.push_serf(SerfQueue::Events, &encoded(3, 1), None);
     }
     assert_eq!(broadcasts.take_dropped(SerfQueue::Events), 0);
-    broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
-    broadcasts.push_serf(SerfQueue::Events, &said(3, 1), None);
+    broadcasts.push_serf(SerfQueue::Events, &encoded(3, 1), None);
+    broadcasts.push_serf(SerfQueue::Events, &encoded(3, 1), None);
     assert_eq!(SerfQueue::ALL.map(|queue| broadcasts.take_dropped(queue)), [0, 0, 2]);
     assert_eq!(broadcasts.take_dropped(SerfQueue::Events), 0);
     assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
@@ -156,10 +156,10 @@ fn a_full_queue_drops_its_last_and_counts_it() {
 }
 
 #[test]
-fn news_is_had_apart_and_once() {
+fn new_messages_are_forwarded_separately_and_once() {
     let mut broadcasts = Broadcasts::new(4);
     (broadcasts.nodes, broadcasts.serf_members, broadcasts.holds_news) = (5, 5, true);
-    broadcasts.push_serf(SerfQueue::Events, &said(9, 1), None);
+    broadcasts.push_serf(SerfQueue::Events, &encoded(9, 1), None);
     let ride = |broadcasts: &mut Broadcasts| {
         let mut batch = Batch::default();
         broadcasts.fill(1000, &mut batch, |_| {});
@@ -176,10 +176,10 @@ fn news_is_had_apart_and_once() {
 }
 
 #[test]
-fn what_went_round_is_not_sent_again() {
-    let mut spoken = Encoded::default();
-    spoken.set(&Message::User(b"x"));
-    let native = spoken.bytes[spoken.native.clone()].to_vec();
+fn echoed_message_is_not_retransmitted() {
+    let mut message = Encoded::default();
+    message.set(&Message::User(b"x"));
+    let native = message.bytes[message.native.clone()].to_vec();
     let told = |broadcasts: &mut Broadcasts| {
         broadcasts.take_unsent(1000, Dialect::Native);
         broadcasts.put_back(1);
@@ -192,7 +192,7 @@ fn what_went_round_is_not_sent_again() {
             assert!(!broadcasts.hear(&native), "nothing is queued yet");
         }
         let token = broadcasts.token();
-        broadcasts.push_serf(SerfQueue::Events, &spoken, Some(token));
+        broadcasts.push_serf(SerfQueue::Events, &message, Some(token));
         assert!(!broadcasts.hear(b"other"));
         told(&mut broadcasts);
         assert!(broadcasts.hear(&native));
@@ -206,14 +206,14 @@ fn what_went_round_is_not_sent_again() {
 }
 
 #[test]
-fn what_went_round_before_it_was_told_is_told_once() {
+fn message_echoed_before_sending_is_sent_once() {
     let mut broadcasts = Broadcasts::new(4);
     broadcasts.serf_members = 50;
     broadcasts.expect(1);
-    let mut spoken = Encoded::default();
-    spoken.set(&Message::User(b"x"));
-    broadcasts.push_serf(SerfQueue::Events, &spoken, None);
-    let native = spoken.bytes[spoken.native.clone()].to_vec();
+    let mut message = Encoded::default();
+    message.set(&Message::User(b"x"));
+    broadcasts.push_serf(SerfQueue::Events, &message, None);
+    let native = message.bytes[message.native.clone()].to_vec();
     assert!(broadcasts.hear(&native) && broadcasts.has_unsent());
     broadcasts.take_unsent(1000, Dialect::Native);
     broadcasts.put_back(3);
@@ -221,8 +221,8 @@ fn what_went_round_before_it_was_told_is_told_once() {
 }
 
 #[test]
-fn an_echo_is_trusted_where_all_come_back() {
-    let mut echo = Echo { tellers: 3, in_a_row: Echo::TRUSTED };
+fn echo_is_trusted_only_without_recent_loss() {
+    let mut echo = Echo { senders: 3, in_a_row: Echo::TRUSTED };
     assert!(echo.ends(3) && !echo.ends(2));
     echo.learn(2);
     for _ in 0..Echo::TRUSTED {
@@ -232,17 +232,17 @@ fn an_echo_is_trusted_where_all_come_back() {
     assert!(echo.ends(3));
     assert_eq!([0, 1, 3].map(|heard| echo.limit(heard, 4)), [16, 8, 4]);
     // The number of neighbours is unknown.
-    assert!(!Echo { tellers: 0, ..echo }.ends(9));
+    assert!(!Echo { senders: 0, ..echo }.ends(9));
 }
 
 #[test]
-fn members_of_a_state_are_news_again_when_others_join_too() {
+fn push_pull_members_are_gossiped_when_others_join_too() {
     let mut broadcasts = Broadcasts::new(4);
     for (number, name) in (1..).zip([b"a", b"b", b"c"]) {
-        broadcasts.push_member(&subject(name), &said(10, number), None);
+        broadcasts.push_member(&subject(name), &encoded(10, number), None);
     }
     broadcasts.age_members(b"a");
     assert_eq!(broadcasts.queues[0].news.len(), 1);
-    broadcasts.push_member(&subject(b"d"), &said(10, 4), None);
+    broadcasts.push_member(&subject(b"d"), &encoded(10, 4), None);
     assert_eq!(broadcasts.queues[0].news, [0, 1, 2, 3]);
 }

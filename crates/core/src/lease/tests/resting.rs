@@ -34,14 +34,14 @@ fn new_holders(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_further_host_asks_once_a_minute_for_all_its_duties() {
+fn standby_host_asks_once_a_minute_for_all_its_duties() {
     let (few, many) = (packets_a_minute(&mut queue(10)), packets_a_minute(&mut queue(40)));
     // For each voter: an ask, its answer, and the list that the host tells.
     assert!((few + 30 * 8..=few + 30 * 9).contains(&many), "{few} and {many} packets");
 }
 
 #[test]
-fn hosts_that_rest_get_their_turn_in_order_and_at_once() {
+fn standby_hosts_take_over_in_order_and_at_once() {
     let mut cluster = queue(12);
     for number in 0..11 {
         (0..10).for_each(|duty| cluster.give_back(&host(number), duty));
@@ -51,7 +51,7 @@ fn hosts_that_rest_get_their_turn_in_order_and_at_once() {
 }
 
 #[test]
-fn hosts_that_die_while_they_rest_are_forgotten_with_those_before_them() {
+fn dead_standby_hosts_do_not_delay_failover() {
     let mut cluster = queue(20);
     (1..19).for_each(|number| _ = cluster.agents.remove(&text(&host(number))));
     cluster.run(TIME * 6 + ms(100));
@@ -61,7 +61,7 @@ fn hosts_that_die_while_they_rest_are_forgotten_with_those_before_them() {
 }
 
 #[test]
-fn voters_that_have_crashed_hear_of_all_hosts_again() {
+fn crashed_voters_learn_all_standby_hosts_again() {
     let mut cluster = queue(10);
     for voter in VOTERS {
         cluster.start(terms(voter, &VOTERS));
@@ -73,7 +73,7 @@ fn voters_that_have_crashed_hear_of_all_hosts_again() {
 }
 
 #[test]
-fn nobody_rests_while_one_voter_does_not_know_of_rests() {
+fn resting_requires_support_by_all_voters() {
     let mut cluster = queue(10);
     let rested = packets_a_minute(&mut cluster);
     cluster.old.push(text("c"));

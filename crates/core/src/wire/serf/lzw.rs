@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_those_of_the_reference() {
+    fn compressed_bytes_match_serf() {
         let ramp: Vec<u8> = (0..9000u32).map(|i| ((i * i + i / 7) % 251) as u8).collect();
         let vectors: [(&[u8], &str); 5] = [
             (b"", include_str!("../../../tests/golden/lzw-empty.hex")),
@@ -233,7 +233,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_packed_unpacks(
+        fn compression_round_trips(
             plain in prop::collection::vec(0..8u8, 0..6000),
             second in prop::collection::vec(any::<u8>(), 0..6000),
         ) {

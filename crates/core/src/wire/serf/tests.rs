@@ -1,5 +1,5 @@
 //! Input that the decoders accept, and properties of the whole dialect. The golden bytes are in
-//! `tests/golden_vectors.rs`.
+//! `tests/wire/golden_vectors.rs`.
 
 use super::msgpack::{Reader, Writer};
 use super::*;
@@ -138,7 +138,7 @@ fn decoders_check_widths_and_truth_values() {
 
 /// Six bytes that announce a list of a billion items must not reserve memory for it.
 #[test]
-fn announced_lengths_are_not_believed() {
+fn announced_lengths_are_not_trusted() {
     for bytes in
         [&b"\x02\x81\xa6Events\xdd\x40\x00\x00\x00"[..], b"\x02\x81\xacStatusLTimes\xdf\x40\x00\x00\x00"]
     {
@@ -225,7 +225,7 @@ fn the_shortest_format_is_written() {
 }
 
 #[test]
-fn what_can_be_read_of_broken_tags_counts() {
+fn readable_part_of_broken_tags_is_kept() {
     let tags = decode_meta(b"\xff\x83\xa1a\xa1b\xa1c\x05");
     assert_eq!(tags, BTreeMap::from([(Text::from("a"), Text::from("b"))]));
     assert_eq!(decode_meta(b"\xff\xc1"), BTreeMap::new());
@@ -266,7 +266,7 @@ fn labels_must_be_equal() {
 
 /// A proxy in front of the node has checked and removed the label, on datagrams and on streams.
 #[test]
-fn who_skips_the_label_check_wants_no_header_and_still_authenticates_the_label() {
+fn skipped_label_check_refuses_the_header_but_authenticates_the_label() {
     for key in [None, Some(KEY)] {
         let mut sender = codec(b"east", key, false);
         let mut skipping = Codec::new(Settings { skip_inbound_label_check: true, ..sender.settings.clone() });
@@ -318,7 +318,7 @@ fn encryption_is_demanded_unless_it_is_being_introduced() {
 }
 
 #[test]
-fn nesting_and_expansion_end() {
+fn nesting_and_decompression_are_bounded() {
     let mut codec = codec(b"", None, true);
     let wrap = |inner: Vec<u8>| [&[7, 1, 0, inner.len() as u8][..], &inner].concat();
     let nested = |layers| (0..layers).fold(b"\x08x".to_vec(), |inner, _| wrap(inner));
@@ -410,7 +410,7 @@ fn read(side: Side, codec: &mut Codec, bytes: &[u8]) -> Result<bool, StreamRefus
 }
 
 #[test]
-fn streams_are_refused_with_the_texts_of_the_reference() {
+fn stream_errors_use_serfs_messages() {
     let sealed =
         made(|out| codec(b"", Some(KEY), false).seal_stream(b"\x00\x80", true, &mut Rng::new([1; 32]), out));
     let (mut plain, mut keyed) = (codec(b"", None, false), codec(b"", Some(b"fedcba9876543210"), false));
@@ -484,7 +484,7 @@ fn a_large_state_may_come_byte_by_byte() {
 }
 
 #[test]
-fn what_follows_a_message_is_left_for_the_next_one() {
+fn trailing_bytes_are_left_for_the_next_message() {
     let (ping, user) = (b"\x00\x82\xa5SeqNo\x09\xa4Node\xa1b", b"\x08\x81\xaaUserMsgLen\x02hi");
     for (key, compression) in [(None, false), (None, true), (Some(KEY), false), (Some(KEY), true)] {
         let mut codec = codec(b"", key, compression);
@@ -732,7 +732,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_sealed_opens(
+    fn sealed_packets_round_trip(
         messages in prop::collection::vec((0..9u8, prop::collection::vec(0..4u8, 0..60)), 1..20),
         label in prop::option::of(prop::collection::vec(any::<u8>(), 1..256)),
         encrypted: bool, compressed: bool, crc: bool,

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn an_event_reaches_everybody_once() {
+fn event_reaches_every_node_once() {
     let mut lab = Lab::few(3, |_, _| {});
     let fire = |name: &str, payload: usize| Command::UserEvent {
         name: name.into(),
@@ -35,7 +35,7 @@ fn an_event_reaches_everybody_once() {
 }
 
 #[test]
-fn an_event_that_is_refused_keeps_nobody_waiting() {
+fn refused_event_does_not_block_later_ones() {
     let mut lab = Lab::few(2, |_, _| {});
     let event = |length| Command::UserEvent {
         name: "x".into(),
@@ -62,7 +62,7 @@ fn a_long_event_is_sent_to_a_member_once_at_a_time() {
     for _ in 0..2 {
         let before = lab.network.connections;
         for _ in 0..10 {
-            lab.tell(1, 0, &SerfMessage::Fetch(Fetch { ltime, print, node: b"b" }));
+            lab.deliver_message(1, 0, &SerfMessage::Fetch(Fetch { ltime, print, node: b"b" }));
             lab.run_for(seconds(0));
         }
         assert_eq!(lab.network.connections - before, 1);
@@ -72,7 +72,7 @@ fn a_long_event_is_sent_to_a_member_once_at_a_time() {
 
 /// If each packet were put together anew, encryption would make it different from all others.
 #[test]
-fn who_understands_the_same_gets_the_same_packet() {
+fn members_of_one_dialect_get_the_same_packet() {
     let mut lab = Lab::few(4, |number, config| {
         config.keyring = Some(Keyring::new(Key::from_bytes(&[7; 32]).unwrap(), []).unwrap());
         config.native = number != 2;

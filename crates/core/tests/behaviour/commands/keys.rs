@@ -8,7 +8,7 @@ fn key_query(lab: &mut Lab, to: usize, number: u32, name: &str, key: &[u8]) {
     encode_key_request(key, &mut payload);
     let query = query_of_a(number.into(), number, name.as_bytes());
     let query = Query { timeout_ns: 1_000_000_000, payload: Some(&payload), ..query };
-    lab.tell(0, to, &SerfMessage::Query(query));
+    lab.deliver_message(0, to, &SerfMessage::Query(query));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_join_is_known_to_everybody() {
+fn join_reaches_every_member() {
     let mut lab = Lab::apart(3, |_, _| {});
     let join = Command::Join { addrs: vec![addr(9), addr(0)], ignore_old: true };
     let Reply::Joined { contacted: 1, failures } = lab.reply_to(1, join, seconds(20)) else {
@@ -18,7 +18,7 @@ fn a_join_is_known_to_everybody() {
 }
 
 #[test]
-fn a_leave_is_told_before_it_happens() {
+fn leave_is_announced_before_it_happens() {
     let mut lab = Lab::few(3, |_, _| {});
     let id = lab.start(2, Command::Leave);
     let second = lab.start(2, Command::Leave);
@@ -47,7 +47,7 @@ fn a_leave_alone_takes_the_propagation_delay() {
 }
 
 #[test]
-fn a_leave_goes_on_when_nobody_hears_of_it_in_time() {
+fn leave_proceeds_after_the_broadcast_timeout() {
     let short = Duration::from_millis(50);
     let mut lab = Lab::few(2, |_, config| config.broadcast_timeout = short);
     let force = Command::ForceLeave { name: "nobody".into(), prune: false };
@@ -65,7 +65,7 @@ fn a_leave_goes_on_when_nobody_hears_of_it_in_time() {
 
 /// An agent ends once its node has left, and gives up after three seconds.
 #[test]
-fn nobody_waits_long_for_those_who_leave_or_have_crashed() {
+fn leave_does_not_wait_long_for_leaving_or_crashed_members() {
     for (native, crashed, pause) in (0..16).map(|case| (case % 2 == 0, case % 4 / 2, case as u64 / 4)) {
         let mut lab = Lab::few(3, |_, config| config.native = native);
         (0..crashed).for_each(|node| lab.kill(node));
@@ -88,7 +88,7 @@ fn nobody_waits_long_for_those_who_leave_or_have_crashed() {
 }
 
 #[test]
-fn a_leave_delivers_what_is_held() {
+fn leave_flushes_coalesced_events() {
     let hours = Duration::from_hours(1);
     let mut lab = Lab::apart(1, |_, config| {
         config.coalesce = Some(Coalesce { period: hours, quiescent: hours });
@@ -143,7 +143,7 @@ fn a_prune_waits_for_the_leave_and_looks_again() {
     let mut lab = Lab::few(3, |_, _| {});
     // Old members send this intent for a member that is there. The member refutes it, and nothing is lost.
     let intent = LeaveIntent { ltime: 50, node: b"c", prune: true };
-    lab.tell(1, 0, &SerfMessage::Leave(intent));
+    lab.deliver_message(1, 0, &SerfMessage::Leave(intent));
     assert_eq!(lab.status(0, "c"), Status::Leaving);
     lab.run_for(seconds(10));
     assert_eq!(lab.status(0, "c"), Status::Alive);
@@ -152,7 +152,7 @@ fn a_prune_waits_for_the_leave_and_looks_again() {
     lab.start(2, Command::Leave);
     lab.run_for(Duration::from_millis(300));
     let intent = LeaveIntent { ltime: 90, node: b"c", prune: true };
-    lab.tell(1, 0, &SerfMessage::Leave(intent));
+    lab.deliver_message(1, 0, &SerfMessage::Leave(intent));
     lab.run_for(Duration::from_millis(5900));
     assert_eq!(lab.status(0, "c"), Status::Left);
     lab.run_for(Duration::from_millis(200));

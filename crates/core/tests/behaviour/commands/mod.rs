@@ -59,7 +59,7 @@ impl Lab {
     }
 
     /// Delivers a message as if `from` had sent it, and all that follows from it at once.
-    fn tell(&mut self, from: usize, to: usize, message: &SerfMessage<'_>) {
+    fn deliver_message(&mut self, from: usize, to: usize, message: &SerfMessage<'_>) {
         let mut bytes = vec![8];
         encode_serf(message, &mut bytes);
         self.input(to, Input::Datagram { from: addr(from), bytes: &bytes });

@@ -33,7 +33,7 @@ fn a_query_is_acknowledged_answered_and_over() {
 }
 
 #[test]
-fn a_query_that_nobody_waits_for_any_more_ends_early_and_once() {
+fn cancelled_query_ends_early_and_once() {
     let mut lab = Lab::few(1, |_, _| {});
     let done =
         |lab: &Lab| lab.events().iter().filter(|(_, event)| matches!(event, Event::QueryDone { .. })).count();
@@ -54,7 +54,7 @@ fn a_query_that_nobody_waits_for_any_more_ends_early_and_once() {
 }
 
 #[test]
-fn queries_reach_those_whom_they_name() {
+fn queries_reach_the_named_nodes() {
     let mut lab = Lab::few(3, |number, config| {
         config.tags = Tags::from([("role".into(), ["web", "db", "web"][number].into())]);
     });
@@ -90,7 +90,7 @@ fn queries_reach_those_whom_they_name() {
 }
 
 #[test]
-fn a_query_with_too_many_filters_is_neither_heard_nor_passed_on() {
+fn query_with_too_many_filters_is_dropped() {
     let mut lab = Lab::few(3, |_, _| {});
     let mut filter = Vec::new();
     encode_filter(&Filter::Tag { tag: b"role", expr: b"" }, &mut filter);
@@ -98,7 +98,7 @@ fn a_query_with_too_many_filters_is_neither_heard_nor_passed_on() {
     let before = time(&lab, 1);
     for (id, count, heard) in [(1, limits::EXPRESSIONS + 1, 0), (2, limits::EXPRESSIONS, 2)] {
         let query = Query { filters: vec![&filter; count], ..query_of_a(50, id, b"q") };
-        lab.tell(0, 1, &SerfMessage::Query(query));
+        lab.deliver_message(0, 1, &SerfMessage::Query(query));
         assert_eq!(lab.noted(1, "FilterLimit"), 1);
         assert_eq!(time(&lab, 1) == before, heard == 0);
         lab.run_for(seconds(2));
@@ -116,14 +116,14 @@ fn a_query_with_too_many_filters_is_neither_heard_nor_passed_on() {
 }
 
 #[test]
-fn what_ends_agents_of_the_reference_is_neither_heard_nor_passed_on() {
+fn key_query_that_crashes_serf_is_dropped() {
     let mut lab = Lab::few(3, |_, _| {});
     for (number, name) in
         [b"_serf_install-key", b"_serf_remove-key" as &[u8], b"_serf_use-key"].iter().enumerate()
     {
         for (id, payload) in [(1, None), (2, Some(&b""[..]))] {
             let query = Query { payload, ..query_of_a(50 + number as u64, id, name) };
-            lab.tell(0, 1, &SerfMessage::Query(query));
+            lab.deliver_message(0, 1, &SerfMessage::Query(query));
         }
     }
     assert_eq!(lab.noted(1, "SerfMalformed"), 6);
@@ -133,17 +133,17 @@ fn what_ends_agents_of_the_reference_is_neither_heard_nor_passed_on() {
 }
 
 #[test]
-fn nobody_may_answer_for_ever() {
+fn query_deadline_is_capped_at_a_day() {
     let mut lab = Lab::few(1, |_, _| {});
     let query = Query { timeout_ns: i64::MAX, ..query_of_a(50, 0, b"q") };
-    lab.tell(0, 0, &SerfMessage::Query(query));
+    lab.deliver_message(0, 0, &SerfMessage::Query(query));
     let Some((_, Event::Query { deadline, .. })) = lab.events().pop() else { panic!("{:?}", lab.events()) };
     assert_eq!(deadline, lab.now() + Duration::from_hours(24));
 }
 
 /// If both had one time, the answers to the first query would be taken for answers to the second.
 #[test]
-fn queries_that_are_started_together_have_times_of_their_own() {
+fn concurrent_queries_have_distinct_lamport_times() {
     let mut lab = Lab::few(2, |_, _| {});
     let mut start = || {
         let params = QueryParams { name: "load".into(), ..QueryParams::default() };
@@ -185,12 +185,12 @@ fn only_responses_to_members_are_relayed() {
     let relay = |addr: &'static [u8], name: &'static [u8], inner| {
         SerfMessage::Relay(Relay { addr, port: 7946, name, inner })
     };
-    lab.tell(2, 1, &relay(&[10, 0, 0, 1], b"a", &inner));
-    lab.tell(2, 1, &relay(&[10, 0, 0, 1], b"", &inner));
+    lab.deliver_message(2, 1, &relay(&[10, 0, 0, 1], b"a", &inner));
+    lab.deliver_message(2, 1, &relay(&[10, 0, 0, 1], b"", &inner));
     assert_eq!(lab.noted(0, "ResponseUnexpected"), 2);
-    lab.tell(2, 1, &relay(&[10, 0, 0, 1], b"c", &inner));
-    lab.tell(2, 1, &relay(&[10, 9, 9, 9], b"", &inner));
-    lab.tell(2, 1, &relay(&[10, 0, 0, 1], b"a", &[0, 0x80]));
+    lab.deliver_message(2, 1, &relay(&[10, 0, 0, 1], b"c", &inner));
+    lab.deliver_message(2, 1, &relay(&[10, 9, 9, 9], b"", &inner));
+    lab.deliver_message(2, 1, &relay(&[10, 0, 0, 1], b"a", &[0, 0x80]));
     assert_eq!(lab.noted(1, "RelayRefused"), 3);
     assert_eq!(lab.noted(0, "ResponseUnexpected"), 2);
 }
@@ -214,7 +214,7 @@ fn pings_are_acknowledged_under_encryption() {
 }
 
 #[test]
-fn what_a_node_starts_at_once_never_shares_a_time() {
+fn simultaneous_commands_never_share_a_lamport_time() {
     let mut lab = Lab::few(2, |_, _| {});
     let fire = |name: &str| Command::UserEvent { name: name.into(), payload: None, coalesce: false };
     let mut times = Vec::new();

@@ -1,7 +1,7 @@
 //! The rules about containers and registrations.
 
 use super::rest::present;
-use super::{Judge, Rule, SLACK, Verdict};
+use super::{Oracle, Rule, SLACK, Verdict};
 use crate::agents::plan::{SLOTS, Scope, name};
 use crate::agents::site::docker::{State as Run, container_name};
 use crate::agents::site::machine::SNAPSHOT;
@@ -26,7 +26,7 @@ fn seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
     endpoints.map(|one| (one.service.port, one.service.state)).collect()
 }
 
-impl Judge {
+impl Oracle {
     pub(super) fn instances(&mut self, world: &SiteWorld<'_>) -> Verdict {
         if !world.env.plan.has_instances {
             return Ok(());
@@ -45,15 +45,15 @@ impl Judge {
     }
 
     fn drained_instances(&mut self, world: &SiteWorld<'_>, host: &SiteHost) -> Verdict {
-        for (port, balancer) in drains(world, host) {
-            let loaded = &world.hosts[balancer.index()].loaded_instances;
+        for (port, proxy) in drains(world, host) {
+            let loaded = &world.hosts[proxy.index()].loaded_instances;
             let has_it =
                 loaded.iter().any(|one| one.0 == name(host.id) && port.is_none_or(|port| port == one.1));
             self.require(Rule::DrainedGetsNoTraffic, !has_it, || {
                 format!(
                     "instance {port:?} of {} is drained, and {} has {loaded:?}",
                     name(host.id),
-                    name(balancer)
+                    name(proxy)
                 )
             })?;
         }
@@ -95,16 +95,16 @@ impl Judge {
     }
 }
 
-/// The confirmed drains of a host and of its containers, each with a balancer that it binds. Only a container has a port.
+/// The confirmed drains of a host and of its containers, each with a load balancer that it binds. Only a container has a port.
 pub(super) fn drains(world: &SiteWorld<'_>, host: &SiteHost) -> impl Iterator<Item = (Option<u16>, HostId)> {
     let truth = &world.env.truth;
-    let of_host = truth.bound_balancers((host.id, Scope::Host), world.now).map(|balancer| (None, *balancer));
+    let of_host = truth.bound_balancers((host.id, Scope::Host), world.now).map(|proxy| (None, *proxy));
     // The drain of an instance ends with it. It may come back if its agent has missed the signal.
     let is_running =
         |port| host.docker.containers.values().any(|one| one.port == port && one.state == Run::Running);
     let single =
         truth.instances.drained().filter(move |(owner, port, _)| *owner == host.id && is_running(*port));
-    of_host.chain(single.map(|(_, port, balancer)| (Some(port), balancer)))
+    of_host.chain(single.map(|(_, port, proxy)| (Some(port), proxy)))
 }
 
 pub(super) fn has_drain(host: &SiteHost) -> bool {
@@ -123,7 +123,7 @@ pub(in crate::agents) fn serving(world: &SiteWorld<'_>) -> BTreeSet<(String, u16
     present(world).filter(is_in_service).flat_map(of_host).collect()
 }
 
-/// Compares what a host announces with its containers and registrations, and its catalog and balancer with all hosts.
+/// Compares what a host announces with its containers and registrations, and its catalog and load balancer with all hosts.
 pub(super) fn disagreement(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
     if !world.env.plan.has_instances || host.role.speaks_serf {
         return None;
@@ -165,7 +165,7 @@ pub(super) fn disagreement(world: &SiteWorld<'_>, host: &SiteHost) -> Option<Str
     }
     let wanted = serving(world);
     let is_behind =
-        host.role.is_balancer && host.loaded_instances != wanted && wanted.len() >= world.env.plan.at_least;
+        host.role.is_proxy && host.loaded_instances != wanted && wanted.len() >= world.env.plan.at_least;
     (!own.is_empty() || is_behind).then(|| {
         format!(
             "{} announces {own:?} in excess, or has {:?} for {wanted:?}",

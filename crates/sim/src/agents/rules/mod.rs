@@ -22,12 +22,12 @@ use villein_core::time::{Duration, Instant};
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// Time in which a balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
+/// Time in which a load balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
 const FOLLOW: Duration = Duration::from_secs(16);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rule {
-    /// After a successful drain, no live balancer has the host.
+pub enum Rule {
+    /// After a successful drain, no live load balancer has the host.
     DrainedGetsNoTraffic,
     /// Nor has a client of the Consul API there, unless the drain has named it.
     DrainsReachReaders,
@@ -35,11 +35,11 @@ pub(super) enum Rule {
     OutcomeIsTrue,
     /// What is down is announced within the time of its checks, and is not put back in service.
     UnhealthyIsOut,
-    /// What is announced as out leaves each balancer that is in contact with its host, also right after a start.
+    /// What is announced as out leaves each load balancer that is in contact with its host, also right after a start.
     BalancersFollow,
     /// A container that has been announced stays so while it runs, through restarts of the agent and outages of Docker.
     InstancesStay,
-    /// A container that crashes, or is told to stop, is out at once.
+    /// A container that crashes, or is asked to stop, is out at once.
     StoppedIsOut,
     /// No check or handler runs much longer than its timeout while an agent knows of it.
     TimeoutsHold,
@@ -51,7 +51,7 @@ pub(super) enum Rule {
     NoEventTwice,
     /// No agent exits, panics or spins by itself.
     KeepsRunning,
-    /// At rest, member lists and balancers agree with what each host announces, and the duty runs.
+    /// At rest, member lists and load balancers agree with what each host announces, and the duty runs.
     Converges,
     /// At rest, so do the lists that handlers and clients of `/v1/events` have kept.
     StreamsAddUp,
@@ -103,10 +103,10 @@ impl Rule {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Violation {
-    pub(super) rule: Rule,
-    pub(super) at: Instant,
-    pub(super) what: String,
+pub struct Violation {
+    pub rule: Rule,
+    pub at: Instant,
+    pub what: String,
 }
 
 impl fmt::Display for Violation {
@@ -117,19 +117,19 @@ impl fmt::Display for Violation {
 
 /// Checks the rules that must always hold.
 #[derive(Default)]
-pub(super) struct Judge {
+pub(super) struct Oracle {
     /// Rules that have had something to decide.
     pub(super) applied: Vec<Rule>,
     /// Subjects that a run of an agent announces as in service, and since when.
     in_service: BTreeMap<(HostId, u64, Scope), Instant>,
-    /// Instances that a balancer has although nothing keeps it from dropping them, and since when.
+    /// Instances that a load balancer has although nothing keeps it from dropping them, and since when.
     overdue: BTreeMap<(HostId, HostId, Service), Instant>,
     announced: instances::Announced,
 }
 
 type Verdict = Result<(), (Rule, String)>;
 
-impl Judge {
+impl Oracle {
     pub(super) fn check(&mut self, world: &SiteWorld<'_>) -> Result<(), Violation> {
         self.check_all(world).map_err(|(rule, what)| Violation { rule, at: world.now, what })
     }
@@ -154,7 +154,7 @@ impl Judge {
                 self.drain_state(world, (host.id, scope), &tags)?;
                 self.health(host, scope, &tags, world.now)?;
             }
-            self.balancers(world, host.id, &tags, &overdue)?;
+            self.proxies(world, host.id, &tags, &overdue)?;
             self.timeouts(host, world.now)?;
         }
         self.instances(world)?;
@@ -181,7 +181,7 @@ impl Judge {
         Ok(())
     }
 
-    fn balancers(
+    fn proxies(
         &mut self,
         world: &SiteWorld<'_>,
         host: HostId,
@@ -189,31 +189,31 @@ impl Judge {
         before: &BTreeMap<(HostId, HostId, Service), Instant>,
     ) -> Verdict {
         let now = world.now;
-        // A balancer that misses more members may take itself for partitioned, and then holds its files.
+        // A load balancer that misses more members may take itself for partitioned, and then holds its files.
         let down = world.hosts.iter().filter(|host| world.working(host.id).is_none()).count();
         if world.env.plan.at_least > 0 || down > 1 || world.env.truth.is_network_unsettled(now) {
             return Ok(());
         }
-        // After a failure, a balancer pauses for up to 5 minutes.
-        let is_able = |balancer: &&SiteHost| {
-            balancer.role.is_balancer
-                && world.working(balancer.id).is_some()
-                && balancer.bad_reload.1.max(balancer.full_until) == Instant::ORIGIN
-                && now > balancer.slow_until
-                && balancer.agent.node().others_live()
+        // After a failure, a load balancer pauses for up to 5 minutes.
+        let is_able = |proxy: &&SiteHost| {
+            proxy.role.is_proxy
+                && world.working(proxy.id).is_some()
+                && proxy.bad_reload.1.max(proxy.full_until) == Instant::ORIGIN
+                && now > proxy.slow_until
+                && proxy.agent.node().others_live()
         };
-        for balancer in world.hosts.iter().filter(is_able) {
-            for (&service, servers) in &balancer.loaded {
+        for proxy in world.hosts.iter().filter(is_able) {
+            for (&service, servers) in &proxy.loaded {
                 if servers.contains(&name(host)) && !serves(tags, service) {
-                    let key = (balancer.id, host, service);
-                    let since = before.get(&key).map_or(now, |since| *since).max(balancer.reloaded);
+                    let key = (proxy.id, host, service);
+                    let since = before.get(&key).map_or(now, |since| *since).max(proxy.reloaded);
                     self.overdue.insert(key, since);
                     self.require(Rule::BalancersFollow, now <= since + FOLLOW, || {
                         format!(
                             "{service:?} on {} has been out of service since {}, but {} still lists it",
                             name(host),
                             time(since),
-                            name(balancer.id)
+                            name(proxy.id)
                         )
                     })?;
                 }
@@ -234,12 +234,12 @@ impl Judge {
     }
 
     fn traffic(&mut self, world: &SiteWorld<'_>, host: HostId, scope: Scope) -> Verdict {
-        for balancer in world.env.truth.bound_balancers((host, scope), world.now) {
-            let loaded = &world.hosts[balancer.index()].loaded;
+        for proxy in world.env.truth.bound_balancers((host, scope), world.now) {
+            let loaded = &world.hosts[proxy.index()].loaded;
             let has_it =
                 loaded.iter().any(|(service, hosts)| scope.covers(*service) && hosts.contains(&name(host)));
             self.require(Rule::DrainedGetsNoTraffic, !has_it, || {
-                format!("{scope:?} of {} is drained, but {} lists {loaded:?}", name(host), name(*balancer))
+                format!("{scope:?} of {} is drained, but {} lists {loaded:?}", name(host), name(*proxy))
             })?;
         }
         Ok(())

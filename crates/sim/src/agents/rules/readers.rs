@@ -1,25 +1,25 @@
 //! The rules about clients of the Consul API.
 
 use super::rest::{present, serving};
-use super::{Judge, Rule, Verdict, instances};
+use super::{Oracle, Rule, Verdict, instances};
 use crate::agents::plan::{APP, Scope, Service, name};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use std::collections::BTreeSet;
 
-impl Judge {
+impl Oracle {
     pub(super) fn readers(&mut self, world: &SiteWorld<'_>) -> Verdict {
-        for balancer in &world.hosts {
-            for (at, reader) in balancer.readers.iter().enumerate().filter(|(_, reader)| reader.is_bound) {
-                for (host, port) in world.hosts.iter().flat_map(|host| drained(world, host, balancer.id)) {
+        for proxy in &world.hosts {
+            for (at, reader) in proxy.readers.iter().enumerate().filter(|(_, reader)| reader.is_bound) {
+                for (host, port) in world.hosts.iter().flat_map(|host| drained(world, host, proxy.id)) {
                     let has_it = reader
                         .servers
                         .iter()
                         .any(|one| one.0 == name(host) && port.is_none_or(|port| port == one.1));
                     self.require(Rule::DrainsReachReaders, !has_it, || {
-                        let (host, balancer) = (name(host), name(balancer.id));
+                        let (host, proxy) = (name(host), name(proxy.id));
                         format!(
-                            "port {port:?} of {host} is drained, but reader {at} on {balancer} has {:?}",
+                            "port {port:?} of {host} is drained, but reader {at} on {proxy} has {:?}",
                             reader.servers
                         )
                     })?;
@@ -30,11 +30,11 @@ impl Judge {
     }
 }
 
-/// The ports of a host to which a balancer must send no traffic. `None` stands for all.
-fn drained(world: &SiteWorld<'_>, host: &SiteHost, balancer: HostId) -> Vec<(HostId, Option<u16>)> {
+/// The ports of a host to which a load balancer must send no traffic. `None` stands for all.
+fn drained(world: &SiteWorld<'_>, host: &SiteHost, proxy: HostId) -> Vec<(HostId, Option<u16>)> {
     let web = world.env.truth.bound_balancers((host.id, Scope::Service(Service::Web)), world.now);
     let all = instances::drains(world, host).chain(web.map(|bound| (Some(Service::Web.port()), *bound)));
-    all.filter(|(_, bound)| *bound == balancer).map(|(port, _)| (host.id, port)).collect()
+    all.filter(|(_, bound)| *bound == proxy).map(|(port, _)| (host.id, port)).collect()
 }
 
 /// Compares the lists of all readers with the instances that must get traffic at rest.

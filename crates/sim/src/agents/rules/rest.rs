@@ -25,7 +25,7 @@ pub(super) fn serving<'w>(world: &'w SiteWorld<'_>, service: Service) -> impl It
     present(world).filter(move |host| serves(&tags_of(host), service))
 }
 
-/// Compares what hosts announce with their configuration, and all member lists, balancers and the duty with that.
+/// Compares what hosts announce with their configuration, and all member lists, load balancers and the duty with that.
 pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
     if let Some(host) = present(world).find(|host| world.working(host.id).is_none()) {
         return Some(format!("{} is down", name(host.id)));
@@ -33,7 +33,7 @@ pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
     let of_host = |host| {
         announcement(host)
             .or_else(|| member_list(world, host))
-            .or_else(|| balancer(world, host))
+            .or_else(|| proxy(world, host))
             .or_else(|| instances::disagreement(world, host))
     };
     present(world).find_map(of_host).or_else(|| duty(world))
@@ -58,8 +58,8 @@ fn member_list(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
     })
 }
 
-fn balancer(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
-    host.loaded.iter().filter(|_| host.role.is_balancer).find_map(|(service, loaded)| {
+fn proxy(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
+    host.loaded.iter().filter(|_| host.role.is_proxy).find_map(|(service, loaded)| {
         let wanted: BTreeSet<String> = serving(world, *service).map(|host| name(host.id)).collect();
         let is_wrong = *loaded != wanted && wanted.len() >= world.env.plan.at_least;
         is_wrong.then(|| format!("{} lists {loaded:?} for {service:?}, expected {wanted:?}", name(host.id)))
@@ -131,7 +131,7 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
         let failed: BTreeSet<String> =
             world.hosts.iter().filter(is_failed).map(|host| name(host.id)).collect();
         let faults = status.faults.iter().filter(|fault| fault.kind == "failed");
-        let said_failed: BTreeSet<String> =
+        let reported_failed: BTreeSet<String> =
             faults.flat_map(|fault| &fault.hosts).map(ToString::to_string).collect();
         let items = status
             .lists
@@ -139,19 +139,21 @@ pub(in crate::agents) fn status(world: &SiteWorld<'_>) -> Option<String> {
             .filter(|list| list.title == title::OUT_OF_SERVICE)
             .flat_map(|list| &list.items);
         let items = items.filter(|item| item.text.to_string().contains("drained"));
-        let said_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
-        let (said, wanted) =
-            ((status.alive as usize, said_failed, &said_drained), (present(world).count(), failed, &drained));
-        (said != wanted).then(|| {
+        let reported_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
+        let (reported, wanted) = (
+            (status.alive as usize, reported_failed, &reported_drained),
+            (present(world).count(), failed, &drained),
+        );
+        (reported != wanted).then(|| {
             format!(
-                "status on {} reports {said:?} as alive, failed and drained, expected {wanted:?}",
+                "status on {} reports {reported:?} as alive, failed and drained, expected {wanted:?}",
                 name(host.id)
             )
         })
     })
 }
 
-/// The services that have no healthy instance. The files of the balancers name all of them.
+/// The services that have no healthy instance. The files of the load balancers name all of them.
 fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
     let down = Service::ALL.into_iter().filter(|service| serving(world, *service).next().is_none());
     let app = (world.env.plan.has_instances && instances::serving(world).is_empty()).then_some(APP);
@@ -160,15 +162,15 @@ fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
 
 pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
     let wanted = unavailable(world);
-    // An agent in Serf's dialect cannot ask the balancers what their files need.
+    // An agent in Serf's dialect cannot ask the load balancers what their files need.
     present(world).filter(|host| !host.role.speaks_serf).find_map(|host| {
         let status = host.status.as_ref()?;
         let critical =
             status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
-        let said: BTreeSet<String> = critical.map(|fault| fault.subject.to_string()).collect();
-        let is_wrong = said != wanted || !wanted.is_empty() && status.verdict == "well";
+        let reported: BTreeSet<String> = critical.map(|fault| fault.subject.to_string()).collect();
+        let is_wrong = reported != wanted || !wanted.is_empty() && status.verdict == "well";
         is_wrong.then(|| {
-            format!("status on {} reports {said:?} as unavailable, expected {wanted:?}", name(host.id))
+            format!("status on {} reports {reported:?} as unavailable, expected {wanted:?}", name(host.id))
         })
     })
 }

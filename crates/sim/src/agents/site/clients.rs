@@ -9,7 +9,8 @@ use crate::agents::world::Message;
 use crate::network::HostId;
 use std::net::SocketAddr;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
-use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp, Input};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
 use villein_core::time::Duration;
 use villein_rpc::internal::{AnyRequest, Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
@@ -278,15 +279,15 @@ impl SiteWorld<'_> {
         };
         self.count(format!("drain {name}"));
         let is_confirmed = matches!(outcome, Some(Outcome::Confirmed { .. }));
-        let balancers = self.live_balancers(host);
+        let proxies = self.live_balancers(host);
         if is_of_instance {
             return self
                 .env
                 .truth
                 .instances
-                .on_drained(conn, if is_confirmed { balancers } else { Vec::new() });
+                .on_drained(conn, if is_confirmed { proxies } else { Vec::new() });
         }
-        self.env.truth.on_outcome(conn, outcome, balancers);
+        self.env.truth.on_outcome(conn, outcome, proxies);
         if let Some((key, was_off)) = script {
             self.continue_script(host, key, was_off, is_confirmed);
         }

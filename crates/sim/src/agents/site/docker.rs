@@ -11,7 +11,7 @@ use crate::network::HostId;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_agent::internal::io::ExtInput;
+use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildId, ChildStatus, FileContents};
 use villein_core::time::{Duration, Instant};
 
@@ -133,7 +133,7 @@ impl SiteWorld<'_> {
         let host = &mut self.hosts[id.index()];
         host.docker.down_until = host.docker.down_until.max(self.now + time);
         if let Some((_, request)) = host.docker.stream.take().filter(|(run, _)| *run == host.run.number) {
-            self.post(id, Duration::ZERO, Message::Extension(ExtInput::UnixEnd(request, None)));
+            self.post(id, Duration::ZERO, Input::UnixEnd { id: request, error: None });
         }
     }
 
@@ -167,7 +167,7 @@ impl SiteWorld<'_> {
             };
             self.post(id, delay, data(number, response));
         }
-        self.post(id, delay, Message::Extension(ExtInput::UnixEnd(number, error)));
+        self.post(id, delay, Input::UnixEnd { id: number, error: error.map(Into::into) });
     }
 
     pub(super) fn probe_container(&mut self, id: HostId, child: ChildId, addr: SocketAddr) {
@@ -180,5 +180,5 @@ impl SiteWorld<'_> {
 }
 
 fn data(request: u64, text: String) -> Message {
-    Message::Extension(ExtInput::UnixData(request, FileContents(text.into_bytes())))
+    Input::UnixData { id: request, bytes: FileContents(text.into_bytes()) }.into()
 }

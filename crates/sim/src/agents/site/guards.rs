@@ -11,7 +11,8 @@ use villein_agent::internal::features::duties::guard::{
     Action, Conversation, GuardSpec, GuardState, Input, Job, ORDER, Place,
 };
 use villein_agent::internal::features::duties::supervisor::guard_file;
-use villein_agent::io::{self, ChildId, ChildStatus, Conn, Printed, Program};
+use villein_agent::internal::io::Input as AgentInput;
+use villein_agent::io::{ChildId, ChildStatus, Conn, Printed, Program};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::{Lock, LockState, Resume};
 
@@ -55,7 +56,7 @@ impl SiteWorld<'_> {
         let (parent, state, request) =
             ((host.run.number, child), GuardState::new(spec.wishes()), spec.request(DUTY.into()));
         host.guard = Some(Guard { number, parent, state, request, link, runs_job: false, timer: None });
-        self.tell_guard(id, Duration::ZERO, Input::Time);
+        self.send_to_guard(id, Duration::ZERO, Input::Time);
     }
 
     fn link(&mut self, id: HostId) -> Option<(u64, Conversation)> {
@@ -66,7 +67,7 @@ impl SiteWorld<'_> {
         self.hosts[id.index()].guard.as_mut()
     }
 
-    fn tell_guard(&mut self, id: HostId, delay: Duration, input: Input) {
+    fn send_to_guard(&mut self, id: HostId, delay: Duration, input: Input) {
         if let Some(number) = self.guard(id).map(|guard| guard.number) {
             self.plan(delay, Event::Guard(id, number, input));
         }
@@ -75,7 +76,7 @@ impl SiteWorld<'_> {
     pub(super) fn signal_guard(&mut self, id: HostId, child: ChildId) {
         let run = self.hosts[id.index()].run.number;
         if self.guard(id).is_some_and(|guard| guard.parent == (run, child)) {
-            self.tell_guard(id, Duration::ZERO, Input::Told(TERMINATED));
+            self.send_to_guard(id, Duration::ZERO, Input::Told(TERMINATED));
         }
     }
 
@@ -83,7 +84,7 @@ impl SiteWorld<'_> {
         let Some(guard) = self.guard(id) else { return };
         if guard.link.take_if(|(conn, _)| is_broken(*conn)).is_some() {
             let number = guard.number;
-            self.tell_guard(id, Duration::ZERO, Input::Gone("the agent is gone".to_owned(), true));
+            self.send_to_guard(id, Duration::ZERO, Input::Gone("the agent is gone".to_owned(), true));
             self.plan(SEEK, Event::GuardSeeks(id, number));
         }
     }
@@ -106,7 +107,7 @@ impl SiteWorld<'_> {
         conversation.push(bytes);
         conversation.read(&place, &mut inputs).expect("the agent speaks RPC");
         for input in inputs {
-            self.tell_guard(id, Duration::ZERO, input);
+            self.send_to_guard(id, Duration::ZERO, input);
         }
     }
 
@@ -125,7 +126,7 @@ impl SiteWorld<'_> {
             guard.state.deadline().map(|due| Instant::from_nanos(due).max(now + Duration::from_micros(10)));
         if let Some(due) = due.filter(|due| guard.timer.is_none_or(|timer| *due < timer || timer <= now)) {
             guard.timer = Some(due);
-            self.tell_guard(id, due.since(now), Input::Time);
+            self.send_to_guard(id, due.since(now), Input::Time);
         }
         for action in actions {
             self.trace(id, format_args!("GUARD {action:.80?}"));
@@ -137,8 +138,8 @@ impl SiteWorld<'_> {
         let (quick, ignores_signals) = (self.quick(), self.has(Fault::DeafJob));
         let Some(guard) = self.guard(id) else { return };
         match action {
-            Action::Clear => self.tell_guard(id, quick, Input::Cleared(false)),
-            Action::Prepare => self.tell_guard(id, quick, Input::Ready),
+            Action::Clear => self.send_to_guard(id, quick, Input::Cleared(false)),
+            Action::Prepare => self.send_to_guard(id, quick, Input::Ready),
             Action::Ask { takes_back } => {
                 guard.request.take_back = takes_back;
                 self.ask_for_lease(id, None);
@@ -169,7 +170,7 @@ impl SiteWorld<'_> {
             }
             Action::Run(_) => guard.runs_job = true,
             Action::Terminate | Action::Kill if guard.runs_job && !ignores_signals => {
-                self.tell_guard(id, quick, Input::Ended(Job::Main, TERMINATED));
+                self.send_to_guard(id, quick, Input::Ended(Job::Main, TERMINATED));
             }
             Action::Exit(status) => self.end_guard(id, status),
             _ => {}
@@ -202,7 +203,7 @@ impl SiteWorld<'_> {
         if is_parent_there {
             let (status, output, errors) =
                 (ChildStatus::Exited(status.into()), Printed::default(), Printed::default());
-            self.post(id, Duration::ZERO, io::Input::ProgramEnded { id: child, status, output, errors });
+            self.post(id, Duration::ZERO, AgentInput::ProgramEnded { id: child, status, output, errors });
         }
     }
 }

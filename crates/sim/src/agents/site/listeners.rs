@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
 use villein_agent::internal::agent::{knows_instances, lists};
+use villein_agent::internal::io::Input;
 use villein_agent::internal::model::service::instance::{self, state};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Socket};
 use villein_core::internal::catalog::Lists;
 use villein_core::time::Duration;
 

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use villein_agent::Agent;
-use villein_agent::config::{self, File, HostFacts, Sources};
+use villein_agent::config::{self, HostFacts};
 use villein_agent::internal::agent::new_extended;
-use villein_agent::internal::config::extension::{NewKeys, SourcesExtension, merge};
+use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::io::ConfigFile;
 use villein_core::internal::Snapshot;
 use villein_core::text::Text;
@@ -70,14 +70,14 @@ pub(in crate::agents) struct Machine {
     pub(super) backup: Option<Image>,
     pub(in crate::agents) children: BTreeMap<ChildKey, Child>,
     pub(super) guard: Option<Guard>,
-    /// Names of the hosts to which the balancer sends the traffic of each service.
+    /// Names of the hosts to which the load balancer sends the traffic of each service.
     pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
     /// The same for the instances of [`APP`]: host and port.
     pub(in crate::agents) loaded_instances: BTreeSet<(String, u16)>,
     /// One for each of the readers in its role.
     pub(in crate::agents) readers: Vec<Reader>,
     pub(in crate::agents) docker: Docker,
-    /// What its handlers have been told.
+    /// What its handlers have received.
     pub(in crate::agents) handled: Folded,
     pub(in crate::agents) watcher: Watcher,
     /// The last answers of its agent to a DNS query and to `status`.
@@ -118,7 +118,7 @@ impl Machine {
         };
         let file = |service: Service| {
             json!({
-                "path": balancer_file(service), "template": TEMPLATE.0, "service": service.name(),
+                "path": proxy_file(service), "template": TEMPLATE.0, "service": service.name(),
                 "reload": format!("reload-{}", self.reload_version), "at_least": plan.at_least,
             })
         };
@@ -142,7 +142,7 @@ impl Machine {
         let mut app = file(Service::Web);
         (app["path"], app["template"], app["service"]) = (APP_FILE.into(), APP_TEMPLATE.0.into(), APP.into());
         files.extend(plan.has_instances.then_some(app));
-        set(role.is_balancer, "files", files.into());
+        set(role.is_proxy, "files", files.into());
         set(plan.has_instances && !role.speaks_serf, "docker", true.into());
         let check = json!({"name": "host", "command": CHECK, "every": every, "timeout": timeout, "failures": CHECK_FAILURES});
         set(role.has_check, "checks", json!([check]));
@@ -171,9 +171,8 @@ impl Machine {
         now: Instant,
     ) -> Agent {
         let file = self.config_file(plan);
-        let paths = vec![file.path.clone().into()];
-        let (released, merged) =
-            merge(&[file], &File::default(), &NewKeys::default()).expect("the configuration is valid");
+        let mut sources = RawSources { paths: vec![file.path.clone().into()], ..RawSources::default() };
+        sources.read(&[file]).expect("the configuration is valid");
         let machine =
             config::Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
         let mut facts = HostFacts::new(addr(HostId(self.index)), machine);
@@ -182,14 +181,9 @@ impl Machine {
                 serde_json::from_slice(bytes).expect("the agent writes JSON");
             facts.tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         }
-        let sources = Sources { paths, flags: File::default(), merged: released.file };
-        let config = merged.config(sources, facts).expect("the configuration is valid");
-        let extension = SourcesExtension {
-            merged,
-            machine_id: Some(u64::from(self.index) + 1),
-            ..SourcesExtension::default()
-        };
-        new_extended(config, extension, seed, Snapshot::parse(snapshot, true), now)
+        let setup =
+            Setup::new(sources, facts, Some(u64::from(self.index) + 1)).expect("the configuration is valid");
+        new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
     }
 
     /// Begins an outage, or extends the present one.
@@ -216,10 +210,10 @@ impl SiteHost {
         self.load();
     }
 
-    /// Has the balancer read its files.
+    /// Has the load balancer read its files.
     pub(super) fn load(&mut self) {
         for service in Service::ALL {
-            let servers = self.file(&balancer_file(service)).lines().map(str::to_owned).collect();
+            let servers = self.file(&proxy_file(service)).lines().map(str::to_owned).collect();
             self.loaded.insert(service, servers);
         }
         let server = |line: &str| {
@@ -237,6 +231,6 @@ impl SiteHost {
     }
 }
 
-fn balancer_file(service: Service) -> String {
+fn proxy_file(service: Service) -> String {
     format!("/etc/lb/{}.cfg", service.name())
 }

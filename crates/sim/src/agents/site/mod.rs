@@ -31,8 +31,8 @@ use std::net::SocketAddr;
 use villein_agent::Agent;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
-use villein_agent::internal::io::{ExtAction, ExtInput};
-use villein_agent::io::{self, Action, Conn, Input, KeepOp, ProcessEnv, Socket};
+use villein_agent::internal::io::{Action, Input};
+use villein_agent::io::{self, Conn, KeepOp, ProcessEnv, Socket};
 use villein_core::time::Duration;
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
@@ -88,18 +88,13 @@ impl Environment for Site<'_> {
         }
     }
 
-    fn perform_extension(world: &mut World<Self>, host: HostId, action: &ExtAction) {
-        match action {
-            ExtAction::ListListeners { id, ports } => world.list_listeners(host, *id, ports),
-            ExtAction::ProbeAccepts { id, addr, .. } => world.probe_container(host, *id, *addr),
-            ExtAction::UnixRequest { id, request, .. } => world.on_docker_request(host, *id, request),
-            // The disks of a site have no permissions, and its Docker never hangs.
-            ExtAction::CheckWritable(_) | ExtAction::UnixClose(_) => {}
-        }
-    }
-
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
         match action {
+            Action::ListListeners { id, ports } => world.list_listeners(host, id, ports),
+            Action::ProbeAccepts { id, addr, .. } => world.probe_container(host, id, addr),
+            Action::UnixRequest { id, request, .. } => world.on_docker_request(host, id, request),
+            // The disks of a site have no permissions, and its Docker never hangs.
+            Action::CheckWritable(_) | Action::UnixClose(_) => {}
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
             Action::Conn { conn: Conn::Http(conn), op } if conn & CONSUL_CONN != 0 => {
                 world.on_reader(host, conn, op);
@@ -225,7 +220,7 @@ impl<'a> SiteWorld<'a> {
         self.replace_agent(id, agent);
         let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
         let run_files = machine::RUN_FILES.into();
-        self.give(id, ExtInput::Enable);
+        self.give(id, Input::Enable);
         self.give(id, Input::Surroundings(ProcessEnv { boot, run_files, service, is_first: false }));
         self.give(id, Input::Started);
         self.give(id, Input::EventsRead(&events));

@@ -8,7 +8,8 @@ use crate::agents::plan::{Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
 use crate::network::{Change, HostId};
 use villein_agent::internal::client::exec::Pace;
-use villein_agent::io::{Input, Signal};
+use villein_agent::internal::io::Input;
+use villein_agent::io::Signal;
 use villein_core::time::{Duration, Instant};
 
 pub(super) const UNIT: &str = "villein.service";

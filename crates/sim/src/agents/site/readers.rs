@@ -13,7 +13,8 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Conn, ConnEvent, ConnOp};
 use villein_core::time::Duration;
 use villein_rpc::response::Finding;
 

@@ -29,8 +29,8 @@ struct Drain {
     conn: u64,
     /// The run that it has drained; `None` if it has ended a drain.
     port: Option<u16>,
-    /// Balancers for which its success speaks.
-    balancers: Vec<HostId>,
+    /// Load balancers for which its success speaks.
+    proxies: Vec<HostId>,
 }
 
 impl Instances {
@@ -45,12 +45,12 @@ impl Instances {
     }
 
     pub(in crate::agents) fn on_drain(&mut self, conn: u64, subject: Subject, port: Option<u16>) {
-        self.drains.insert(subject, Drain { conn, port, balancers: Vec::new() });
+        self.drains.insert(subject, Drain { conn, port, proxies: Vec::new() });
     }
 
-    pub(in crate::agents) fn on_drained(&mut self, conn: u64, balancers: Vec<HostId>) {
+    pub(in crate::agents) fn on_drained(&mut self, conn: u64, proxies: Vec<HostId>) {
         if let Some(drain) = self.drains.values_mut().find(|drain| drain.conn == conn) {
-            drain.balancers = balancers;
+            drain.proxies = proxies;
         }
     }
 
@@ -66,9 +66,9 @@ impl Instances {
         self.registrations.retain(|(owner, _), _| *owner != host);
     }
 
-    /// A balancer has the files of its new disk.
+    /// A load balancer has the files of its new disk.
     pub(in crate::agents) fn on_disk_replaced(&mut self, host: HostId) {
-        self.drains.values_mut().for_each(|drain| drain.balancers.retain(|balancer| *balancer != host));
+        self.drains.values_mut().for_each(|drain| drain.proxies.retain(|proxy| *proxy != host));
     }
 
     /// Whether a registration must be there at rest; `None` if that is not known.
@@ -81,10 +81,10 @@ impl Instances {
         self.drains.contains_key(&subject)
     }
 
-    /// Each confirmed drain: host and port of the container, and a balancer that must not have it.
+    /// Each confirmed drain: host and port of the container, and a load balancer that must not have it.
     pub(in crate::agents) fn drained(&self) -> impl Iterator<Item = (HostId, u16, HostId)> {
         let all =
-            self.drains.iter().filter_map(|((host, _), drain)| Some((*host, drain.port?, &drain.balancers)));
-        all.flat_map(|(host, port, balancers)| balancers.iter().map(move |balancer| (host, port, *balancer)))
+            self.drains.iter().filter_map(|((host, _), drain)| Some((*host, drain.port?, &drain.proxies)));
+        all.flat_map(|(host, port, proxies)| proxies.iter().map(move |proxy| (host, port, *proxy)))
     }
 }

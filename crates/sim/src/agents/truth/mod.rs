@@ -21,7 +21,7 @@ use villein_core::time::{Duration, Instant};
 /// Agents count `-for` in whole seconds of the time of day.
 const ROUNDING: Duration = Duration::from_secs(1);
 
-/// Time after which an agent must know of a member that runs, or that it is cut off itself.
+/// Time after which an agent must know of a member that runs, or that it is partitioned itself.
 const NOTICE: Duration = Duration::from_secs(10);
 
 /// Time after a partition in which members may still take each other for failed: Serf's interval of reconnection.
@@ -48,8 +48,8 @@ struct Change {
     /// End of the drain, which is `NEVER` without `-for`; `None` for the end of a drain.
     drained_until: Option<Instant>,
     state: State,
-    /// Balancers for which its success speaks.
-    balancers: Vec<HostId>,
+    /// Load balancers for which its success speaks.
+    proxies: Vec<HostId>,
     /// Hosts that have started from a snapshot without it.
     excused: Vec<HostId>,
 }
@@ -71,7 +71,7 @@ impl Change {
         drained_until: Option<Instant>,
         state: State,
     ) -> Change {
-        Change { conn, subject, drained_until, state, balancers: Vec::new(), excused: Vec::new() }
+        Change { conn, subject, drained_until, state, proxies: Vec::new(), excused: Vec::new() }
     }
 }
 
@@ -88,9 +88,9 @@ impl Truth {
     }
 
     /// Without an outcome, the connection has broken.
-    pub(super) fn on_outcome(&mut self, conn: u64, outcome: Option<&Outcome>, balancers: Vec<HostId>) {
+    pub(super) fn on_outcome(&mut self, conn: u64, outcome: Option<&Outcome>, proxies: Vec<HostId>) {
         let change = self.changes.iter_mut().rfind(|change| change.conn == Some(conn)).expect("it was begun");
-        change.balancers = balancers;
+        change.proxies = proxies;
         change.state = match outcome {
             Some(Outcome::Confirmed { .. }) => State::Confirmed,
             Some(Outcome::Refused(_)) => State::Refused,
@@ -104,7 +104,7 @@ impl Truth {
 
     /// A host boots from its own backup, or else from a disk that holds no drain of its own.
     pub(super) fn on_disk_replaced(&mut self, host: HostId, is_backup: bool, now: Instant) {
-        // Its balancer has the files of that disk.
+        // Its load balancer has the files of that disk.
         self.changes.iter_mut().for_each(|change| change.excused.push(host));
         for subject in Scope::ALL.map(|scope| (host, scope)) {
             self.changes.push(Change::new(None, subject, None, State::Confirmed));
@@ -175,7 +175,7 @@ impl Truth {
         !is_drained
     }
 
-    /// The balancers that must send the subject no traffic now.
+    /// The load balancers that must send the subject no traffic now.
     pub(super) fn bound_balancers(
         &self,
         subject: (HostId, Scope),
@@ -188,19 +188,19 @@ impl Truth {
         let change = self.effective(subject).next().filter(holds);
         change
             .into_iter()
-            .flat_map(|change| change.balancers.iter().filter(|host| !change.excused.contains(host)))
+            .flat_map(|change| change.proxies.iter().filter(|host| !change.excused.contains(host)))
     }
 }
 
 impl SiteWorld<'_> {
-    /// The balancers for which a drain on this host speaks if it succeeds now: those that its agent takes for alive, and
+    /// The load balancers for which a drain on this host speaks if it succeeds now: those that its agent takes for alive, and
     /// those of which it has no excuse not to know.
     pub(super) fn live_balancers(&self, host: HostId) -> Vec<HostId> {
         let Some(own) = self.running(host) else { return Vec::new() };
         let now = self.now;
         let is_steady =
             |host| self.working(host).is_some_and(|host| now.since(host.run.frozen_until) > NOTICE);
-        // Of two hosts, neither can tell which one is cut off; so the others must all have been there.
+        // Of two hosts, neither can tell which one is partitioned; so the others must all have been there.
         let knows_of_isolation = |(isolated, time): &(Option<HostId>, Range<Instant>)| {
             *isolated == Some(host)
                 && time.contains(&now)
@@ -215,11 +215,11 @@ impl SiteWorld<'_> {
             .partitions
             .iter()
             .all(|fault| now.since(fault.1.end) > HEALING || knows_of_isolation(fault));
-        let is_live = |balancer: &HostId| {
-            let member = own.agent.node().member(name(*balancer).as_bytes());
+        let is_live = |proxy: &HostId| {
+            let member = own.agent.node().member(name(*proxy).as_bytes());
             member.is_some_and(|member| member.status == Status::Alive)
-                || has_no_excuse && is_steady(host) && is_steady(*balancer)
+                || has_no_excuse && is_steady(host) && is_steady(*proxy)
         };
-        self.hosts.iter().filter(|host| host.role.is_balancer).map(|host| host.id).filter(is_live).collect()
+        self.hosts.iter().filter(|host| host.role.is_proxy).map(|host| host.id).filter(is_live).collect()
     }
 }

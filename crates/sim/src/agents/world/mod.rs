@@ -21,8 +21,8 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
 use villein_agent::internal::agent::begin;
-use villein_agent::internal::io::{AnyAction, AnyInput, ExtAction, ExtInput, all_actions};
-use villein_agent::io::{Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Input, Outbox, Socket};
+use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -46,16 +46,13 @@ pub trait Environment: Sized {
     /// Performs an action of an agent, or passes it on to [`World::perform`].
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>);
 
-    /// Performs an action that only an agent with extensions emits.
-    fn perform_extension(_: &mut World<Self>, _: HostId, _: &ExtAction) {}
-
     /// Whether a message reaches its agent.
     fn admits(_: &mut World<Self>, _: HostId, _: &Message) -> bool {
         true
     }
 
     /// Sees an input and the resulting actions, before they are performed.
-    fn observe(_: &mut World<Self>, _: HostId, _: AnyInput<'_>, _: &Outbox) {
+    fn observe(_: &mut World<Self>, _: HostId, _: Input<'_>, _: &Outbox) {
         // Most environments judge by what the actions do.
     }
 }
@@ -148,8 +145,6 @@ enum Event<E> {
 pub enum Message {
     /// An input that borrows nothing.
     Input(Input<'static>),
-    /// One that only an agent with extensions gets.
-    Extension(ExtInput),
     /// A gossip packet from this address.
     Datagram(SocketAddr, Vec<u8>),
     /// Bytes on a connection.
@@ -333,7 +328,6 @@ impl<E: Environment> World<E> {
         }
         match message {
             Message::Input(input) => self.give(id, input),
-            Message::Extension(input) => self.give(id, input),
             Message::Datagram(from, bytes) => {
                 self.give(id, Input::Datagram { socket: Socket::Gossip, from, bytes: &bytes });
             }
@@ -347,8 +341,8 @@ impl<E: Environment> World<E> {
     }
 
     /// Gives an agent an input, unless it has exited, and performs its actions.
-    pub fn give<'a>(&mut self, id: HostId, input: impl Into<AnyInput<'a>>) {
-        let (clock, input, mut out) = (self.clock(id), input.into(), Outbox::new());
+    pub fn give(&mut self, id: HostId, input: Input<'_>) {
+        let (clock, mut out) = (self.clock(id), Outbox::new());
         let Host { agent, exit: None, run, .. } = &mut self.hosts[id.index()] else { return };
         run.busy = (clock.now, if run.busy.0 == clock.now { run.busy.1 + 1 } else { 0 });
         assert!(run.busy.1 < SPIN, "the agent of host {} spins", id.index());
@@ -359,10 +353,7 @@ impl<E: Environment> World<E> {
         E::observe(self, id, input, &out);
         for action in all_actions(&out) {
             assert_eq!(self.hosts[id.index()].exit, None, "nothing follows an exit: {action:?}");
-            match action {
-                AnyAction::Released(action) => E::perform(self, id, action),
-                AnyAction::Extension(action) => E::perform_extension(self, id, action),
-            }
+            E::perform(self, id, action);
         }
         if self.hosts[id.index()].exit.is_some() {
             self.schedule_tick(id);

@@ -3,7 +3,8 @@
 use super::{Environment, Event, Message, World};
 use crate::network::HostId;
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
+use villein_agent::internal::io::Input;
+use villein_agent::io::{Conn, ConnEvent, ConnOp, StreamId};
 use villein_core::time::Duration;
 
 const REFUSED: &str = "connection refused";

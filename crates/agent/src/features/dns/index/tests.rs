@@ -70,7 +70,7 @@ fn check(index: &Index, ask: fn(&Index, &str) -> String, cases: &[(&str, &str)])
 }
 
 #[test]
-fn a_name_has_one_owner() {
+fn ambiguous_host_name_resolves_to_at_most_one_member() {
     let cases: [(&[&str], &str); 8] = [
         (&["WEB1"], "1"),
         (&["web1.example", "web2"], "1"),
@@ -88,7 +88,7 @@ fn a_name_has_one_owner() {
 }
 
 #[test]
-fn a_host_that_is_away_keeps_what_no_live_one_has_taken() {
+fn departed_host_keeps_name_and_address_until_reused() {
     let away = |name: &[u8], last| Member { status: Status::Left, ..member(name, last, &[("role", "web")]) };
     let index = index([
         away(b"away1", 1),
@@ -106,7 +106,7 @@ fn a_host_that_is_away_keeps_what_no_live_one_has_taken() {
 }
 
 #[test]
-fn a_service_counts_instead_of_the_tag_of_its_name() {
+fn declared_service_overrides_the_tag_of_the_same_name() {
     let index = index([
         member(b"a", 1, &[("service", "web"), ("port", "1")]),
         member(b"b", 2, &[("service", "web"), (SERVICES, "!web:2;+db:5")]),
@@ -117,7 +117,7 @@ fn a_service_counts_instead_of_the_tag_of_its_name() {
 }
 
 #[test]
-fn only_who_lives_and_can_be_reached_counts() {
+fn failed_and_addressless_members_are_not_resolved() {
     let dead = Member { status: Status::Failed, ..member(b"a", 1, &[("role", "web")]) };
     let nowhere =
         Member { addr: WireAddr::from_ip(IpAddr::from([0; 4])), ..member(b"b", 2, &[("role", "web")]) };
@@ -131,7 +131,7 @@ fn only_who_lives_and_can_be_reached_counts() {
 }
 
 #[test]
-fn consuls_names_select_instances_by_their_own_tags() {
+fn consul_names_select_instances_by_instance_tags() {
     let hidden = [("meta.a", "x"), ("consul.id", "x"), ("traefik.enable", "x"), ("traefik.y", "")];
     let lists = list(
         "a",
@@ -172,7 +172,7 @@ fn consuls_names_select_instances_by_their_own_tags() {
 }
 
 #[test]
-fn tags_and_members_keep_their_names_beside_consuls() {
+fn tag_and_member_names_coexist_with_consul_names() {
     let index = index([
         member(b"node", 1, &[(SERVICES, "+web:80"), ("node", "db")]),
         member(b"service", 2, &[("_tcp", "_web")]),
@@ -204,7 +204,7 @@ fn tags_and_members_keep_their_names_beside_consuls() {
 }
 
 #[test]
-fn a_host_without_a_name_of_its_own_is_in_srv_by_its_address() {
+fn srv_target_of_a_host_without_dns_name_is_its_address() {
     let tags = [(SERVICES, "+web:80"), ("role", "web"), ("port", "81")];
     let members = [
         member(b"web1.east", 1, &tags),

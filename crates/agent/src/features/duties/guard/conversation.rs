@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_counts_only_on_the_host_of_its_agent() {
+    fn lease_is_valid_only_on_the_host_of_its_agent() {
         let second = 1_000_000_000;
         let place = Place { boot: "b1".to_owned(), now: 100 * second };
         let held = |boot: &str, clock| Held { boot: boot.into(), clock: clock * second, ..Held::default() };

@@ -1,7 +1,7 @@
 //! The commands that a guard runs under its lease, and what the exit of each one means.
 
 use super::eligibility::{CheckFailure, Checked, PROOF};
-use super::state::{GuardState, Phase, Then};
+use super::state::{GuardState, NextStep, Phase};
 use super::termination::{Rules, Stopped, Termination};
 use super::{Action, Job, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::gotext::duration;
@@ -28,7 +28,8 @@ fn duration_text(time: Nanos) -> String {
 impl GuardState {
     /// Begins to end what earlier guards have left. Nothing interrupts that.
     pub(super) fn clear(&mut self, out: &mut Vec<Action>) {
-        self.phase = Phase::Clearing(if self.wishes.only_clears { Then::Exit(0) } else { Then::Again(0) });
+        self.phase =
+            Phase::Clearing(if self.wishes.only_clears { NextStep::Exit(0) } else { NextStep::Again(0) });
         out.push(Action::Clear);
         if self.wishes.is_duty {
             out.push(Action::State(Ability::Able, String::new()));
@@ -57,7 +58,7 @@ impl GuardState {
     /// Ends everything, and then the guard.
     pub(super) fn on_stop_requested(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
         self.wishes.at_least = 0;
-        let then = Then::Exit(status);
+        let then = NextStep::Exit(status);
         match &mut self.phase {
             Phase::Over => {}
             Phase::Keeping(_, after) => {
@@ -65,7 +66,7 @@ impl GuardState {
                 self.release(now, after, out);
             }
             Phase::Clearing(after) | Phase::Ending(after) | Phase::Returning(_, after) => {
-                if matches!(after, Then::Again(_)) {
+                if matches!(after, NextStep::Again(_)) {
                     *after = then;
                 }
             }
@@ -76,17 +77,17 @@ impl GuardState {
     /// Ends everything because the lease ends.
     pub(super) fn lose(&mut self, out: &mut Vec<Action>) {
         self.wishes.at_least = 0;
-        let then = if self.wishes.is_duty { Then::Again(0) } else { Then::Exit(LOST) };
+        let then = if self.wishes.is_duty { NextStep::Again(0) } else { NextStep::Exit(LOST) };
         self.end(then, out);
     }
 
     /// The lease is asked for again after this pause, unless the user does not want to wait.
-    pub(super) fn again_or(&self, pause: Nanos) -> Then {
-        if self.wishes.waits { Then::Again(pause) } else { Then::Exit(NOT_NOW) }
+    pub(super) fn again_or(&self, pause: Nanos) -> NextStep {
+        if self.wishes.waits { NextStep::Again(pause) } else { NextStep::Exit(NOT_NOW) }
     }
 
     /// Begins to end all that runs.
-    pub(super) fn end(&mut self, then: Then, out: &mut Vec<Action>) {
+    pub(super) fn end(&mut self, then: NextStep, out: &mut Vec<Action>) {
         self.fitness.call_off(out);
         let rules = Rules {
             // A `start` that still runs is ended first, or it could bring the service up behind `stop`.
@@ -136,12 +137,12 @@ impl GuardState {
             (Job::Main, Phase::Working) if self.wishes.is_duty && !self.wishes.serves => {
                 self.on_run_ended(now, status, out);
             }
-            (Job::Main, Phase::Working) if !self.wishes.serves => self.end(Then::Exit(status), out),
+            (Job::Main, Phase::Working) if !self.wishes.serves => self.end(NextStep::Exit(status), out),
             (Job::Fence | Job::Main, Phase::Fencing | Phase::Working) => {
                 let name = self.named(job);
                 self.print(format!("The {name} command failed with status {status}."));
                 let pause = self.fitness.fail(format!("its {name} command failed with status {status}"));
-                let then = if job == Job::Main { Then::Again(pause) } else { self.again_or(pause) };
+                let then = if job == Job::Main { NextStep::Again(pause) } else { self.again_or(pause) };
                 self.end(then, out);
             }
             _ => {}
@@ -169,7 +170,7 @@ impl GuardState {
             "The command exited {how}. Requesting the lease again in {}.",
             duration_text(pause)
         ));
-        self.end(Then::Again(pause), out);
+        self.end(NextStep::Again(pause), out);
     }
 
     fn on_checked(&mut self, now: Nanos, status: u8, out: &mut Vec<Action>) {
@@ -177,7 +178,7 @@ impl GuardState {
         if checked == Checked::Good {
             // From now on the lease can be had from a host that has it, too.
             if self.phase == Phase::Asking && !self.takes_back && self.fitness.takes_back() {
-                self.end(Then::Again(0), out);
+                self.end(NextStep::Again(0), out);
             }
             return;
         }
@@ -244,13 +245,13 @@ impl GuardState {
         match self.phase {
             Phase::Resting(_) if self.alone_since.is_some_and(|since| now >= since + NO_AGENT) => {
                 self.print("The agent did not come back.");
-                self.end(Then::Exit(LOST), out);
-                self.pass_ending(now, Then::Exit(LOST), out);
+                self.end(NextStep::Exit(LOST), out);
+                self.pass_ending(now, NextStep::Exit(LOST), out);
             }
             Phase::Resting(until) if now >= until && self.may_ask() => {
                 self.phase = Phase::Asking;
                 (self.is_asked, self.status) = (true, None);
-                self.told.clear();
+                self.logged_reason.clear();
                 self.takes_back = self.fitness.takes_back();
                 out.push(Action::Ask { takes_back: self.takes_back });
             }
@@ -266,7 +267,7 @@ impl GuardState {
         }
     }
 
-    fn pass_ending(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+    fn pass_ending(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
         let span = self.span();
         let is_done = self.ending.pass(now, self.is_busy, span, out);
         if !self.is_late && span.is_some_and(|(_, until)| now >= until) {
@@ -296,7 +297,7 @@ impl GuardState {
         }
         let keeps = self.began + self.wishes.at_least;
         match span {
-            Some((_, until)) if now < keeps.min(until) && matches!(then, Then::Exit(_)) => {
+            Some((_, until)) if now < keeps.min(until) && matches!(then, NextStep::Exit(_)) => {
                 self.phase = Phase::Keeping(keeps, then);
             }
             _ => self.release(now, then, out),

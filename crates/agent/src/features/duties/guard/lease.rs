@@ -1,6 +1,6 @@
 //! How a guard reacts to the agent's lease records, and to losing its agent.
 
-use super::state::{GuardState, Phase, Then};
+use super::state::{GuardState, NextStep, Phase};
 use super::{Action, LOST, NOT_NOW, Nanos, SECOND};
 use villein_core::text::Text;
 use villein_rpc::request::Ability;
@@ -63,9 +63,9 @@ impl GuardState {
 
     fn on_waiting(&mut self, why: &Text) {
         let why = why.to_string();
-        if self.phase == Phase::Asking && self.told != why {
+        if self.phase == Phase::Asking && self.logged_reason != why {
             self.print(format!("Waiting for the lease: {why}"));
-            self.told = why;
+            self.logged_reason = why;
         }
     }
 
@@ -79,9 +79,9 @@ impl GuardState {
                 self.print(format!("Cannot acquire the lease: {why}"));
             }
             let then = match (self.wishes.is_duty, self.wishes.waits) {
-                (true, _) => Then::Again(self.fitness.fail(why.to_string())),
-                (false, true) => Then::Exit(LOST),
-                (false, false) => Then::Exit(NOT_NOW),
+                (true, _) => NextStep::Again(self.fitness.fail(why.to_string())),
+                (false, true) => NextStep::Exit(LOST),
+                (false, false) => NextStep::Exit(NOT_NOW),
             };
             self.end(then, out);
         }
@@ -107,7 +107,7 @@ impl GuardState {
     fn on_all_ended(&mut self, now: Nanos, out: &mut Vec<Action>) {
         self.has_run = false;
         match self.phase {
-            Phase::Idle => self.end(Then::Again(SECOND), out),
+            Phase::Idle => self.end(NextStep::Again(SECOND), out),
             Phase::Ending(_) => {
                 self.ending.forgive(out);
                 // What cannot be killed stays, but nobody waits for it.
@@ -157,7 +157,7 @@ impl GuardState {
     }
 
     /// Gives the lease back, under which nothing runs any more.
-    pub(super) fn release(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+    pub(super) fn release(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
         if self.is_asked && self.alone_since.is_none() {
             self.phase = Phase::Returning(now, then);
             out.push(Action::GiveBack);
@@ -167,7 +167,7 @@ impl GuardState {
     }
 
     /// Ends the story of a lease. If no agent has told the voters that it is free, the guard does.
-    pub(super) fn finish(&mut self, now: Nanos, then: Then, out: &mut Vec<Action>) {
+    pub(super) fn finish(&mut self, now: Nanos, then: NextStep, out: &mut Vec<Action>) {
         if let Some(held) = self.held.take()
             && (self.is_asked || !self.is_known)
             && now < held.until
@@ -176,9 +176,9 @@ impl GuardState {
         }
         self.is_asked = false;
         match then {
-            Then::Again(_) if self.wishes.is_duty && self.alone_since.is_some() => self.exit(LOST, out),
-            Then::Again(pause) => self.phase = Phase::Resting(now + pause),
-            Then::Exit(status) => self.exit(self.status.unwrap_or(status), out),
+            NextStep::Again(_) if self.wishes.is_duty && self.alone_since.is_some() => self.exit(LOST, out),
+            NextStep::Again(pause) => self.phase = Phase::Resting(now + pause),
+            NextStep::Exit(status) => self.exit(self.status.unwrap_or(status), out),
         }
     }
 

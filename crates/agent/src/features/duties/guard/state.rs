@@ -9,7 +9,7 @@ use villein_rpc::response::{Held, LeaseRecord};
 
 /// Next step when everything has ended and the lease is given back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Then {
+pub(super) enum NextStep {
     /// The guard ends, with the status of the command if it has one, and otherwise with this one.
     Exit(u8),
     /// The lease is asked for again after this pause.
@@ -20,7 +20,7 @@ pub(super) enum Then {
 pub(super) enum Phase {
     New,
     /// Processes that earlier guards have left are being ended.
-    Clearing(Then),
+    Clearing(NextStep),
     /// The lease is asked for at this time, if this host can do the work.
     Resting(Nanos),
     Asking,
@@ -34,11 +34,11 @@ pub(super) enum Phase {
     /// The command of a duty has ended at once. It probably runs on elsewhere.
     Idle,
     /// All that runs is being ended.
-    Ending(Then),
+    Ending(NextStep),
     /// Nothing runs any more, but the lease is kept until this time.
-    Keeping(Nanos, Then),
+    Keeping(Nanos, NextStep),
     /// The agent was told at this time that nothing runs any more.
-    Returning(Nanos, Then),
+    Returning(Nanos, NextStep),
     Over,
 }
 
@@ -72,7 +72,7 @@ pub struct GuardState {
     /// Exit status of the command.
     pub(super) status: Option<u8>,
     /// Last reason for waiting.
-    pub(super) told: String,
+    pub(super) logged_reason: String,
     /// Time at which the user is told that the lease was not extended, if the agent has not said why.
     pub(super) unexplained: Option<Nanos>,
     /// Whether the user knows that something may run after the end of the lease.
@@ -82,7 +82,7 @@ pub struct GuardState {
     pub(super) longest: Nanos,
     /// What the agent was told last.
     pub(super) state: (Ability, String),
-    pub(super) said: Vec<String>,
+    pub(super) messages: Vec<String>,
 }
 
 impl GuardState {
@@ -103,13 +103,13 @@ impl GuardState {
             fitness: Eligibility::new(wishes.takes_back, wishes.check),
             takes_back: false,
             status: None,
-            told: String::new(),
+            logged_reason: String::new(),
             unexplained: None,
             is_late: false,
             stop_fails: String::new(),
             longest: 0,
             state: (Ability::Able, String::new()),
-            said: Vec::new(),
+            messages: Vec::new(),
             wishes,
         }
     }
@@ -163,7 +163,7 @@ impl GuardState {
         }
         self.report_state(now, out);
         // Whatever has to end was told so by now.
-        out.extend(self.said.drain(..).map(Action::Say));
+        out.extend(self.messages.drain(..).map(Action::Say));
     }
 
     /// Time at which the guard must be called with [`Input::Time`], if nothing happens before.
@@ -226,7 +226,7 @@ impl GuardState {
     }
 
     pub(super) fn print(&mut self, text: impl Into<String>) {
-        self.said.push(text.into());
+        self.messages.push(text.into());
     }
 
     /// Name of a command for people: the flag of `villein lock`, or the key of a duty.

@@ -70,7 +70,7 @@ pub(super) struct Termination {
     gives_up: Option<Nanos>,
     has_given_up: bool,
     /// Time at which the other processes were told to end, and that of the first SIGKILL.
-    told: Option<Nanos>,
+    signalled: Option<Nanos>,
     killed: Option<Nanos>,
     kill_next: Nanos,
 }
@@ -113,7 +113,7 @@ impl Termination {
     pub(super) fn on_stopped(&mut self, now: Nanos, status: u8) -> Option<Stopped> {
         let Try { began, was_killed, .. } = self.running.take()?;
         // What `-stop` itself has left running gets a time of its own.
-        (self.told, self.killed) = (None, None);
+        (self.signalled, self.killed) = (None, None);
         let taken = now.saturating_sub(began);
         if status == 0 || !self.is_due {
             self.is_due = false;
@@ -171,8 +171,8 @@ impl Termination {
         if self.rules.stop_first && self.is_due { lease.map_or(Nanos::MAX, last_moment) } else { 0 }
     }
 
-    /// Time at which what was told to end at `told` is killed.
-    fn patience_ends(&self, told: Nanos, lease: Option<Span>) -> Nanos {
+    /// Time at which what was told to end at `signalled` is killed.
+    fn patience_ends(&self, signalled: Nanos, lease: Option<Span>) -> Nanos {
         let latest = match lease {
             // Half of the time is for `-stop`.
             Some((stop, until)) if self.is_due && !self.rules.stop_first => {
@@ -181,13 +181,13 @@ impl Termination {
             Some(lease) => last_moment(lease),
             None => Nanos::MAX,
         };
-        told.saturating_add(self.rules.grace).min(latest)
+        signalled.saturating_add(self.rules.grace).min(latest)
     }
 
     fn signal(&mut self, now: Nanos, lease: Option<Span>, out: &mut Vec<Action>) {
-        let told = self.told.replace(self.told.unwrap_or(now));
-        if now < self.patience_ends(told.unwrap_or(now), lease) {
-            if told.is_none() {
+        let signalled = self.signalled.replace(self.signalled.unwrap_or(now));
+        if now < self.patience_ends(signalled.unwrap_or(now), lease) {
+            if signalled.is_none() {
                 out.push(Action::Terminate);
             }
         } else if self.killed.is_none() || now >= self.kill_next {
@@ -201,9 +201,9 @@ impl Termination {
     pub(super) fn deadline(&self, is_busy: bool, lease: Option<Span>) -> Nanos {
         let running = self.running.filter(|running| !running.was_killed).map(|running| running.end);
         let gives_up = self.gives_up.filter(|_| self.is_due && self.running.is_none());
-        let signals = is_busy.then(|| match (self.told, self.killed) {
+        let signals = is_busy.then(|| match (self.signalled, self.killed) {
             (_, Some(_)) => self.kill_next,
-            (Some(told), None) => self.patience_ends(told, lease),
+            (Some(signalled), None) => self.patience_ends(signalled, lease),
             (None, None) => 0,
         });
         let signals = signals.map(|next| next.max(self.signals_begin(lease)));

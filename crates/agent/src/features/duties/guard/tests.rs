@@ -27,14 +27,14 @@ const ASK: Action = Action::Ask { takes_back: false };
 
 /// Processes that end when they are killed, and otherwise when a test says so.
 struct World {
-    course: GuardState,
+    guard: GuardState,
     now: Nanos,
     running: BTreeSet<Job>,
     /// Whether something may run that only `-stop` ends.
     has_run: bool,
     /// Everything that was done, but for notes on the disk and what was said.
     done: Vec<Action>,
-    said: Vec<String>,
+    messages: Vec<String>,
 }
 
 impl World {
@@ -45,12 +45,12 @@ impl World {
     /// `may_run` says whether an earlier guard may have left something.
     fn after(wishes: Wishes, may_run: bool) -> World {
         let mut world = World {
-            course: GuardState::new(wishes),
+            guard: GuardState::new(wishes),
             now: 1,
             running: BTreeSet::new(),
             has_run: may_run,
             done: Vec::new(),
-            said: Vec::new(),
+            messages: Vec::new(),
         };
         world.give(Input::Time);
         world.pass(0);
@@ -59,7 +59,7 @@ impl World {
 
     fn give(&mut self, input: Input) {
         let mut out = Vec::new();
-        self.course.handle(self.now, input, &mut out);
+        self.guard.handle(self.now, input, &mut out);
         let (mut killed, mut next) = (Vec::new(), Vec::new());
         for action in out {
             match &action {
@@ -77,7 +77,7 @@ impl World {
                 Action::Exit(_) => assert!(self.running.is_empty(), "{:?} run at the end", self.running),
                 Action::Clear => next.push(Input::Cleared(self.has_run)),
                 Action::Prepare => next.push(Input::Ready),
-                Action::Say(text) => self.said.push(text.clone()),
+                Action::Say(text) => self.messages.push(text.clone()),
                 Action::Settle
                 | Action::Ask { .. }
                 | Action::Resume
@@ -96,7 +96,7 @@ impl World {
         for input in next {
             self.give(input);
         }
-        if self.running.iter().all(|job| *job == Job::Stop) && self.course.is_busy() {
+        if self.running.iter().all(|job| *job == Job::Stop) && self.guard.is_busy() {
             self.give(Input::Alone);
         }
     }
@@ -104,10 +104,10 @@ impl World {
     fn begin(&mut self, job: Job) {
         assert!(self.running.insert(job), "{job:?} runs twice");
         if matches!(job, Job::Fence | Job::Main) {
-            let stop = self.course.held().map(|held| held.stop);
+            let stop = self.guard.held().map(|held| held.stop);
             assert!(stop.is_some_and(|stop| self.now < stop), "{job:?} runs without time under a lease");
         }
-        self.has_run |= job == Job::Main && self.course.wishes.has_stop;
+        self.has_run |= job == Job::Main && self.guard.wishes.has_stop;
     }
 
     fn end(&mut self, job: Job, status: u8) {
@@ -121,11 +121,11 @@ impl World {
     fn pass(&mut self, time: Nanos) {
         let end = self.now + time;
         let mut rounds = 0;
-        while let Some(at) = self.course.deadline().filter(|at| *at <= end) {
+        while let Some(at) = self.guard.deadline().filter(|at| *at <= end) {
             self.now = self.now.max(at);
             self.give(Input::Time);
             rounds += 1;
-            assert!(rounds < 10_000, "it is woken again and again: {:?}", self.course);
+            assert!(rounds < 10_000, "it is woken again and again: {:?}", self.guard);
             self.now += 1;
         }
         self.now = self.now.max(end);
@@ -140,17 +140,17 @@ impl World {
     }
 
     fn state(&self) -> (Ability, &str) {
-        (self.course.state.0, &self.course.state.1)
+        (self.guard.state.0, &self.guard.state.1)
     }
 }
 
 #[test]
-fn a_command_runs_and_the_lease_is_given_back_after_it() {
+fn lease_is_released_after_the_command_exits() {
     let mut world = World::new(Wishes { has_stop: true, has_fence: true, ..wishes() });
     assert_eq!(world.take(), [ASK]);
     world.give(Input::Lease(LeaseRecord::Waiting("a".into())));
     world.give(Input::Lease(LeaseRecord::Waiting("a".into())));
-    assert_eq!(world.said, ["Waiting for the lease: a"]);
+    assert_eq!(world.messages, ["Waiting for the lease: a"]);
     world.give(held(7, 10 * SECOND, 14 * SECOND));
     world.end(Job::Fence, 0);
     world.pass(SECOND);
@@ -164,7 +164,7 @@ fn a_command_runs_and_the_lease_is_given_back_after_it() {
 }
 
 #[test]
-fn a_lease_that_is_not_extended_ends_the_command_in_time() {
+fn unrenewed_lease_stops_the_command_in_time() {
     let mut world = World::new(wishes());
     world.give(held(7, 10 * SECOND, 14 * SECOND));
     world.pass(9 * SECOND);
@@ -181,26 +181,26 @@ fn a_lease_that_is_not_extended_ends_the_command_in_time() {
 }
 
 #[test]
-fn the_reason_for_the_end_of_a_lease_is_waited_for() {
+fn lease_loss_waits_briefly_for_its_reason() {
     for reason in [true, false] {
         let mut world = World::new(wishes());
         world.give(held(7, 10 * SECOND, 14 * SECOND));
         world.pass(10 * SECOND);
         world.end(Job::Main, 143);
-        assert_eq!(world.said, [""; 0]);
+        assert_eq!(world.messages, [""; 0]);
         if reason {
             world.give(Input::Lease(LeaseRecord::End("b and c do not answer".into())));
-            assert_eq!(world.said, ["Giving up the lease: b and c do not answer"]);
+            assert_eq!(world.messages, ["Giving up the lease: b and c do not answer"]);
         } else {
             world.pass(SECOND);
-            assert_eq!(world.said, ["The lease was not renewed in time."]);
+            assert_eq!(world.messages, ["The lease was not renewed in time."]);
         }
         assert_eq!(world.take().last(), Some(&Action::GiveBack));
     }
 }
 
 #[test]
-fn a_guard_that_stood_still_kills_at_once_unless_the_lease_was_extended() {
+fn frozen_guard_kills_at_once_unless_the_lease_was_renewed() {
     for is_extended in [true, false] {
         let mut world = World::new(Wishes { has_stop: true, ..wishes() });
         world.give(held(7, 10 * SECOND, 14 * SECOND));
@@ -217,7 +217,7 @@ fn a_guard_that_stood_still_kills_at_once_unless_the_lease_was_extended() {
 }
 
 #[test]
-fn what_a_cut_off_host_has_started_is_ended_late_rather_than_never() {
+fn partitioned_host_runs_stop_even_after_lease_expiry() {
     for serves in [true, false] {
         let mut world = World::new(Wishes { has_stop: true, is_duty: true, serves, ..wishes() });
         world.give(held(7, 10 * SECOND, 14 * SECOND));
@@ -231,7 +231,11 @@ fn what_a_cut_off_host_has_started_is_ended_late_rather_than_never() {
         world.pass(SECOND);
         world.end(Job::Stop, 0);
         assert!(!world.has_run);
-        assert!(world.said.iter().any(|said| said.starts_with("The lease has expired")), "{:?}", world.said);
+        assert!(
+            world.messages.iter().any(|message| message.starts_with("The lease has expired")),
+            "{:?}",
+            world.messages
+        );
         assert_eq!(world.take().last(), Some(&Action::GiveBack));
         world.give(Input::Returned);
         world.pass(1);
@@ -240,7 +244,7 @@ fn what_a_cut_off_host_has_started_is_ended_late_rather_than_never() {
 }
 
 #[test]
-fn a_stop_that_fails_is_tried_until_it_succeeds() {
+fn failing_stop_is_retried_until_it_succeeds() {
     let mut world = World::new(service());
     world.hold();
     world.end(Job::Main, 0);
@@ -250,7 +254,7 @@ fn a_stop_that_fails_is_tried_until_it_succeeds() {
         world.pass(30 * SECOND);
     }
     assert_eq!(world.state(), (Ability::Stuck, "its 'stop' command failed with status 1 (10 attempts)"));
-    assert_eq!(world.said.len(), 4, "{:?}", world.said);
+    assert_eq!(world.messages.len(), 4, "{:?}", world.messages);
     assert!(!world.take().contains(&Action::GiveBack));
     world.end(Job::Stop, 0);
     world.give(Input::Returned);
@@ -258,7 +262,7 @@ fn a_stop_that_fails_is_tried_until_it_succeeds() {
 }
 
 #[test]
-fn an_operator_can_say_that_nothing_runs() {
+fn operator_override_releases_the_lease_while_stopping() {
     let mut world = World::new(service());
     world.hold();
     world.end(Job::Main, 0);
@@ -269,7 +273,7 @@ fn an_operator_can_say_that_nothing_runs() {
 }
 
 #[test]
-fn a_stop_that_takes_long_has_more_time_with_each_try() {
+fn slow_stop_gets_a_longer_timeout_on_each_retry() {
     let mut world = World::new(service());
     world.hold();
     world.end(Job::Main, 0);
@@ -278,11 +282,11 @@ fn a_stop_that_takes_long_has_more_time_with_each_try() {
     world.pass(100 * SECOND);
     let (run, kill) = (Action::Run(Job::Stop), Action::KillStop);
     assert_eq!(world.take(), [kill.clone(), run.clone(), kill, run], "after 30 s, and after another 60 s");
-    assert_eq!(world.said[0], "The 'stop' command timed out after 30s. Retrying.");
+    assert_eq!(world.messages[0], "The 'stop' command timed out after 30s. Retrying.");
 }
 
 #[test]
-fn villein_lock_tries_to_stop_for_a_minute() {
+fn lock_retries_stop_for_a_minute() {
     let mut world = World::new(Wishes { has_stop: true, ..wishes() });
     world.hold();
     world.end(Job::Main, 0);
@@ -295,41 +299,45 @@ fn villein_lock_tries_to_stop_for_a_minute() {
     assert!(
         !done.contains(&Action::GiveBack) && !done.iter().any(|done| matches!(done, Action::Farewell(_)))
     );
-    assert!(world.said.last().is_some_and(|said| said.contains("may still be running")), "{:?}", world.said);
+    assert!(
+        world.messages.last().is_some_and(|message| message.contains("may still be running")),
+        "{:?}",
+        world.messages
+    );
 }
 
 #[test]
-fn what_cannot_be_killed_does_not_keep_stop_from_running() {
-    let mut course = GuardState::new(Wishes { has_stop: true, ..wishes() });
+fn unkillable_process_does_not_block_stop() {
+    let mut guard = GuardState::new(Wishes { has_stop: true, ..wishes() });
     let mut out = Vec::new();
     for input in
         [Input::Time, Input::Cleared(false), Input::Time, held(7, 10 * SECOND, 14 * SECOND), Input::Ready]
     {
-        course.handle(1, input, &mut out);
+        guard.handle(1, input, &mut out);
     }
     assert_eq!(out.last(), Some(&Action::Run(Job::Main)));
     for at in [60 * SECOND, 61 * SECOND] {
         out.clear();
-        course.handle(at, Input::Time, &mut out);
+        guard.handle(at, Input::Time, &mut out);
     }
     assert!(out.contains(&Action::Run(Job::Stop)), "{out:?}");
 }
 
 #[test]
-fn the_time_that_stop_needs_is_told_when_it_is_known() {
+fn slow_stop_suggests_a_longer_ends_in() {
     let mut world = World::new(service());
     world.give(held(7, LONG[0], LONG[0] + 3 * SECOND / 2));
     world.end(Job::Main, 0);
     world.give(Input::Told(143));
     world.pass(8 * SECOND);
     world.end(Job::Stop, 0);
-    let said = "The 'stop' command took 8s, but a partitioned host has only 1.5s before another host takes over. \
+    let message = "The 'stop' command took 8s, but a partitioned host has only 1.5s before another host takes over. \
                 Set \"ends_in\": \"9s\" to allow enough time.";
-    assert_eq!(world.said, [said]);
+    assert_eq!(world.messages, [message]);
 }
 
 #[test]
-fn a_failing_check_gives_the_lease_up_until_it_succeeds() {
+fn failing_check_releases_the_lease_until_it_passes() {
     let mut world = World::new(Wishes { check: Some(5 * SECOND), ..wishes() });
     assert_eq!(world.take(), [Action::Run(Job::Check)]);
     world.end(Job::Check, 1);
@@ -354,7 +362,7 @@ fn a_failing_check_gives_the_lease_up_until_it_succeeds() {
 }
 
 #[test]
-fn a_check_that_hangs_has_failed() {
+fn hanging_check_counts_as_failed() {
     let mut world = World::new(Wishes { check: Some(5 * SECOND), ..wishes() });
     world.pass(6 * SECOND);
     assert_eq!(world.take(), [Action::Run(Job::Check), Action::KillCheck, Action::Run(Job::Check)]);
@@ -362,7 +370,7 @@ fn a_check_that_hangs_has_failed() {
 }
 
 #[test]
-fn a_host_whose_check_flaps_takes_nothing_back() {
+fn flapping_check_prevents_preemption() {
     let mut world = World::new(Wishes { check: Some(5 * SECOND), takes_back: true, ..duty() });
     let mut asked = Vec::new();
     let mut checks = |world: &mut World, number: u32, status: u8| {
@@ -384,7 +392,7 @@ fn a_host_whose_check_flaps_takes_nothing_back() {
 }
 
 #[test]
-fn whoever_does_not_wait_is_told_so_by_the_status() {
+fn try_lock_reports_a_busy_lease_by_exit_status() {
     let taken = LeaseRecord::Taken { waits: false, why: "x".into() };
     for (input, says) in [
         (LeaseRecord::Refused("x".into()), true),
@@ -395,11 +403,11 @@ fn whoever_does_not_wait_is_told_so_by_the_status() {
         world.give(Input::Lease(input));
         world.give(Input::Returned);
         assert_eq!(world.take().last(), Some(&Action::Exit(NOT_NOW)));
-        assert_eq!(!world.said.is_empty(), says, "{:?}", world.said);
+        assert_eq!(!world.messages.is_empty(), says, "{:?}", world.messages);
     }
     let mut world = World::new(Wishes { waits: false, ..wishes() });
     world.give(Input::Lease(taken));
-    assert_eq!(world.said, ["Cannot acquire the lease: x"]);
+    assert_eq!(world.messages, ["Cannot acquire the lease: x"]);
     let mut world = World::new(Wishes { waits: false, has_fence: true, ..wishes() });
     world.hold();
     world.end(Job::Fence, 1);
@@ -408,7 +416,7 @@ fn whoever_does_not_wait_is_told_so_by_the_status() {
 }
 
 #[test]
-fn what_an_earlier_guard_has_left_is_stopped_before_anything_else() {
+fn leftovers_of_an_earlier_guard_are_stopped_first() {
     let mut world = World::after(service(), true);
     assert_eq!(world.take(), [Action::Run(Job::Stop)]);
     world.end(Job::Stop, 1);
@@ -421,7 +429,7 @@ fn what_an_earlier_guard_has_left_is_stopped_before_anything_else() {
 }
 
 #[test]
-fn a_service_is_held_without_a_process_and_stopped_before_any_signal() {
+fn start_stop_service_holds_the_lease_and_stops_before_any_signal() {
     let mut world = World::new(service());
     world.hold();
     world.end(Job::Main, 0);
@@ -429,7 +437,7 @@ fn a_service_is_held_without_a_process_and_stopped_before_any_signal() {
     assert_eq!(world.take(), [ASK, Action::Run(Job::Main)]);
     // Something that the command has left in the background.
     world.running.insert(Job::Fence);
-    world.course.is_busy = true;
+    world.guard.is_busy = true;
     world.give(Input::Told(143));
     assert_eq!(world.take(), [Action::Run(Job::Stop)]);
     world.pass(20 * SECOND);
@@ -442,7 +450,7 @@ fn a_service_is_held_without_a_process_and_stopped_before_any_signal() {
 }
 
 #[test]
-fn a_duty_that_fails_is_tried_with_growing_pauses_and_takes_nothing_back() {
+fn failing_duty_backs_off_and_does_not_preempt() {
     let mut world = World::new(Wishes { takes_back: true, ..service() });
     let mut pauses = Vec::new();
     for number in 0..8 {
@@ -472,12 +480,16 @@ fn a_duty_that_fails_is_tried_with_growing_pauses_and_takes_nothing_back() {
 }
 
 #[test]
-fn a_duty_whose_command_ends_at_once_and_well_keeps_its_lease() {
+fn duty_whose_command_succeeds_at_once_keeps_its_lease() {
     let mut world = World::new(duty());
     world.hold();
     world.end(Job::Main, 0);
     assert_eq!(world.state().0, Ability::Idle);
-    assert!(world.said.iter().any(|said| said.contains("use 'start' and 'stop'")), "{:?}", world.said);
+    assert!(
+        world.messages.iter().any(|message| message.contains("use 'start' and 'stop'")),
+        "{:?}",
+        world.messages
+    );
     world.pass(1000 * SECOND);
     assert_eq!(world.take(), [ASK, Action::Run(Job::Main)]);
     world.give(Input::Lease(LeaseRecord::End("x".into())));
@@ -489,15 +501,15 @@ fn a_duty_whose_command_ends_at_once_and_well_keeps_its_lease() {
 }
 
 #[test]
-fn the_work_goes_on_while_the_agent_is_replaced() {
+fn job_keeps_running_during_an_agent_restart() {
     for comes in [true, false] {
         let mut world = World::new(duty());
         world.give(held(7, 10 * SECOND, 14 * SECOND));
         world.take();
         world.give(Input::Gone("gone".to_owned(), true));
         world.pass(5 * SECOND);
-        assert!(world.course.wants_agent());
-        assert_eq!((world.take(), world.said.len()), (vec![], 0));
+        assert!(world.guard.wants_agent());
+        assert_eq!((world.take(), world.messages.len()), (vec![], 0));
         if comes {
             world.give(Input::Connected);
             assert_eq!(world.take(), [Action::Resume]);
@@ -515,7 +527,7 @@ fn the_work_goes_on_while_the_agent_is_replaced() {
 }
 
 #[test]
-fn a_lease_that_the_next_agent_does_not_want_is_given_back_by_the_guard() {
+fn guard_releases_a_lease_that_the_next_agent_rejects() {
     let mut world = World::new(wishes());
     world.hold();
     world.give(Input::Gone("gone".to_owned(), true));
@@ -529,7 +541,7 @@ fn a_lease_that_the_next_agent_does_not_want_is_given_back_by_the_guard() {
 }
 
 #[test]
-fn a_command_that_waits_outlives_its_agent_for_a_minute() {
+fn waiting_lock_survives_agent_loss_for_a_minute() {
     for comes in [true, false] {
         let mut world = World::new(wishes());
         assert_eq!(world.take(), [ASK]);
@@ -547,7 +559,7 @@ fn a_command_that_waits_outlives_its_agent_for_a_minute() {
 }
 
 #[test]
-fn a_short_job_keeps_its_lease_for_a_while() {
+fn short_job_keeps_its_lease_for_the_minimum_time() {
     for called_off in [true, false] {
         let mut world = World::new(Wishes { at_least: 60 * SECOND, ..wishes() });
         world.hold();
@@ -566,7 +578,7 @@ fn a_short_job_keeps_its_lease_for_a_while() {
 }
 
 #[test]
-fn a_short_job_keeps_its_lease_over_many_extensions() {
+fn short_job_keeps_its_lease_over_many_renewals() {
     let mut world = World::new(Wishes { at_least: 60 * SECOND, ..wishes() });
     for _ in 0..60 {
         assert!(!world.take().contains(&Action::GiveBack), "at {}", world.now);
@@ -578,11 +590,11 @@ fn a_short_job_keeps_its_lease_over_many_extensions() {
 }
 
 #[test]
-fn the_lease_of_a_dead_guard_is_kept_until_its_work_has_ended() {
-    let mut course = GuardState::new(service());
+fn lease_of_a_dead_guard_is_kept_until_its_job_stops() {
+    let mut guard = GuardState::new(service());
     let mut give = |input| {
         let mut out = Vec::new();
-        course.handle(1, input, &mut out);
+        guard.handle(1, input, &mut out);
         out.retain(|action| !matches!(action, Action::State(..)));
         out
     };
@@ -647,7 +659,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 1000, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_runs_after_the_end_and_a_lease_comes_back_only_when_nothing_runs(
+    fn nothing_runs_after_exit_and_release_waits_for_all_jobs(
         flags in proptest::array::uniform7(any::<bool>()),
         may_run in any::<bool>(),
         grace in 0..20u64,
@@ -662,7 +674,7 @@ proptest! {
             match event {
                 Event::Held(hold, rest) if has_agent => {
                     // Leases only grow.
-                    let before = world.course.held().map_or(0, |held| held.until);
+                    let before = world.guard.held().map_or(0, |held| held.until);
                     let until = (world.now + hold).max(before);
                     world.give(held(7, until - rest.min(hold), until));
                 }
@@ -672,7 +684,7 @@ proptest! {
                     has_agent = false;
                     world.give(Input::Gone("gone".to_owned(), outlives));
                 }
-                Event::Connected if !has_agent && world.course.wants_agent() => {
+                Event::Connected if !has_agent && world.guard.wants_agent() => {
                     has_agent = true;
                     world.give(Input::Connected);
                 }
@@ -686,7 +698,7 @@ proptest! {
                     world.give(Input::Time);
                 }
             }
-            let is_over = world.course.held().is_some_and(|held| world.now >= held.until);
+            let is_over = world.guard.held().is_some_and(|held| world.now >= held.until);
             let under_lease = world.running.iter().any(|job| !matches!(job, Job::Check | Job::Stop));
             prop_assert!(!is_over || !under_lease, "{:?} after the end", world.running);
         }
@@ -698,7 +710,7 @@ proptest! {
         }
         world.pass(20 * SECOND);
         let exits = world.done.iter().filter(|action| matches!(action, Action::Exit(_))).count();
-        prop_assert_eq!(exits, 1, "{:?}", world.course);
+        prop_assert_eq!(exits, 1, "{:?}", world.guard);
         prop_assert!(world.running.is_empty());
     }
 }

@@ -13,13 +13,13 @@ pub(super) const ORDER: [Kind; 5] = [Kind::Leave, Kind::Failed, Kind::Reap, Kind
 
 /// Changes of one member that the handler still has to get, as lines of its input.
 #[derive(Default)]
-struct Owed<'a> {
+struct PendingChanges<'a> {
     went: Option<(Kind, &'a [u8])>,
     reaped: Option<&'a [u8]>,
     is_here: Option<(Kind, &'a [u8])>,
 }
 
-impl<'a> Owed<'a> {
+impl<'a> PendingChanges<'a> {
     fn add(&mut self, kind: Kind, line: &'a [u8]) {
         match kind {
             Kind::Join => self.is_here = Some((kind, line)),
@@ -47,7 +47,7 @@ impl<'a> Owed<'a> {
 
 /// Combines these member events into few with the same result.
 pub(super) fn fold<'a>(jobs: impl Iterator<Item = (Kind, &'a [u8])>) -> Vec<Job> {
-    let mut owed: BTreeMap<&[u8], Owed<'_>> = BTreeMap::new();
+    let mut owed: BTreeMap<&[u8], PendingChanges<'_>> = BTreeMap::new();
     for (kind, lines) in jobs {
         for line in lines.split_inclusive(|&byte| byte == b'\n') {
             // Names contain no tabs here, because these are escaped.
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_the_same() {
+    fn coalesced_events_yield_the_same_member_list() {
         let events = [
             (Kind::Join, "a\t.1\nb\t.2\n"),
             (Kind::Failed, "old\t.4\n"),

@@ -255,7 +255,7 @@ mod tests {
     use villein_core::member::{Event, Member, MemberEventKind, Status, Tags, Versions, WireAddr};
 
     #[test]
-    fn long_events_make_room_for_later_ones() {
+    fn byte_limit_evicts_the_oldest_events() {
         let waiting = |bytes: usize| {
             let payload = Some(vec![b'\n'; bytes].into_boxed_slice());
             let event = Event::User { ltime: 1, name: "".into(), payload, coalesce: false };
@@ -280,7 +280,7 @@ mod tests {
 
     /// A handler that keeps a list of members has the right list, however many events it misses.
     #[test]
-    fn members_that_went_are_told_however_much_follows() {
+    fn member_departures_survive_queue_overflow() {
         let waiting = |number: u64, event: &Event| {
             let job = Job::new(event).expect("the event is for handlers");
             Waiting { number, place: 0, job, interrupted: 0 }
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_exit_with_zero_is_no_failure() {
+    fn only_exit_status_zero_is_success() {
         let mut counts = HandlerCounts::default();
         for (exit, failed, timeouts) in [
             (Exit::Status(0), 0, 0),

@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_become_rare() {
+    fn slow_handler_warnings_back_off() {
         let mut ran = HANDLER_SLOW;
         let mut minutes = Vec::new();
         for _ in 0..5 {

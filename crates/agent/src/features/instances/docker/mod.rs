@@ -21,7 +21,6 @@ use self::labels::Labels;
 use super::admission::Candidate;
 use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
-use crate::io::extension::ExtAction;
 use crate::limits::{DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_TIMEOUT};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,13 +66,12 @@ struct Exchange {
 impl Docker {
     /// Applies the settings. The containers of another daemon are forgotten.
     pub(super) fn configure(&mut self, cx: &mut Cx<'_>) {
-        let rule =
-            cx.settings.dynamic.docker.clone().filter(|_| cx.settings.has_catalog && cx.out.has_extensions);
+        let rule = cx.settings.dynamic.docker.clone();
         if rule == self.rule {
             return;
         }
         for exchange in [self.events.take(), self.request.take()].into_iter().flatten() {
-            let _ = cx.out.extension(ExtAction::UnixClose(exchange.id));
+            cx.out.unix_close(exchange.id);
         }
         // If only the path has changed, the next listing decides.
         let containers = if rule.is_some() { std::mem::take(&mut self.containers) } else { BTreeMap::new() };
@@ -183,12 +181,12 @@ impl Docker {
     fn send(&mut self, query: Query, cx: &mut Cx<'_>) -> Option<Exchange> {
         self.last_id += 1;
         let (id, socket) = (self.last_id, self.rule.as_ref()?.socket.as_os_str().as_encoded_bytes().to_vec());
-        cx.out.extension(ExtAction::UnixRequest { id, socket, request: query.request() }).ok()?;
+        cx.out.unix_request(id, socket, query.request());
         Some(Exchange { id, query, bytes: Vec::new(), until: Some(cx.clock.now + DOCKER_TIMEOUT) })
     }
 
     fn abort(&mut self, id: u64, why: &str, cx: &mut Cx<'_>) {
-        let _ = cx.out.extension(ExtAction::UnixClose(id));
+        cx.out.unix_close(id);
         self.on_end(id, Some(why), cx);
     }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::config::entry::service::Source;
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
-use crate::io::extension::AnyAction;
+use crate::io::inner::Action;
 use crate::io::outbox::all_actions;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -74,8 +74,8 @@ impl Site {
     fn serve(&mut self) {
         loop {
             let open = all_actions(&self.host.test.out).find_map(|action| match action {
-                AnyAction::Extension(ExtAction::UnixRequest { id, request, .. }) if *id > self.answered => {
-                    Some((*id, request.split(' ').nth(1)?.to_owned()))
+                Action::UnixRequest { id, request, .. } if id > self.answered => {
+                    Some((id, request.split(' ').nth(1)?.to_owned()))
                 }
                 _ => None,
             });
@@ -210,7 +210,7 @@ fn a_stopped_container_is_gone_and_a_crashed_one_stays() {
 }
 
 #[test]
-fn the_list_is_the_truth_when_events_are_lost() {
+fn container_list_repairs_lost_events() {
     let mut site = Site::web();
     site.containers = [("b".to_owned(), running("b", "villein.service=web", "80=0.0.0.0:9002"))].into();
     site.pass(DOCKER_LISTING.as_secs());
@@ -232,7 +232,7 @@ fn an_agent_without_a_state_file_waits_a_moment_for_docker() {
 }
 
 #[test]
-fn labels_make_instances_or_name_their_mistake() {
+fn labels_declare_instances_or_report_errors() {
     let (one, two) = ("80=0.0.0.0:9000", "80=0.0.0.0:9000 443=0.0.0.0:9443");
     let traefik = "traefik.enable=true traefik.http.services.x.loadbalancer.server.port";
     for (labelled, ports, expected) in [
@@ -300,7 +300,7 @@ fn labels_make_instances_or_name_their_mistake() {
 }
 
 #[test]
-fn labels_of_the_image_count_only_if_the_operator_says_so() {
+fn image_labels_count_only_when_enabled() {
     let image = "villein.service=bank villein.tag.weight=9";
     let shown = |json, labelled| Site::new(json, [running("a", labelled, "80=0.0.0.0:9000")], image).shown();
     assert_eq!(shown(ON, image), "");
@@ -322,7 +322,7 @@ fn labels_of_the_image_count_only_if_the_operator_says_so() {
 }
 
 #[test]
-fn the_labels_of_an_image_are_remembered_when_docker_drops_it() {
+fn image_labels_are_remembered_after_the_image_is_removed() {
     let mut site = Site::web();
     site.image = Value::Null;
     assert_eq!(site.run("agent:1"), "web:a 9000 Running");
@@ -333,7 +333,7 @@ fn the_labels_of_an_image_are_remembered_when_docker_drops_it() {
 }
 
 #[test]
-fn any_stop_signal_takes_a_container_out() {
+fn any_stop_signal_takes_a_container_out_of_service() {
     for (name, number) in [("SIGPWR", 30), ("quit", 3), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("6", 6)] {
         let mut container = running("a", "villein.service=web", "80=0.0.0.0:9000");
         container["Config"]["StopSignal"] = json!(name);
@@ -342,7 +342,7 @@ fn any_stop_signal_takes_a_container_out() {
 }
 
 #[test]
-fn a_bad_container_harms_no_other() {
+fn invalid_container_does_not_affect_others() {
     let web = |name: &str, port: u16| running(name, "villein.service=web", &format!("80=0.0.0.0:{port}"));
     let mut odd = web("c", 3);
     odd["Config"] = json!(7);
@@ -386,7 +386,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_happens_the_containers_count_in_the_end(
+    fn instances_converge_after_any_event_sequence(
         steps in prop::collection::vec("kill:(1|9|15)|exit:(0|3|137)|stop|start|pause|down|up|agent:(1|2)|wait:9", 0..9),
         garbage in any::<Vec<u8>>(),
     ) {

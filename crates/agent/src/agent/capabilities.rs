@@ -1,0 +1,34 @@
+//! What the driver of an agent can do. Only a program that builds its agent with [`Agent::new`](super::Agent::new) lacks
+//! anything.
+//!
+//! Features and operations never see this value: the agent lowers their limits, and withholds inputs and actions.
+
+use crate::config::{PortQuery, Settings};
+use crate::io::Outbox;
+use villein_core::internal::catalog::Size;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capabilities {
+    /// Whether the agent has a catalog, and so registrations and containers, with their state files.
+    pub(crate) catalog: bool,
+    /// Whether the driver performs all actions, and not only the frozen ones.
+    pub(crate) all_actions: bool,
+}
+
+impl Capabilities {
+    pub(crate) const ALL: Capabilities = Capabilities { catalog: true, all_actions: true };
+    pub(crate) const FROZEN: Capabilities = Capabilities { catalog: false, all_actions: false };
+
+    /// Sets the settings that depend on the driver.
+    pub(super) fn configure(self, settings: &mut Settings) {
+        settings.catalog_room = if self.catalog { Size::HOST } else { Size::default() };
+        settings.port_query = if self.all_actions { PortQuery::Shared } else { PortQuery::PerPort };
+    }
+
+    /// Removes the actions that the driver does not know. Nothing waits for the answer to one of them.
+    pub(super) fn filter(self, out: &mut Outbox) {
+        if !self.all_actions {
+            out.retain(|action| action.split().is_ok());
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! What only programs written against earlier releases use.
+
+mod driving;
+pub(crate) mod paths;

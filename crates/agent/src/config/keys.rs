@@ -1,0 +1,343 @@
+//! The table of settings: one row for each key.
+//!
+//! A row has the key, its flag, its kind (type and merge rule), its default as text, whether a reload applies it, the
+//! function that checks it, and its help. Decoding, merging, recordings, the flags of `agent`, completions and the
+//! configuration page are all derived from the rows. Each list of objects, such as `files`, has rows of its own.
+//!
+//! [`raw`](super::raw) makes its types from all rows, and [`compat`](super::compat) makes the frozen ones from the rows
+//! before `since`. So a new row goes under the `since` of the next release; it is listed at the end of its group.
+//! Invariant: each key and each flag has exactly one row.
+
+/// Calls the macro `generate` with the rows of each record.
+macro_rules! table {
+    ($generate:ident) => {
+        $generate! {
+            /// Settings of one source, a file or the command line.
+            RawConfig, frozen as File {
+                "Options": {
+                    /// Node name; must be unique in the cluster
+                    node_name: Text { flag: "-node=NAME", default: "host name" },
+                    /// Tag to set on this node; may be repeated
+                    tags: Tags { flag: "-tag=KEY=VALUE", reload: true },
+                    /// File that persists this node's tags; the agent loads it at startup and saves changes to it
+                    tags_file: Path { flag: "-tags-file=PATH" },
+                    /// Deprecated: sets the tag "role"
+                    role: Text { flag: "-role=ROLE", reload: true },
+                    /// Script to run for every event, or for those that match a filter; may be repeated
+                    event_handlers: Handlers { flag: "-event-handler=[FILTER=]SCRIPT", reload: true },
+                    /// File that persists the handler queue across restarts; /dev/null disables it
+                    events_file: Path { flag: "-events-file=PATH", default: "next to the snapshot" },
+                    /// Event loop: smol (epoll), glommio (io_uring; falls back to smol if that is unavailable) or auto (selects smol)
+                    runtime: Text { flag: "-runtime=NAME", default: "auto" } checked by values::runtime,
+                    /// Gossip dialect: auto (Villein's faster, more compact protocol with peers that support it) or serf (Serf's protocol only)
+                    dialect: Text { flag: "-dialect=NAME", default: "auto" } checked by values::native,
+                }
+                "Addresses": {
+                    /// Address to listen on for gossip; "private" binds only to a private address of this host
+                    bind: Text { flag: "-bind=HOST[:PORT]", default: "0.0.0.0:7946" },
+                    /// Address to advertise to other nodes
+                    advertise: Text { flag: "-advertise=HOST[:PORT]", default: "derived from -bind" },
+                    /// Network interface to bind to
+                    interface: Text { flag: "-iface=NAME" },
+                    /// Address to listen on for RPC, HOST:PORT or unix:PATH
+                    rpc_addr: Text { flag: "-rpc-addr=ADDRESS", default: "127.0.0.1:7373" },
+                    /// Additional Unix socket for RPC, accessible to its owner and the villein group
+                    rpc_socket: Path { flag: "-rpc-socket=PATH" },
+                    /// Token that RPC and HTTP clients must present
+                    rpc_auth: Secret {},
+                    /// Who may make changes and read the log over RPC: anybody, or group (root, the villein group and the exec user). Key management and exec are always restricted
+                    rpc_changes: Text { default: "anybody", reload: true } checked by values::rpc_changes,
+                    /// Address to listen on for the HTTP API, web UI and metrics, HOST:PORT or unix:PATH; may be repeated
+                    http_addr: Texts { flag: "-http-addr=ADDRESS" },
+                    /// Token that grants read-only HTTP access
+                    http_read_token: Secret {},
+                    /// Additional host names under which browsers may reach this agent
+                    http_hosts: Texts {},
+                }
+                "Joining": {
+                    /// Node to join at startup, HOST or HOST:PORT (the port defaults to this agent's); startup fails if none can be joined; may be repeated
+                    start_join: Texts { flag: "-join=ADDRESS" },
+                    /// Replay user events that were sent before the join
+                    replay_on_join: Flag { flag: "-replay", default: "false" },
+                    /// Node to join in the background, retrying until it succeeds; may be repeated
+                    retry_join: Texts { flag: "-retry-join=ADDRESS" },
+                    /// Interval between -retry-join attempts, at least 1s
+                    retry_interval_ns: Duration { key: "retry_interval", flag: "-retry-interval=DURATION", default: "30s" },
+                    /// Maximum number of -retry-join retries before the agent exits; 0 means unlimited
+                    retry_max_attempts: Number { flag: "-retry-max=NUMBER", default: "0" },
+                    /// Discover and join the nodes of the named cluster through multicast DNS (mDNS)
+                    discover: Text { flag: "-discover=CLUSTER" },
+                    /// Network interface for -discover
+                    mdns_interface: Text { key: "mdns.interface", flag: "-mdns-iface=NAME", default: "same as -iface" },
+                    /// Do not use IPv4 for -discover
+                    mdns_disable_ipv4: Flag { key: "mdns.disable_ipv4", flag: "-mdns-disable-ipv4", default: "false" },
+                    /// Do not use IPv6 for -discover
+                    mdns_disable_ipv6: Flag { key: "mdns.disable_ipv6", flag: "-mdns-disable-ipv6", default: "false" },
+                    /// File that stores the known members, so that the agent rejoins its cluster after a restart
+                    snapshot_path: Path { flag: "-snapshot=PATH" },
+                    /// Rejoin the cluster in the snapshot even after a graceful leave
+                    rejoin_after_leave: Flag { flag: "-rejoin", default: "false" },
+                }
+                "Encryption and isolation": {
+                    /// Gossip encryption key in base64; generate one with 'villein keygen'
+                    encrypt_key: Secret { flag: "-encrypt=KEY" } checked by values::own_keyring,
+                    /// File that persists the gossip encryption keys, including key changes. If it does not exist, it is created from the -encrypt key
+                    keyring_file: Path { flag: "-keyring-file=PATH" },
+                    /// Reject unencrypted gossip when a key is set
+                    gossip_verify_incoming: Switch { flag: "-gossip-verify-incoming=BOOL", default: "true" },
+                    /// Encrypt all outgoing gossip when a key is set
+                    gossip_verify_outgoing: Switch { flag: "-gossip-verify-outgoing=BOOL", default: "true" },
+                    /// Label that isolates clusters on a shared network; only nodes with the same label communicate
+                    label: Text { flag: "-label=NAME" } checked by values::label,
+                    /// Accept only unlabelled gossip, for use behind a proxy that checks and strips the label
+                    skip_inbound_label_check: Flag { flag: "-skip-inbound-label-check", default: "false" },
+                }
+                "Gossip": {
+                    /// Timing profile: lan, wan or local
+                    profile: Text { flag: "-profile=NAME", default: "lan" } checked by values::profile,
+                    /// How long a member may be unreachable before it is marked as failed, at least 1s; shorter stalls are tolerated
+                    failure_after_ns: Duration { key: "failure_after", flag: "-failure-after=DURATION", default: "2.5s; wan 15s, local 2s" },
+                    /// How long this host may stay down after a shutdown or reboot before it is marked as failed; 0 treats a shutdown as a leave
+                    away_time_ns: Duration { key: "away_time", default: "10m", reload: true },
+                    /// Serf protocol version, 2 to 5
+                    protocol: Positive { flag: "-protocol=NUMBER", default: "5" } checked by values::protocol,
+                    /// How long to wait for a broadcast to reach the cluster, at least 1s
+                    broadcast_timeout_ns: Duration { key: "broadcast_timeout", flag: "-broadcast-timeout=DURATION", default: "5s" },
+                    /// Disable gossip compression
+                    enable_compression: Switch { flag: "-disable-compression", is_opposite: true, default: "true" },
+                    /// Disable network coordinates (round-trip time estimates)
+                    disable_coordinates: Flag { flag: "-disable-coordinates", default: "false" },
+                    /// Obsolete: a failed node's name can be reused from another address immediately
+                    reclaim_time_ns: Duration { key: "reclaim_time", flag: "-reclaim-time=DURATION", default: "0" },
+                    /// Interval between attempts to reconnect to failed members
+                    reconnect_interval_ns: Duration { key: "reconnect_interval", default: "30s" },
+                    /// How long failed members stay in the member list
+                    reconnect_timeout_ns: Duration { key: "reconnect_timeout", default: "24h" },
+                    /// How long members that left stay in the member list
+                    tombstone_timeout_ns: Duration { key: "tombstone_timeout", default: "24h" },
+                    /// Disable the vote that resolves node name conflicts
+                    disable_name_resolution: Flag { default: "false" },
+                    /// Accept only node names made of letters, digits, '-', '_' and '.'
+                    validate_node_names: Flag { default: "false" },
+                    /// Maximum size of a user event in bytes, up to 9216
+                    user_event_size_limit: Number { default: "512" } checked by values::event_limit,
+                    /// Maximum size of a user event in bytes when all members run Villein
+                    long_event_size_limit: Number { default: "65536" } checked by values::long_event_limit,
+                    /// Maximum size of a query in bytes
+                    query_size_limit: Number { default: "1024" },
+                    /// Maximum size of a query response in bytes
+                    query_response_size_limit: Number { default: "1024" },
+                }
+                "Service discovery": {
+                    /// Files to generate from the member list and keep up to date
+                    files: Files { reload: true },
+                    /// Health checks for the whole host; while one fails, the host is removed from templates and DNS
+                    checks: Checks { reload: true },
+                    /// Services on this host, each with a port and a health check
+                    services: Services { reload: true },
+                    /// Address to listen on for DNS queries, HOST:PORT
+                    dns_addr: Text { flag: "-dns-addr=HOST:PORT" },
+                    /// DNS domain for member and service names
+                    dns_domain: Text { default: "cluster.internal" } checked by values::dns_domain,
+                }
+                "Failover": {
+                    /// Names of the 1, 3, 5 or 7 voters that form the quorum for duties and locks; must be the same on all hosts
+                    lease_voters: Texts {},
+                    /// Lease duration, which bounds the failover time after a host is lost; must be the same on all hosts
+                    lease_time_ns: Duration { key: "lease_time", default: "5s" },
+                    /// Duties this host can run; a duty is a singleton that fails over between hosts
+                    duties: Duties { reload: true },
+                    /// Directory for runtime state that lasts until reboot; it lets the agent restart without a failover
+                    run_dir: Path { default: "$RUNTIME_DIRECTORY, or /run/villein" },
+                }
+                "Remote execution": {
+                    /// Allowlist of commands that 'villein exec' may run on this host, matched argument by argument; a final * matches any further arguments
+                    exec_allow: Texts { key: "exec.allow", reload: true },
+                    /// User to run remote commands as
+                    exec_user: Text { key: "exec.user", default: "the agent's user", reload: true },
+                    /// Also accept unencrypted exec requests
+                    exec_plain: Flag { key: "exec.plain", default: "false", reload: true },
+                }
+                "Shutdown": {
+                    /// Leave the cluster on SIGTERM
+                    leave_on_terminate: Flag { default: "false", reload: true },
+                    /// Do not leave the cluster on SIGINT
+                    skip_leave_on_interrupt: Flag { default: "false", reload: true },
+                }
+                "Logging and metrics": {
+                    /// Log level: trace, debug, info, warn or err
+                    log_level: Text { flag: "-log-level=LEVEL", default: "info", reload: true } checked by values::log_level,
+                    /// Log format: text or json; with json, only log lines go to standard output and everything else goes to standard error
+                    log_format: Text { flag: "-log-format=FORMAT", default: "text" } checked by values::log_format,
+                    /// Also send the log to syslog
+                    enable_syslog: Flag { flag: "-syslog", default: "false" },
+                    /// Syslog facility
+                    syslog_facility: Text { default: "LOCAL0" } checked by values::facility,
+                    /// Address of a statsd server to send metrics to, HOST:PORT
+                    statsd_addr: Text {},
+                    /// Address of a statsite server to send metrics to, HOST:PORT
+                    statsite_addr: Text {},
+                }
+                "Recording": {
+                    /// Record all of the agent's inputs to this file for 'villein replay'; it will contain keys, tokens and payloads. The previous run's recording is kept as PATH.1
+                    record: Path { flag: "-record=PATH" },
+                    /// Maximum size of the recording in MiB; at the limit, recording stops and the agent keeps running
+                    record_limit: Positive { flag: "-record-limit=NUMBER", default: "256" },
+                }
+            }
+            since "0.4" {
+                "Addresses": {
+                    /// Token that allows HTTP clients to register and deregister instances, and to read Consul's catalog API
+                    http_register_token: Secret {},
+                    /// Address to listen on for Consul's catalog API, HOST:PORT or unix:PATH; may be repeated
+                    consul_addr: Texts { flag: "-consul-addr=ADDRESS" },
+                    /// Name of the datacenter in Consul's catalog API and DNS names
+                    consul_datacenter: Text { default: "dc1" } checked by consul::datacenter,
+                }
+                "Service discovery": {
+                    /// Announce labelled containers: true, or the path of Docker's socket
+                    docker: Text { default: "false", reload: true } checked by docker::socket,
+                    /// Also count the labels and variables that a container inherits from its image
+                    docker_image_labels: Flag { default: "false", reload: true },
+                }
+            }
+        }
+
+        $generate! {
+            /// Generated file, as it is written in the configuration.
+            RawFile, frozen as FileSpec {
+                "Files": {
+                    /// File to generate
+                    path: Path {},
+                    /// Built-in format: hosts, prometheus, ansible or json; omit it when using a template
+                    format: Text {},
+                    /// Path of a Jinja2 template to render
+                    template: Path {},
+                    /// Include only instances of this service, with the service's port and tags
+                    service: Text {},
+                    /// Include only members whose tags match these regular expressions
+                    tags: Tags {},
+                    /// Include only members whose whole name matches this regular expression
+                    name: Text {},
+                    /// Include only members whose status matches this regular expression; "any" includes all. If this is not set,
+                    /// the hosts format also keeps failed and rebooting members
+                    status: Text { default: "alive" },
+                    /// Port of the scrape targets, for the prometheus format
+                    port: Positive {},
+                    /// Domain to append to names, for the hosts format
+                    domain: Text {},
+                    /// Permissions of a newly created file, in octal
+                    mode: Text { default: "0644" },
+                    /// Command that validates the new file before it is installed; {} is replaced by its path
+                    check: Text {},
+                    /// Command that reloads the service after the file has changed
+                    reload: Text {},
+                    /// Minimum number of members; with fewer, the file is left unchanged
+                    at_least: Number { default: "1" },
+                    /// How long to wait for further changes before writing
+                    settle_ns: Duration { key: "settle", default: "1s" },
+                }
+            }
+            since "0.4" {
+                "Files": {
+                    /// If all instances of a service are unhealthy, keep them in `services`, except drained ones
+                    keep_last: Flag { default: "false" },
+                }
+            }
+        }
+
+        $generate! {
+            /// Health check of the whole host, as it is written in the configuration.
+            RawCheck, frozen as CheckSpec {
+                "Checks": {
+                    /// Name of the check, shown in status output and logs
+                    name: Text {},
+                    /// Command that exits with status 0 while the host is healthy
+                    command: Text {},
+                    /// Interval between checks
+                    every_ns: Duration { key: "every", default: "10s" },
+                    /// Timeout for each check
+                    timeout_ns: Duration { key: "timeout", default: "10s" },
+                    /// Consecutive failures before the host is taken out of service
+                    failures: Positive { default: "3" },
+                }
+            }
+            since "0.4" {
+                "Checks": {
+                    /// Consecutive successes before the host returns to service
+                    successes: Positive { default: "1" },
+                }
+            }
+        }
+
+        $generate! {
+            /// Service that this host offers, as it is written in the configuration.
+            RawService, frozen as ServiceSpec {
+                "Services": {
+                    /// Service name: letters, digits and '-'
+                    name: Text {},
+                    /// Port that clients connect to
+                    port: Positive {},
+                    /// Tags of the service; they override the host's tags
+                    tags: Tags {},
+                    /// Health check: a command, http://HOST:PORT/PATH or tcp://HOST:PORT; an empty HOST means this host. By default the service is healthy while something listens on its port
+                    check: Text {},
+                    /// Interval between checks
+                    every_ns: Duration { key: "every", default: "10s" },
+                    /// Timeout for each check
+                    timeout_ns: Duration { key: "timeout", default: "10s" },
+                    /// Consecutive failures before the instance is marked unhealthy
+                    failures: Positive { default: "3" },
+                }
+            }
+            since "0.4" {
+                "Services": {
+                    /// Tells the instances of a host apart
+                    id: Text { default: "the name" },
+                    /// IP address of the instance
+                    address: Text { default: "that of the host" },
+                    /// Consecutive successes before the instance is marked healthy again
+                    successes: Positive { default: "1" },
+                    /// Request headers for an HTTP check, such as `Host`
+                    headers: Tags {},
+                    /// Status codes that an HTTP check accepts, such as "200-399,401"
+                    statuses: Text { default: "200-299" },
+                    /// Do not report a failing check as a problem, because it is expected on this host
+                    may_fail: Flag { default: "false" },
+                }
+            }
+        }
+
+        $generate! {
+            /// Duty that this host offers, as it is written in the configuration.
+            RawDuty, frozen as DutySpec {
+                "Duties": {
+                    /// Name of the duty; must be the same on all hosts that can run it
+                    name: Text {},
+                    /// Command that keeps running while this host holds the duty
+                    run: Text {},
+                    /// Command that starts the duty and exits; an alternative to run
+                    start: Text {},
+                    /// Command that stops the duty; it is retried until it succeeds
+                    stop: Text {},
+                    /// Election priority; the standby with the highest value takes over first
+                    priority: Number { default: "0" },
+                    /// Preempt a holder that has a lower priority (failback)
+                    take_back: Flag { default: "false" },
+                    /// Maximum number of hosts that hold the duty at once, up to 64
+                    at_most: Positive { default: "1" },
+                    /// Command that must succeed for this host to acquire and keep the duty (health check)
+                    check: Text {},
+                    /// Command that fences the previous holder, which may be frozen; it must succeed before this host starts the duty
+                    fence: Text {},
+                    /// How long the run command may take to stop before it is killed
+                    grace_ns: Duration { key: "grace", default: "10s" },
+                    /// Time the duty needs to stop completely; if this host is partitioned, failover is delayed by this much
+                    ends_in_ns: Duration { key: "ends_in", default: "0s" },
+                }
+            }
+        }
+    };
+}
+
+pub(super) use table;

@@ -1,0 +1,59 @@
+//! Everything that an agent is created from: its parsed settings, and the sources that a reload reads again.
+
+use super::merge::{MergedSources, merge};
+use super::raw::RawConfig;
+use super::{HostFacts, LogFormat, Settings};
+use crate::io::ConfigFile;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The checked configuration of an agent that has not been created yet.
+#[derive(Debug)]
+pub struct Setup {
+    pub(crate) settings: Settings,
+    pub(crate) sources: RawSources,
+    pub(crate) machine_id: Option<u64>,
+    /// Whether a reload passes its settings through [`restrict`](super::compat::restrict).
+    pub(crate) is_restricted: bool,
+}
+
+impl Setup {
+    /// Parses the merged sources. `machine_id` is the fingerprint of the machine's ID, or 0 if it has none; without it, the
+    /// agent takes any snapshot for its own. `Err` is the message for the operator.
+    pub fn new(sources: RawSources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
+        let settings = Settings::parse(&sources.merged, facts)?;
+        Ok(Setup { settings, sources, machine_id, is_restricted: false })
+    }
+
+    /// Origin of the settings.
+    pub fn sources(&self) -> &RawSources {
+        &self.sources
+    }
+
+    /// How log lines are printed.
+    pub fn log_format(&self) -> LogFormat {
+        self.settings.log_format
+    }
+}
+
+/// Origin of the settings.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RawSources {
+    /// Files and directories, in the order of their flags.
+    pub paths: Vec<PathBuf>,
+    /// Settings from the command line, which take precedence over those of all files.
+    pub flags: RawConfig,
+    /// All settings combined, as they were at the start.
+    pub merged: RawConfig,
+    /// As in [`MergedSources`]. It only orders the keys in a recording, and may be empty.
+    pub entry_files: BTreeMap<String, usize>,
+}
+
+impl RawSources {
+    /// Merges these files and the flags into `merged`. Returns the warnings; `Err` is the message for the operator.
+    pub fn read(&mut self, files: &[ConfigFile]) -> Result<Vec<String>, String> {
+        let MergedSources { file, warnings, entry_files } = merge(files, &self.flags)?;
+        (self.merged, self.entry_files) = (file, entry_files);
+        Ok(warnings)
+    }
+}

@@ -1,0 +1,258 @@
+//! The environment of scenario tests: it records what agents do, and answers as the test has set it up.
+//!
+//! The simulator's world has the clock, the network and the files. This adds faults that a test switches on and off at will.
+
+use super::digest::Digest;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use villein_agent::internal::io::{Action, Input};
+use villein_agent::internal::recording::put_input;
+use villein_agent::io::{
+    ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Outbox, Probe, Process, Program, ResolveId,
+    SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
+};
+use villein_agent::recording::Scribe;
+use villein_core::time::{Duration, Instant};
+use villein_sim::internal::agents::world::{Environment, Message, World};
+use villein_sim::network::HostId;
+
+/// What holds for all hosts.
+#[derive(Default)]
+pub(crate) struct Script {
+    digest: Digest,
+    /// Number of connection attempts, by address.
+    pub(crate) dialed: BTreeMap<SocketAddr, usize>,
+    /// Results of name lookups.
+    pub(crate) names: BTreeMap<(String, Lookup), Vec<SocketAddr>>,
+    /// Output of handlers by command. Such a handler ends at once.
+    pub(crate) prints: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// Command lines that fail.
+    pub(crate) failing: BTreeSet<String>,
+    /// Pieces of streams that still arrive. Later ones gather in `stalled`, as in the socket of a frozen agent.
+    pub(crate) stalls_after: Option<usize>,
+    pub(crate) stalled: BTreeMap<(usize, StreamId), Vec<u8>>,
+}
+
+/// The children and clients of one host, and the results of its agent's actions.
+#[derive(Default)]
+pub(crate) struct Machine {
+    /// Whether scripts end, names are resolved and files are saved at once. Otherwise the test answers.
+    pub(crate) is_answered: bool,
+    /// Side of a split network: only agents on the same side reach each other.
+    pub(crate) side: u8,
+    /// Addresses to which this agent cannot send datagrams. Streams to them work.
+    pub(crate) unreachable: BTreeSet<SocketAddr>,
+    /// Datagrams that have reached no agent.
+    pub(crate) sent: Vec<(Socket, SocketAddr, Vec<u8>)>,
+    pub(crate) printed: String,
+    pub(crate) printed_errors: String,
+    /// Recording of the agent's inputs, if there is one.
+    pub(super) recording: Option<(Scribe, Vec<u8>)>,
+    /// Bytes that clients of all kinds have got.
+    pub(crate) written: BTreeMap<Conn, Vec<u8>>,
+    /// Whether they read them at once.
+    pub(crate) drains: bool,
+    pub(crate) closed: Vec<u64>,
+    /// Number of connections to its Consul API so far.
+    pub(super) consul_conns: u64,
+    /// RPC clients from which the agent does not want to read now.
+    pub(crate) paused: BTreeSet<u64>,
+    /// Users by their numbers, with their names and whether they are in the group. Where the test answers, a look-up of
+    /// another one does not end.
+    pub(crate) accounts: BTreeMap<u32, (&'static str, bool)>,
+    pub(crate) resolving: Vec<(ResolveId, String, u16, Lookup)>,
+    pub(crate) config_wanted: Vec<Vec<PathBuf>>,
+    /// Files of tags and keys that are being saved, and those that were answered at once.
+    pub(crate) saving: Vec<(SaveId, PathBuf, Vec<u8>)>,
+    pub(crate) saved: Vec<(String, String)>,
+    /// Error of every attempt to save such a file.
+    pub(crate) disk_error: Option<&'static str>,
+    /// Scripts that run until a test ends them, and the command lines of those that have ended at once.
+    pub(crate) spawned: Vec<(ChildId, Spawn)>,
+    pub(crate) ran: Vec<String>,
+    /// Programs that run, until a test ends them.
+    pub(crate) programs: Vec<(ChildId, Program)>,
+    /// Findings of probes, by port. Other ports refuse connections.
+    pub(crate) ports: BTreeMap<u16, &'static str>,
+    /// Processes of an earlier agent for which this one waits.
+    pub(crate) adopted: Vec<(ChildId, Process)>,
+    pub(crate) killed: Vec<(ChildId, Kill)>,
+    pub(crate) reported: Vec<(Sink, Vec<u8>)>,
+    /// Reports to the service manager, with their times.
+    pub(crate) notified: Vec<(Instant, Vec<ServiceState>)>,
+    /// Datagrams with answers to DNS questions.
+    pub(crate) answers: Vec<Vec<u8>>,
+}
+
+impl Environment for Script {
+    type Host = Machine;
+    type Event = Infallible;
+
+    fn on_event(_: &mut World<Script>, event: Infallible) {
+        match event {}
+    }
+
+    fn perform(world: &mut World<Script>, host: HostId, action: Action<'_>) {
+        let (now, machine) = (world.now, &mut world.hosts[host.index()]);
+        let answer = match action {
+            Action::Send { socket: socket @ Socket::Gossip, to, .. } if machine.unreachable.contains(&to) => {
+                Some(Input::SendFailed { socket, to, why: "network is unreachable" }.into())
+            }
+            Action::Send { socket: socket @ Socket::Gossip, to, bytes } => {
+                if reaches(world, host, to) {
+                    return world.perform(host, action);
+                }
+                return world.hosts[host.index()].sent.push((socket, to, bytes.to_vec()));
+            }
+            Action::Conn { conn: conn @ Conn::Gossip(_), op: ConnOp::Connect { to } } => {
+                *world.env.dialed.entry(to).or_default() += 1;
+                if reaches(world, host, to) {
+                    return world.perform(host, action);
+                }
+                Some(Input::Conn { conn, event: ConnEvent::Failed("connection refused") }.into())
+            }
+            Action::Conn {
+                conn: conn @ (Conn::Rpc(number) | Conn::Dns(number) | Conn::Http(number)),
+                op,
+            } => machine.on_client((conn, number), op).map(|event| Input::Conn { conn, event }.into()),
+            Action::Conn { .. }
+            | Action::File { .. }
+            | Action::Store(_)
+            | Action::Keep(_)
+            | Action::Exit(_) => {
+                return world.perform(host, action);
+            }
+            action => machine.answer(action, &world.env).or_else(|| {
+                machine.record(now, action);
+                None
+            }),
+        };
+        if let Some(answer) = answer {
+            world.post(host, Duration::ZERO, answer);
+        }
+    }
+
+    fn admits(world: &mut World<Script>, host: HostId, message: &Message) -> bool {
+        let Script { stalls_after, stalled, .. } = &mut world.env;
+        let (Message::Data(Conn::Gossip(id), bytes), Some(left)) = (message, stalls_after) else {
+            return true;
+        };
+        if *left == 0 {
+            stalled.entry((host.index(), *id)).or_default().extend(bytes);
+        }
+        std::mem::replace(left, left.saturating_sub(1)) > 0
+    }
+
+    fn observe(world: &mut World<Script>, host: HostId, input: Input<'_>, out: &Outbox) {
+        let clock = world.clock(host);
+        world.env.digest.add(host.index(), clock.now, out);
+        if let Some((scribe, bytes)) = &mut world.hosts[host.index()].recording {
+            put_input(scribe, clock, input, bytes);
+            scribe.on_actions(out);
+        }
+    }
+}
+
+/// Whether an agent runs at this address, on the same side of the network.
+fn reaches(world: &World<Script>, from: HostId, to: SocketAddr) -> bool {
+    let to = world.host_at(to).map(|to| &world.hosts[to.index()]);
+    to.is_some_and(|to| to.exit.is_none() && to.side == world.hosts[from.index()].side)
+}
+
+impl Machine {
+    /// A host on which scripts end, names are resolved and files are saved at once.
+    pub(super) fn answering() -> Machine {
+        Machine { is_answered: true, drains: true, ..Machine::default() }
+    }
+
+    /// The answer to an action, unless the test gives it.
+    fn answer(&mut self, action: Action<'_>, script: &Script) -> Option<Message> {
+        Some(match action {
+            Action::Resolve { id, host, lookup, .. } if self.is_answered => {
+                let found = script.names.get(&(host.to_owned(), lookup)).cloned();
+                Input::Resolved { id, result: found.map(Cow::Owned).ok_or("lookup: no such host") }.into()
+            }
+            Action::Save { id, path, bytes } if self.is_answered => {
+                self.saved.push((path.display().to_string(), String::from_utf8_lossy(bytes.0).into_owned()));
+                Input::Saved { id, result: self.disk_error.map_or(Ok(()), Err) }.into()
+            }
+            Action::Spawn { id, spawn } if self.is_answered => {
+                let line = String::from_utf8_lossy(&spawn.command).into_owned();
+                let status = ChildStatus::Exited(script.failing.contains(&line).into());
+                self.ran.push(line);
+                Message::Exited(id, status, script.prints.get(&spawn.command).cloned().unwrap_or_default())
+            }
+            Action::Probe {
+                id,
+                probe: probe @ (Probe::Connect { port, .. } | Probe::Listeners { port }),
+            } => {
+                let (status, output) = match (self.ports.get(port), probe) {
+                    (None, Probe::Connect { .. }) => (1, "connection refused"),
+                    (found, _) => (0, found.copied().unwrap_or_default()),
+                };
+                Message::Exited(id, ChildStatus::Exited(status), output.into())
+            }
+            Action::ListListeners { id, ports } => {
+                let open = self.ports.iter().filter(|(port, _)| ports.contains(port));
+                let sockets = open
+                    .flat_map(|(port, addresses)| addresses.lines().map(move |ip| format!("{ip}:{port}\n")));
+                Message::Exited(id, ChildStatus::Exited(0), sockets.collect::<String>().into())
+            }
+            _ => return None,
+        })
+    }
+
+    fn record(&mut self, now: Instant, action: Action<'_>) {
+        let text = |bytes| std::str::from_utf8(bytes).expect("output is UTF-8");
+        match action {
+            Action::Send { socket: Socket::Dns, bytes, .. } => self.answers.push(bytes.to_vec()),
+            Action::Send { socket, to, bytes } => self.sent.push((socket, to, bytes.to_vec())),
+            Action::Resolve { id, host, port, lookup } => {
+                self.resolving.push((id, host.to_owned(), port, lookup));
+            }
+            Action::Save { id, path, bytes } => self.saving.push((id, path.to_owned(), bytes.0.to_vec())),
+            Action::Spawn { id, spawn } => self.spawned.push((id, spawn.clone())),
+            Action::Run { id, program } => self.programs.push((id, program.clone())),
+            Action::Adopt { id, process } => self.adopted.push((id, process.clone())),
+            Action::Kill { id, how } => self.killed.push((id, how)),
+            Action::ReadConfig(paths) => self.config_wanted.push(paths.to_vec()),
+            Action::Report { sink, bytes } => self.reported.push((sink, bytes.to_vec())),
+            Action::Notify(states) => self.notified.push((now, states.to_vec())),
+            Action::Print(bytes) => self.printed.push_str(text(bytes)),
+            Action::PrintError(bytes) => self.printed_errors.push_str(text(bytes)),
+            Action::CheckWritable(_) | Action::UnixRequest { .. } | Action::UnixClose(_) => {}
+            _ => unreachable!("no test answers {action:?}"),
+        }
+    }
+
+    /// Performs an operation on a client's connection, and returns the event that follows at once.
+    fn on_client(&mut self, (conn, number): (Conn, u64), op: ConnOp<'_>) -> Option<ConnEvent<'static>> {
+        let is_rpc = matches!(conn, Conn::Rpc(_));
+        match op {
+            ConnOp::Write(bytes) => {
+                assert!(
+                    self.is_answered || !self.closed.contains(&number),
+                    "nothing is written to a closed connection"
+                );
+                self.written.entry(conn).or_default().extend_from_slice(bytes);
+            }
+            ConnOp::Drain if self.drains => return Some(ConnEvent::Drained),
+            ConnOp::Close | ConnOp::Abort => self.closed.push(number),
+            ConnOp::Pause if is_rpc => assert!(self.paused.insert(number), "a client is paused once"),
+            ConnOp::Resume if is_rpc => {
+                assert!(self.paused.remove(&number), "only a paused client is resumed");
+            }
+            ConnOp::Identify { user } => {
+                let (name, in_group) =
+                    self.accounts.get(&user).copied().or(self.is_answered.then_some(("alice", false)))?;
+                return Some(ConnEvent::Identified { name, in_group });
+            }
+            ConnOp::Connect { .. } => panic!("{op:?} is not for clients"),
+            ConnOp::Drain | ConnOp::Pause | ConnOp::Resume => {}
+        }
+        None
+    }
+}

@@ -1,0 +1,3 @@
+//! What operators see.
+
+mod alerts;

@@ -1,0 +1,3 @@
+//! Tests that need root: `cargo xtask test --system`.
+
+mod network;

@@ -1,0 +1,55 @@
+//! A drain, as services and DNS on another host show it.
+
+use crate::support::host::{Host, succeeds};
+use crate::support::{PATIENCE, Runtime, received};
+use serde_json::json;
+use std::net::{Ipv4Addr, UdpSocket};
+
+agent_tests! {
+    drain_removes_a_service_from_dns_and_survives_a_restart,
+}
+
+/// The addresses of the service `web` in the answer of a DNS server, sorted.
+fn lookup(server: &str) -> Vec<Ipv4Addr> {
+    const QUERY: &[u8] =
+        b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x07cluster\x08internal\0\0\x01\0\x01";
+    /// A compressed name, type, class, TTL, length and address.
+    const RECORD: usize = 16;
+    let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").expect("a port is free"), [0; 512]);
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
+    socket.send_to(QUERY, server).expect("loopback accepts it");
+    let length = received(|| socket.recv(&mut answer)).expect("the agent answers");
+    let count = u16::from_be_bytes([answer[6], answer[7]]);
+    let records = answer[QUERY.len()..length].chunks(RECORD).take(count.into());
+    let mut addresses: Vec<_> =
+        records.map(|record| Ipv4Addr::new(record[12], record[13], record[14], record[15])).collect();
+    addresses.sort();
+    addresses
+}
+
+fn drain_removes_a_service_from_dns_and_survives_a_restart(runtime: Runtime) {
+    let (dns, [one, two]) = ("127.56.1.1:7353", [1, 2].map(|last| Ipv4Addr::new(127, 56, 1, last)));
+    let services = json!([{"name": "web", "port": 80, "check": "true"}]);
+    let web1 =
+        Host::new("web1", &one.to_string(), runtime, |_| json!({"services": services, "dns_addr": dns}));
+    let mut web2 = Host::new("web2", &two.to_string(), runtime, |_| json!({"services": services}));
+    succeeds(&web2, &format!("join {one}"));
+    for host in [&web1, &web2] {
+        host.sees("web=well web=well");
+    }
+    assert_eq!(lookup(dns), [one, two]);
+
+    // The command returns when the other host has applied the drain.
+    succeeds(&web2, "drain");
+    assert_eq!(lookup(dns), [one]);
+
+    web2.restart("TERM");
+    for host in [&web2, &web1] {
+        host.sees("web=drained web=well");
+    }
+    assert_eq!(lookup(dns), [one]);
+
+    succeeds(&web2, "drain -off");
+    web1.sees("web=well web=well");
+    assert_eq!(lookup(dns), [one, two]);
+}

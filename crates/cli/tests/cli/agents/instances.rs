@@ -1,0 +1,42 @@
+//! Registrations of service instances that are refused.
+
+use crate::support::host::{Host, succeeds, villein};
+use crate::support::{Runtime, TempDir};
+use serde_json::{Value, json};
+
+agent_tests! {
+    refused_registration_has_a_reason_and_no_effect,
+}
+
+/// A host on which instances are registered, and one that sees them through the cluster.
+pub(crate) fn pair(
+    runtime: Runtime,
+    number: u8,
+    owner: Value,
+    other: impl FnOnce(&TempDir) -> Value,
+) -> (Host, Host) {
+    let other = Host::new("other", &format!("127.55.{number}.1"), Runtime::Smol, other);
+    let owner = Host::new("owner", &format!("127.55.{number}.2"), runtime, |_| owner);
+    succeeds(&owner, &format!("join {}", other.ip));
+    (owner, other)
+}
+
+fn refused_registration_has_a_reason_and_no_effect(runtime: Runtime) {
+    let services = json!([{"name": "web", "port": 80, "check": "true"}]);
+    let (owner, other) = pair(runtime, 3, json!({"services": services}), |_| json!({}));
+    for (args, why) in [
+        ("register -service=web -port=81", "the configured service web has the same ID"),
+        ("register -service=web -id=twin -port=80", "offers web at 127.55.3.2:80 already"),
+        ("register -service=db -port=81 -check=true", "must be an HTTP path"),
+        ("register -service=db -port=81 -check=http://127.55.3.1:7380/", "must be an HTTP path"),
+        ("register -service=db -port=70000", "between 1 and 65535"),
+        ("deregister web", "is in the configuration"),
+        ("deregister db", "no registration"),
+    ] {
+        let refused = villein(&owner, args);
+        assert!(refused.status == Some(1) && refused.stdout.contains(why), "{args}: {refused:?}");
+    }
+    let (status, body) = owner.http("PUT /v1/instances/db", r#"{"name": "db", "prot": 81}"#);
+    assert!(status == 400 && body.contains("did you mean 'port'?"), "{status} {body}");
+    other.sees("web=well");
+}

@@ -1,0 +1,20 @@
+//! Tests of running agents that hold on every event loop.
+//!
+//! The everyday binary runs them on smol. The system binary compiles this module too, as `runtimes::agents`, and runs them
+//! on glommio. So each test is a function of a `Runtime`, listed in `agent_tests!`, and never a plain `#[test]`.
+
+pub(crate) mod bad_input;
+mod drain;
+pub(crate) mod duties;
+pub(crate) mod event_queue;
+pub(crate) mod exec;
+mod handlers;
+pub(crate) mod input_files;
+pub(crate) mod instances;
+pub(crate) mod lifecycle;
+mod membership;
+pub(crate) mod query_responses;
+mod recordings;
+mod sd_notify;
+mod startup_transcripts;
+mod why;

@@ -1,0 +1,167 @@
+//! The crate `villein` beside real agents: as a member of their cluster, and as the client of one.
+
+use crate::support::library::{connector, finish, has_tag, succeed, until, work_with};
+use crate::support::{Agent, Program, TempDir, client, wait_until};
+use smol::Timer;
+use std::time::Instant;
+use villein::{Cluster, Connector, Error, Instance, Missed, Service, StopReason};
+
+/// A host whose agent is the only voter, and can be restarted.
+struct Host {
+    agent: Agent,
+    dir: TempDir,
+    ip: &'static str,
+}
+
+impl Host {
+    /// `more` has further keys of the configuration, each after a comma.
+    fn new(ip: &'static str, more: &str) -> Host {
+        let dir = TempDir::new("library");
+        let root = dir.root().display();
+        let settings = format!(
+            r#"{{"lease_voters": ["host"], "lease_time": "4s", "run_dir": "{root}", "snapshot_path": "{root}/snapshot",
+                "rpc_socket": "{root}/rpc.sock"{more}}}"#
+        );
+        std::fs::write(dir.path("agent.json"), settings).expect("the directory is writable");
+        Host { agent: Host::start(ip, &dir), dir, ip }
+    }
+
+    fn start(ip: &str, dir: &TempDir) -> Agent {
+        let config = format!("-config-file={}", dir.path("agent.json").display());
+        Agent::on_loopback(Program::Villein, ip, "host", &[&config])
+    }
+
+    fn stop(&mut self, signal: &str) {
+        self.agent.signal(signal);
+        self.agent.wait();
+    }
+
+    fn start_again(&mut self) {
+        self.agent = Host::start(self.ip, &self.dir);
+    }
+
+    fn connect(&self) -> Cluster {
+        finish(connector(&self.agent).connect()).expect("the agent accepts it")
+    }
+}
+
+#[test]
+fn embedded_member_works_with_villein() -> Result<(), Error> {
+    work_with(Program::Villein, 2)
+}
+
+#[test]
+fn connect_over_tcp_and_socket_needs_the_token() -> Result<(), Error> {
+    let host = Host::new("127.85.3.1", r#", "rpc_auth": "secret""#);
+    for place in [connector(&host.agent), Connector::new().socket(host.dir.path("rpc.sock"))] {
+        let cluster = finish(place.clone().token("secret").connect())?;
+        assert_eq!(cluster.name(), "host");
+        assert_eq!(finish(cluster.members())?[0].addr, ([127, 85, 3, 1], 7946).into());
+        let refused = finish(place.token("wrong").connect());
+        assert!(matches!(refused, Err(Error::PermissionDenied(_))), "{refused:?}");
+    }
+    let refused = finish(connector(&host.agent).connect());
+    assert!(matches!(refused, Err(Error::PermissionDenied(_))), "{refused:?}");
+    Ok(())
+}
+
+#[test]
+fn connect_error_names_the_address() {
+    let mut host = Host::new("127.85.4.1", "");
+    host.stop("KILL");
+    let socket = host.dir.path("rpc.sock").display().to_string();
+    for (place, name) in
+        [(connector(&host.agent), &host.agent.rpc), (Connector::new().socket(&socket), &socket)]
+    {
+        let outcome = finish(place.connect());
+        let Err(Error::Connect { address, source }) = &outcome else { panic!("{outcome:?}") };
+        assert_eq!((address, source.kind()), (name, std::io::ErrorKind::ConnectionRefused));
+    }
+}
+
+#[test]
+fn streams_and_registrations_survive_agent_restart() -> Result<(), Error> {
+    let mut host = Host::new("127.85.6.1", "");
+    let cluster = host.connect();
+    let (mut changes, mut events) = (cluster.member_changes(), cluster.events("deploy"));
+    let mut watch = cluster.watch_service("db");
+    let _registration = finish(cluster.register(Service::new("web", 8080).no_check()))?;
+
+    host.stop("KILL");
+    assert_eq!(finish(events.next()), Some(Err(Missed::Disconnected)));
+    assert!(matches!(finish(cluster.members()), Err(Error::Disconnected)));
+    // Without its files, the next agent can learn of the instance only from the program.
+    for entry in std::fs::read_dir(host.dir.root()).expect("it exists").flatten() {
+        if entry.file_name() != "agent.json" {
+            std::fs::remove_file(entry.path())
+                .or_else(|_| std::fs::remove_dir_all(entry.path()))
+                .expect("it is ours");
+        }
+    }
+    host.start_again();
+
+    let instances = || finish(cluster.instances("web"));
+    let is_back = || instances().is_ok_and(|all| all.iter().any(Instance::is_healthy));
+    wait_until("the instance is back", is_back, || format!("{:?}", instances()));
+    succeed(Program::Villein, &host.agent, &["event", "deploy", "1.4"]);
+    assert_eq!(finish(events.next()).expect("it goes on").expect("there is one gap").payload, b"1.4");
+    succeed(Program::Villein, &host.agent, &["tags", "-set=zone=west"]);
+    until(&mut changes, |change| has_tag(change, "zone", "west"));
+    let other = host.connect();
+    let _database = finish(other.register(Service::new("db", 5432).no_check()))?;
+    while finish(watch.next()).expect("it goes on").is_empty() {}
+    Ok(())
+}
+
+/// A loaded machine may restart the agent too slowly. Then the lease must end by the clock, and the test tries again.
+#[test]
+fn lease_survives_quick_agent_restart() {
+    let mut host = Host::new("127.85.7.1", "");
+    let cluster = host.connect();
+    let survives = || {
+        let lease = finish(cluster.lease("leader").acquire()).expect("it is granted");
+        let mut events = cluster.events("none");
+        host.stop("TERM");
+        // After the gap, no renewal by the old agent can arrive.
+        assert_eq!(finish(events.next()), Some(Err(Missed::Disconnected)));
+        let expiry = Instant::now() + lease.remaining();
+        host.start_again();
+        let outcome = finish(lease.run(Timer::at(expiry)));
+        assert!(matches!(outcome, Ok(_) | Err(StopReason::NotRenewed)), "{outcome:?}");
+        outcome.is_ok()
+    };
+    wait_until("a lease survives", survives, String::new);
+}
+
+#[test]
+fn lease_expires_if_the_agent_hangs() -> Result<(), Error> {
+    let host = Host::new("127.85.8.1", "");
+    let cluster = host.connect();
+    let lease = finish(cluster.lease("leader").acquire())?;
+    host.agent.signal("STOP");
+    assert_eq!(finish(lease.must_stop()), StopReason::NotRenewed);
+
+    host.agent.signal("CONT");
+    finish(cluster.members())?;
+    assert!(!lease.is_held(), "the end is final");
+    let token = lease.token();
+    drop(lease);
+    assert!(finish(cluster.lease("leader").acquire())?.token() > token);
+    Ok(())
+}
+
+#[test]
+fn leave_deregisters_and_keeps_the_agent() -> Result<(), Error> {
+    let host = Host::new("127.85.9.1", "");
+    let (cluster, other) = (host.connect(), host.connect());
+    let _registration = finish(cluster.register(Service::new("web", 8080).no_check()))?;
+    let mut watch = other.watch_service("web");
+    while finish(watch.next()).expect("it runs").is_empty() {}
+
+    finish(cluster.leave());
+    assert!(matches!(finish(cluster.members()), Err(Error::Closed)));
+    assert_eq!(finish(other.instances("web"))?, []);
+    let listed = client(Program::Villein, &host.agent, &["members", "-status=alive"]);
+    assert!(listed.stdout.starts_with("host "), "{listed:?}");
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! The manual's pages and the index of golden transcripts agree with the binary and the tests.
+
+use crate::support::transcript::{Case, Shell};
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+use villein_agent::config::{File, Setting};
+use villein_agent::internal::config::raw::all_settings;
+
+/// A file of the repository.
+fn page(path: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Standard error of a command line that asks for help.
+fn help(args: &str) -> String {
+    let shell = Shell::new(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("help"), &[]);
+    String::from_utf8(shell.run(&Case::of(&format!("serf {args}"))).stderr).expect("help is text")
+}
+
+/// What stands between this heading and the next one of its level or above.
+fn section<'a>(page: &'a str, heading: &str) -> Option<&'a str> {
+    let (_, rest) = page.split_once(&format!("\n{heading}\n"))?;
+    let level = heading.split(' ').next().unwrap_or_default().len();
+    let ends = (1..=level).filter_map(|level| rest.find(&format!("\n{} ", "#".repeat(level))));
+    Some(&rest[..ends.min().unwrap_or(rest.len())])
+}
+
+/// The names in backticks with which rows begin.
+fn rows(section: &str) -> Vec<&str> {
+    section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect()
+}
+
+/// The flags that a help text lists, without dashes.
+fn flags(help: &str) -> Vec<&str> {
+    let labels = help.lines().filter_map(|line| line.strip_prefix("  ")?.split("  ").next());
+    let names = labels.flat_map(|label| label.split(", ")).filter_map(|name| name.strip_prefix('-'));
+    let mut names: Vec<&str> = names.map(|name| name.split('=').next().unwrap_or(name)).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+#[test]
+fn compatibility_page_lists_all_flags() {
+    let page = page("docs/reference/serf-compatibility.md");
+    let table = section(&page, "## Commands and flags").expect("there is a section about flags");
+    let commands = rows(table);
+    assert_eq!(commands.len(), 15, "Serf has fifteen commands: {commands:?}");
+    // The page on configuration has all settings.
+    let settings: Vec<&str> =
+        all_settings().into_iter().filter_map(Setting::flag).map(|flag| flag.0).collect();
+    for command in commands {
+        let start = format!("| `{command}` |");
+        let row = table.lines().find(|line| line.starts_with(&start)).expect("the command has a row");
+        let mut named: Vec<&str> = row.split('`').filter_map(|word| word.strip_prefix('-')).collect();
+        named.sort_unstable();
+        let help = help(&format!("{command} -help"));
+        let elsewhere = if command == "agent" { settings.clone() } else { vec!["rpc-addr", "rpc-auth"] };
+        let mut flags = flags(&help);
+        flags.retain(|flag| !elsewhere.contains(flag));
+        assert_eq!(named, flags, "the flags of {command}");
+    }
+}
+
+/// The row of a setting in the page on configuration.
+fn row(setting: &Setting) -> String {
+    let code = |text: &str| if text.is_empty() { String::new() } else { format!("`{text}`") };
+    let default =
+        if setting.default.contains(' ') { setting.default.to_owned() } else { code(setting.default) };
+    let reload = if setting.reload { "*reload*. " } else { "" };
+    // The help is that of the flag.
+    let opposite = if setting.is_opposite { "`false`: " } else { "" };
+    let help = setting.help.trim();
+    format!("| `{}` | {} | {default} | {reload}{opposite}{help} |", setting.key, code(setting.flag))
+}
+
+/// `VILLEIN_WRITE_DOCS=1` writes the table down instead.
+#[test]
+fn configuration_page_lists_all_settings() {
+    let mut rows = vec!["| key | flag | default | |".to_owned(), "|---|---|---|---|".to_owned()];
+    for settings in all_settings().chunk_by(|one, next| one.group == next.group) {
+        rows.push(format!("| **{}** | | | |", settings[0].group));
+        rows.extend(settings.iter().copied().map(row));
+    }
+    let page = page("docs/reference/configuration.md");
+    let (before, rest) = page.split_once("\n## Every key and flag\n").expect("the table has its section");
+    let (remarks, rest) = rest.split_once("\n| ").expect("there is a table");
+    let after = rest.split_once("\n\n").map(|(_, after)| format!("\n{after}")).unwrap_or_default();
+    let wanted = format!("{before}\n## Every key and flag\n{remarks}\n{}\n{after}", rows.join("\n"));
+    if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
+        fs::write(path, &wanted).expect("the sources can be written");
+    } else {
+        assert!(
+            page == wanted,
+            "VILLEIN_WRITE_DOCS=1 writes the table of docs/reference/configuration.md anew"
+        );
+    }
+}
+
+#[test]
+fn compatibility_page_lists_only_existing_keys() {
+    let page = page("docs/reference/serf-compatibility.md");
+    let files = section(&page, "## Configuration files").expect("there is a section about files");
+    let rows = rows(files);
+    assert!(rows.len() > 5, "{rows:?}");
+    // One means nothing, here and elsewhere.
+    let unknown = rows.iter().filter(|row| !File::keys().contains(row));
+    assert_eq!(unknown.collect::<Vec<_>>(), [&"MsgpackUseNewTimeFormat"]);
+}
+
+#[test]
+fn every_golden_transcript_is_replayed() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
+    let table = page("crates/cli/tests/golden/README.md");
+    let replayed = section(&table, "## Where each is replayed").expect("the page has a table");
+    let mut recordings = 0;
+    for dir in ["agent", "cli"] {
+        let files = fs::read_dir(tests.join("golden").join(dir)).expect("the directory is there");
+        let names = files.map(|file| PathBuf::from(file.expect("it can be read").file_name()));
+        for name in names.filter_map(|name| Some(name.to_str()?.strip_suffix(".txt")?.to_owned())) {
+            let recording = format!("{dir}/{}", name.strip_suffix(".ours").unwrap_or(&name));
+            let row = replayed.split(&format!("\n| {recording} | `")).nth(1);
+            let row = row.unwrap_or_else(|| panic!("no row about {recording}"));
+            let source = page(&format!("crates/cli/tests/{}", row.split('`').next().unwrap_or_default()));
+            assert!(
+                source.contains(&format!("\"{recording}\"")),
+                "{recording} is not replayed where the table says"
+            );
+            recordings += 1;
+        }
+    }
+    assert!(recordings > 60, "only {recordings} files were found");
+}

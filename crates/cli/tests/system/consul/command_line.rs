@@ -1,0 +1,138 @@
+//! The `consul` command.
+
+use super::{conda, isolated, pair, server};
+use crate::support::host::{Host, TOKEN};
+use crate::support::{Printed, first, run, wait_until};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// The command with the environment that selects an agent.
+struct Consul {
+    program: PathBuf,
+    address: String,
+    token: &'static str,
+}
+
+impl Consul {
+    fn command(&self, args: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(args.split(' ')).env("CHECKPOINT_DISABLE", "1");
+        command.env("CONSUL_HTTP_ADDR", &self.address).env("CONSUL_HTTP_TOKEN", self.token);
+        command
+    }
+
+    /// The lines of a command that must succeed, with single spaces between the columns.
+    #[track_caller]
+    fn lines(&self, args: &str) -> Vec<String> {
+        let printed = run(&mut self.command(args));
+        assert_eq!(printed.status, Some(0), "consul {args}: {printed:?}");
+        lines(&printed)
+    }
+
+    /// Repeats a command until it prints these lines.
+    fn prints(&self, args: &str, wanted: &[&str]) {
+        let is_so = |printed: &Printed| printed.status == Some(0) && lines(printed) == wanted;
+        first(&format!("consul {args} prints {wanted:?}"), || run(&mut self.command(args)), is_so);
+    }
+
+    #[track_caller]
+    fn is_refused(&self, args: &str, texts: &[&str]) {
+        let printed = run(&mut self.command(args));
+        let has_texts = texts.iter().all(|text| printed.stderr.contains(text));
+        assert!(printed.status == Some(1) && has_texts, "consul {args}: {printed:?}");
+    }
+}
+
+fn lines(printed: &Printed) -> Vec<String> {
+    let lines = printed.stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+    lines.filter(|line| !line.is_empty()).collect()
+}
+
+/// Runs a test with the command for `n1` without a token, and those for `n2` with the register token and on its socket.
+fn with_commands(test: impl FnOnce(&Host, [Consul; 3]) + Send) {
+    let Some(program) = conda("consul") else { return };
+    isolated(|| {
+        let [near, far] = pair();
+        let socket = format!("unix://{}", far.dir.path("consul.sock").display());
+        let ways = [("127.0.0.1:8500".to_owned(), ""), ("127.0.0.2:8500".to_owned(), TOKEN), (socket, "")];
+        test(&near, ways.map(|(address, token)| Consul { program: program.clone(), address, token }));
+    });
+}
+
+#[test]
+fn consul_lists_members_and_registers_services() {
+    with_commands(|near, [reader, writer, _]| {
+        let columns = |args: &str, wanted: &[usize]| -> Vec<String> {
+            let pick = |line: &String| {
+                let all: Vec<&str> = line.split(' ').collect();
+                wanted.iter().map(|&column| all[column]).collect::<Vec<_>>().join(" ")
+            };
+            reader.lines(args)[1..].iter().map(pick).collect()
+        };
+        let members = ["n1 127.0.0.1:7946 alive dc1", "n2 127.0.0.2:7946 alive dc1"];
+        assert_eq!(columns("members", &[0, 1, 2, 6]), members);
+        assert_eq!(columns("catalog nodes", &[0, 2, 3]), ["n1 127.0.0.1 dc1", "n2 127.0.0.2 dc1"]);
+        assert_eq!(columns("catalog nodes -node-meta=zone=b", &[0]), ["n2"]);
+        assert_eq!(reader.lines("catalog datacenters"), ["dc1"]);
+        let info = reader.lines("info");
+        assert!(info.iter().any(|line| line == "members = 2"), "{info:?}");
+
+        let register = "services register -name=web -id=web-1 -port=8080 -tag=blue -tag=env=prod -meta=v=1";
+        reader.is_refused(register, &["403"]);
+        assert_eq!(writer.lines(register), ["Registered service: web"]);
+        near.sees("web-1=well");
+        assert_eq!(reader.lines("catalog services -tags"), ["web blue,env=prod"]);
+        assert_eq!(reader.lines("catalog services -node=n2"), ["web"]);
+        assert_eq!(columns("catalog nodes -service=web", &[0]), ["n2"]);
+        assert_eq!(writer.lines("services deregister -id=web-1"), ["Deregistered service: web-1"]);
+        near.sees("");
+    });
+}
+
+#[test]
+fn consul_watch_follows_consul_maint() {
+    with_commands(|near, [reader, writer, operator]| {
+        writer.lines("services register -name=web -id=web-1 -port=8080");
+        let mut command = reader.command("watch -type=service -service=web -passingonly=true");
+        command.arg(near.dir.script("handler", &format!("cat >> {}", near.dir.path("seen").display())));
+        let _watch = server(command);
+        let handler_has = |wanted: &[&str]| {
+            let seen = || near.dir.read("seen");
+            let is_so = || {
+                let last =
+                    seen().lines().last().and_then(|line| serde_json::from_str::<Vec<Value>>(line).ok());
+                last.is_some_and(|entries| entries.iter().map(|entry| &entry["Service"]["ID"]).eq(wanted))
+            };
+            wait_until(&format!("the handler has {wanted:?}"), is_so, seen);
+        };
+        handler_has(&["web-1"]);
+
+        writer.lines("maint -enable -service=web-1 -reason=upgrade");
+        handler_has(&[]);
+        writer.prints("maint", &["Service:", "ID: web-1", "Reason: drained"]);
+        near.sees("web-1=drained");
+        writer.lines("maint -disable -service=web-1");
+        handler_has(&["web-1"]);
+
+        writer.is_refused("maint -enable", &["403"]);
+        operator.lines("maint -enable -reason=reboot");
+        handler_has(&[]);
+        writer.prints("maint", &["Node:", "Name: n2", "Reason: drained"]);
+        operator.lines("maint -disable");
+        handler_has(&["web-1"]);
+        writer.prints("maint", &[]);
+    });
+}
+
+#[test]
+fn consul_kv_and_lock_are_refused_with_a_hint() {
+    with_commands(|near, [_, _, operator]| {
+        operator.is_refused("kv put leader n2", &["501", "tags or files"]);
+        // This command does not print the body of an error.
+        operator.is_refused("kv get leader", &["501"]);
+        let trace = near.dir.path("ran");
+        operator.is_refused(&format!("lock job touch {}", trace.display()), &["501", "villein lock"]);
+        assert!(!trace.exists());
+    });
+}

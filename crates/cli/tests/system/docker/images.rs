@@ -1,0 +1,93 @@
+//! The images of one test, which hold a small web server. They are removed with their containers after the test.
+
+use crate::harness::booted::{docker, has_docker};
+use crate::harness::machine::DEFAULT_BRIDGE;
+use crate::harness::{available, exists};
+use crate::support::{TempDir, run};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+use std::sync::{PoisonError, RwLockReadGuard};
+
+/// The label of everything that a test has made.
+const OWNER: &str = "villein-test";
+
+/// A web server that finishes its requests when it is stopped. `HUP` turns `/health` on or off, and `USR2` crashes it.
+/// With `SLOW`, it goes on serving after `TERM` until `USR1`.
+const SERVER: &str = r#"
+finish() { kill $server; while pidof httpd; do sleep 0.05; done; exit 0; }
+[ "$SLOW" ] || trap finish TERM
+trap finish USR1
+trap 'exit 3' USR2
+trap 'rm /www/health || touch /www/health' HUP
+[ "$UNHEALTHY" ] || touch /www/health
+httpd -f -p 80 -h /www & server=$!
+while :; do sleep 1000 & wait $!; done
+"#;
+
+/// The answer takes a moment, so that a client always has a request in flight and still costs little.
+const PAGE: &str = "sleep 0.05; printf 'Content-Type: text/plain\\r\\n\\r\\n%s' $HOSTNAME";
+
+pub(crate) fn can_run() -> bool {
+    let busybox = Path::new("/bin/busybox").exists() && exists("tar");
+    has_docker() && available("/bin/busybox (Debian's package `busybox-static`)", busybox)
+}
+
+pub(crate) struct Images {
+    /// Of the images, and the prefix of the containers' names.
+    pub(crate) name: String,
+    all: Vec<String>,
+    dir: TempDir,
+    _bridge: RwLockReadGuard<'static, ()>,
+}
+
+impl Images {
+    /// `number` is unique to the test.
+    pub(crate) fn new(number: u8) -> Images {
+        let bridge = DEFAULT_BRIDGE.read().unwrap_or_else(PoisonError::into_inner);
+        let (name, dir) = (format!("villein-{}-d{number}", std::process::id()), TempDir::new("images"));
+        for directory in ["root/bin", "root/www/cgi-bin"] {
+            fs::create_dir_all(dir.path(directory)).expect("the directory is writable");
+        }
+        fs::copy("/bin/busybox", dir.path("root/bin/busybox")).expect("there is room");
+        for program in ["sh", "httpd", "sleep", "pidof", "rm", "touch", "test"] {
+            symlink("busybox", dir.path("root/bin").join(program)).expect("the directory is writable");
+        }
+        dir.script("root/bin/server", SERVER);
+        dir.script("root/www/cgi-bin/name", PAGE);
+        let mut images = Images { name, all: Vec::new(), dir, _bridge: bridge };
+        images.import("plain", &[]);
+        images
+    }
+
+    /// The image without further labels.
+    pub(crate) fn plain(&self) -> &str {
+        &self.all[0]
+    }
+
+    /// The label that all containers of these images inherit.
+    pub(super) fn label(&self) -> String {
+        format!("{OWNER}={}", self.name)
+    }
+
+    /// Makes an image with these labels, and returns its name.
+    pub(crate) fn import(&mut self, tag: &str, labels: &[&str]) -> String {
+        let (image, owner) = (format!("{}:{tag}", self.name), self.label());
+        let mut import = Command::new("sh");
+        import.args(["-c", r#"tar -C "$0" -c . | docker import "$@""#]).arg(self.dir.path("root"));
+        import.args(labels.iter().chain([&&*owner]).map(|label| format!("--change=LABEL {label}")));
+        let made = run(import.args([r#"--change=CMD ["/bin/server"]"#, "-", &image]));
+        assert_eq!(made.status, Some(0), "{}", made.stderr);
+        self.all.push(image.clone());
+        image
+    }
+}
+
+impl Drop for Images {
+    fn drop(&mut self) {
+        let ids = docker(&["ps", "--all", "--quiet", &format!("--filter=label={}", self.label())]).stdout;
+        docker(&["rm", "--force"].into_iter().chain(ids.lines()).collect::<Vec<_>>());
+        docker(&["image", "rm"].into_iter().chain(self.all.iter().map(String::as_str)).collect::<Vec<_>>());
+    }
+}

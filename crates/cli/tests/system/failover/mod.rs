@@ -1,0 +1,6 @@
+//! Leases, duties and floating addresses.
+
+mod agent_restarts;
+mod floating_address;
+mod leases;
+mod lock;

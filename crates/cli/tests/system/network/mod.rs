@@ -1,0 +1,11 @@
+//! Addresses, topologies and network faults.
+
+mod address_changes;
+mod addresses;
+mod busy_ports;
+mod discovery;
+mod doctor;
+mod exec;
+mod join_errors;
+mod member_events;
+mod topologies;

@@ -1,0 +1,16 @@
+//! Compatibility with Serf: its agents, its clients and its recorded output.
+
+mod commands;
+mod encryption;
+mod event_replay;
+mod exec;
+mod key_rotation;
+mod library;
+mod malformed_gossip;
+mod mixed_cluster;
+mod query_responses;
+mod restarts;
+mod rpc_client;
+mod serfclient;
+mod snapshots;
+mod transcripts;

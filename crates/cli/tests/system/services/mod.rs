@@ -1,0 +1,10 @@
+//! Service discovery with the programs that use it: load balancers, DNS clients and Prometheus.
+
+mod availability;
+mod dns;
+mod dns_srv;
+mod generated_files;
+mod http_api;
+mod instances;
+mod load_balancers;
+mod template_errors;

@@ -1,0 +1,298 @@
+//! The web UI in a real browser, in a network namespace of its own.
+
+use crate::harness::namespaces::{Net, can_run};
+use crate::support::{Agent, Program, Spawned, TempDir, run, wait_until};
+use serde_json::{Value, json};
+use std::fs::{File, Permissions};
+use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+
+/// A headless browser, controlled through two pipes.
+struct Browser {
+    _process: Spawned,
+    commands: File,
+    answers: File,
+    session: String,
+    number: u64,
+}
+
+impl Browser {
+    /// Opens a page.
+    fn open(net: &Net, dir: &TempDir, url: &str) -> Browser {
+        let pipes = ["in", "out"].map(|name| dir.path(name));
+        for pipe in &pipes {
+            assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
+        }
+        let [input, output] = pipes.map(|pipe| pipe.display().to_string());
+        let flags = "--headless --no-sandbox --disable-gpu --no-first-run --disable-background-networking \
+                     --remote-debugging-pipe";
+        let data = dir.path("profile").display().to_string();
+        let script = format!(
+            "exec chromium {flags} --user-data-dir={data} about:blank 3<{input} 4>{output} 2>/dev/null"
+        );
+        let process = net.command("sh").args(["-c", &script]).stdin(Stdio::null()).spawn().expect("it runs");
+        let commands = File::options().write(true).open(&input).expect("it is a pipe");
+        let answers = File::open(&output).expect("it is a pipe");
+        let mut browser =
+            Browser { _process: Spawned(process), commands, answers, session: String::new(), number: 0 };
+        browser.new_window(url);
+        browser
+    }
+
+    /// Goes on in another window, which is as wide as a phone.
+    fn new_window(&mut self, url: &str) {
+        self.session.clear();
+        let target = self.call("Target.createTarget", &json!({"url": url}));
+        let wanted = json!({"targetId": target["targetId"], "flatten": true});
+        let attached = self.call("Target.attachToTarget", &wanted);
+        attached["sessionId"].as_str().expect("it has a name").clone_into(&mut self.session);
+        let phone = json!({"width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": false});
+        self.call("Emulation.setDeviceMetricsOverride", &phone);
+    }
+
+    /// Gives a command, and returns its result.
+    fn call(&mut self, method: &str, params: &Value) -> Value {
+        self.number += 1;
+        let mut command = json!({"id": self.number, "method": method, "params": params});
+        if !self.session.is_empty() {
+            command["sessionId"] = self.session.as_str().into();
+        }
+        self.commands.write_all(format!("{command}\0").as_bytes()).expect("the browser reads");
+        loop {
+            let mut answer = Vec::new();
+            let mut byte = [0];
+            while self.answers.read_exact(&mut byte).is_ok() && byte[0] != 0 {
+                answer.push(byte[0]);
+            }
+            let answer: Value = serde_json::from_slice(&answer).expect("the browser speaks JSON");
+            if answer["id"] == self.number {
+                return answer["result"].clone();
+            }
+        }
+    }
+
+    /// The value of an expression on the page, as text.
+    fn value(&mut self, expression: &str) -> String {
+        let wanted = json!({"expression": format!("String({expression})"), "returnByValue": true});
+        let value = self.call("Runtime.evaluate", &wanted);
+        value["result"]["value"].as_str().unwrap_or_default().to_owned()
+    }
+
+    fn wait_for(&mut self, text: &str) {
+        let browser = std::cell::RefCell::new(self);
+        let page = || browser.borrow_mut().value("document.body.innerText");
+        wait_until(&format!("the page shows {text:?}"), || page().contains(text), page);
+    }
+
+    fn wait_until_equal(&mut self, expression: &str, expected: &str) {
+        let browser = std::cell::RefCell::new(self);
+        let value = || browser.borrow_mut().value(expression);
+        wait_until(&format!("{expression} is {expected:?}"), || value() == expected, value);
+    }
+}
+
+#[test]
+fn members_update_live() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("page"), TempDir::new("page"));
+    let start = || net.agent("web1", "127.0.0.1", &["-http-addr=127.0.0.1:7380"]);
+    let join = ["-retry-join=127.0.0.1", "-retry-interval=1s"];
+    let first = start();
+    let fired = run(net.command(Program::Villein.path()).args(["event", "before-the-page", "1.4.2"]));
+    assert_eq!(fired.status, Some(0), "{fired:?}");
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("before-the-page");
+    browser.wait_for("web1");
+    let hostile = "-tag=note=<img src=x onerror=document.title=1>";
+    let second = net.agent("db-east", "127.0.0.2", &[&join[..], &[hostile]].concat());
+    browser.wait_for("db-east");
+    browser.wait_for("<img src=x onerror");
+    assert_eq!(browser.value("document.images.length"), "0", "tags of others are text");
+    second.signal("KILL");
+    browser.wait_for("Failed");
+    // The page goes on when its agent is back.
+    drop(first);
+    let _again = start();
+    let _third = net.agent("cache-7", "127.0.0.3", &join);
+    browser.wait_for("cache-7");
+}
+
+/// Names each text that leaves the window, is cut by a box around it, or covers another one.
+const MISPLACED: &str = r#"(() => {
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), boxes = [], wrong = [];
+  while (texts.nextNode()) {
+    const node = texts.currentNode, range = new Range(), parent = node.parentElement;
+    if (!node.data.trim() || !parent.checkVisibility() || parent.closest(".unseen")) continue;
+    range.selectNode(node);
+    for (const box of range.getClientRects()) {
+      const frame = (parent.closest("tr, .card") ?? document.documentElement).getBoundingClientRect();
+      if (box.left < frame.left - 1 || box.right > Math.min(frame.right, innerWidth) + 1) wrong.push(`cut: ${node.data}`);
+      if (box.bottom <= frame.bottom + 1) boxes.push([box, node]);
+      else if (parent.closest("tr")) wrong.push(`cut below: ${node.data}`);
+    }
+  }
+  const shared = (a, b, from, to) => Math.min(a[to], b[to]) - Math.max(a[from], b[from]);
+  boxes.forEach(([a, one], at) => boxes.slice(at + 1).forEach(([b, other]) => {
+    if (one !== other && shared(a, b, "left", "right") > 1 && shared(a, b, "top", "bottom") > 3) wrong.push(`${one.data} on ${other.data}`);
+  }));
+  return boxes.length < 10 ? "hardly any text" : wrong.join("\n");
+})()"#;
+
+#[test]
+fn phone_shows_40_members_and_links_keep_the_view() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("phone"), TempDir::new("phone"));
+    let name = |number: u8| {
+        format!(
+            "{}{number}",
+            ["web", "worker-type-c5-frankfurt-production-", "cache"][usize::from(number % 3)]
+        )
+    };
+    let start = |number: u8| {
+        let rack = format!("-tag=rack=r{}", number / 10);
+        let last = if number == 1 { "-http-addr=127.0.0.1:7380" } else { "-join=127.0.0.1" };
+        // A busy machine must not add failures. A process that has ended is known by its closed port.
+        net.agent(&name(number), &format!("127.0.0.{number}"), &[&rack, "-failure-after=60s", last])
+    };
+    let mut agents: Vec<Agent> = (1..=40).map(start).collect();
+    net.client(&agents[3], &["drain", "-for=30m", "-timeout=1s"]);
+    agents.drain(19..29);
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("30 of 40 hosts are alive.");
+    browser.wait_for("all 10 hosts failed");
+    browser.wait_for("drained");
+    browser.wait_for("Show 7 more failed hosts");
+    assert_eq!(browser.value("hosts.rows.length"), "26", "25 rows, and the button for more");
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.value(
+        "words.value = 'rack=r1', words.oninput(), document.querySelector('[data-sort=name]').click()",
+    );
+    browser.wait_for("10 of 40");
+    let view = "[words.value, document.querySelector('[aria-sort]').innerText, document.querySelector('#hosts a').innerText]";
+    let (seen, link) = (browser.value(view), browser.value("location.href"));
+    browser.new_window(&link);
+    browser.wait_for("10 of 40");
+    assert_eq!((browser.value(view), &*seen), (seen.clone(), "rack=r1,Name,cache11"));
+
+    browser.new_window(&format!("http://127.0.0.1:7380/#{}", name(22)));
+    browser.wait_for(&format!("{} has failed.", name(22)));
+    browser.wait_for("Evidence");
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
+#[test]
+fn services_and_duties_are_shown_with_a_token() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("site"), TempDir::new("site"));
+    let broken = dir.path("broken");
+    let start = |number: u8, check: &str| {
+        let config = json!({
+            "http_addr": [format!("127.0.0.{number}:7380")], "http_read_token": "secret", "retry_join": ["127.0.0.1"],
+            "snapshot_path": dir.path(&format!("{number}.snap")),
+            "lease_voters": ["web1"], "duties": [{"name": "backup", "run": "sleep 600"}],
+            "services": [{"name": "shop", "port": 8080, "check": check, "every": "1s", "failures": 1}],
+        });
+        let path = dir.path(&format!("{number}.json"));
+        std::fs::write(&path, config.to_string()).expect("the directory is writable");
+        // A token that everybody can read would be a problem of its own.
+        std::fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("it is our file");
+        net.agent(
+            &format!("web{number}"),
+            &format!("127.0.0.{number}"),
+            &[&format!("-config-file={}", path.display())],
+        )
+    };
+    let check = format!("if test -e {}; then echo '<b>no database</b>'; exit 1; fi", broken.display());
+    let _agents = [start(1, "true"), start(2, &check)];
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    let submit = |token: &str| format!("$('token').value = '{token}', $('token-form').requestSubmit()");
+    browser.wait_for("Enter an access token");
+    browser.value(&submit("wrong"));
+    browser.wait_for("The agent rejected this token.");
+    browser.value(&submit("secret"));
+    browser.wait_for("2/2 healthy");
+    browser.wait_for("1 of 1 voter");
+    let duty = "duties.innerText.replace(/web\\d|\\d+ s/g, '_').split(/\\s+/).join(' ')";
+    browser.wait_until_equal(duty, "backup Healthy _ for _ _");
+
+    std::fs::write(&broken, "").expect("the directory is writable");
+    browser.wait_for("1/2 healthy");
+    let healthy =
+        "[...hosts.querySelectorAll('tr:has(.status.healthy) .name a')].map((name) => name.innerText)";
+    browser.wait_until_equal(healthy, "web1");
+    assert_eq!(browser.value(MISPLACED), "");
+    browser.value("document.querySelector('[value=problem]').click()");
+    browser.wait_until_equal("hosts.querySelectorAll('.name').length", "1");
+
+    browser.value("services.querySelector('a').click()");
+    browser.wait_for("shop: 1/2 healthy");
+    let first = "['web2', 'Unhealthy', '<b>no database</b>', ' ago'].filter((text) => !instances.rows[0].innerText.includes(text))";
+    browser.wait_until_equal(&format!("'missing: ' + {first}"), "missing: ");
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
+#[test]
+fn phone_shows_a_host_with_100_instances() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("instances"), TempDir::new("instances"));
+    let first = net.agent("dock1", "127.0.0.1", &["-http-addr=127.0.0.1:7380"]);
+    let second = net.agent("dock2", "127.0.0.2", &["-join=127.0.0.1"]);
+    let register = |agent: &Agent, flags: &str| {
+        let printed =
+            net.client(agent, &["register"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>());
+        assert_eq!(printed.status, Some(0), "{printed:?}");
+    };
+    let web = "-service=web -tag=rule=Host(`shop.example.com`)";
+    register(&first, &format!("{web} -id=shop-1 -port=9001 -check=none"));
+    register(&first, &format!("{web} -id=shop-2 -port=9002 -check=none -address=127.0.0.99 -tag=note=<img>"));
+    register(&first, &format!("{web} -id=shop-3 -port=9003 -check=tcp -failures=1"));
+    for number in 1..=100 {
+        let service = if number <= 60 { "worker".to_owned() } else { format!("app{number}") };
+        let id = format!("production-frankfurt-{service}-{number}");
+        register(&second, &format!("-service={service} -id={id} -port={} -check=none", 10_000 + number));
+    }
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("shop-3 on dock1 unhealthy");
+    browser.wait_for("+35 services");
+    let chip = "hosts.querySelector('.chip')";
+    browser.wait_until_equal(
+        &format!("[{chip}.querySelector('bdi').innerText, {chip}.title]"),
+        "web ×3,1 unhealthy, 2 healthy",
+    );
+    assert_eq!(browser.value(MISPLACED), "");
+    browser.value("words.value = 'frankfurt-app77', words.oninput()");
+    browser.wait_until_equal("[...hosts.querySelectorAll('.name a')].map((name) => name.innerText)", "dock2");
+
+    // The problem of an instance links to its service.
+    browser.value("document.querySelector('#problems a').click()");
+    browser.wait_for("web: 2/3 healthy");
+    browser.wait_for("3 on 1 host");
+    let rows = "[...instances.rows].map((row) => [...row.cells].slice(0, 3).map((cell) => cell.innerText).join(' ').split(/\\s+/).join(' '))";
+    let expected = [
+        "dock1 shop-3 Unhealthy 127.0.0.1:9003",
+        "dock1 shop-1 Healthy 127.0.0.1:9001",
+        "dock1 shop-2 Healthy 127.0.0.99:9002 note=<img>",
+    ];
+    browser.wait_until_equal(rows, &expected.join(","));
+    let outputs = "[...instances.rows].map((row) => /refused/.test(row.querySelector('.output')?.innerText))";
+    browser.wait_until_equal(outputs, "true,false,false");
+    assert!(browser.value("$('shared-tags').innerText").ends_with("rule=Host(`shop.example.com`)"));
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.new_window("http://127.0.0.1:7380/#dock2");
+    browser.wait_for("Show 90 more");
+    browser.value("instances.querySelector('.more button').click()");
+    browser.wait_for("production-frankfurt-worker-60");
+    assert_eq!(browser.value("instances.rows.length"), "100");
+    assert_eq!(browser.value(MISPLACED), "");
+}

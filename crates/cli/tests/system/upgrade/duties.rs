@@ -1,0 +1,81 @@
+//! Duties in a cluster with Serf and earlier releases.
+
+use crate::harness::{has_serf, on_every_runtime, released};
+use crate::support::{Agent, Program, Runtime, TempDir, run, wait_until};
+use std::ffi::OsStr;
+use std::process::Command;
+
+on_every_runtime! {
+    duty_stays_put_across_restarts_with_0_3,
+    duty_stays_put_across_restarts_with_0_4,
+}
+
+fn duty_stays_put_across_restarts_with_0_3(runtime: Runtime) {
+    restart_mixed_releases(runtime, "VILLEIN_RELEASED_0_3", "127.51.4");
+}
+
+fn duty_stays_put_across_restarts_with_0_4(runtime: Runtime) {
+    restart_mixed_releases(runtime, "VILLEIN_RELEASED_0_4", "127.51.40");
+}
+
+/// The voters are agents of this build, of `release` and of 0.2.0; agents of 0.1.0 and of Serf are members.
+fn restart_mixed_releases(runtime: Runtime, release: &str, net: &str) {
+    let (Some(first), Some(second), Some(third), true) =
+        (released("VILLEIN_RELEASED"), released("VILLEIN_RELEASED_0_2"), released(release), has_serf())
+    else {
+        return;
+    };
+    let dir = TempDir::new("duties-releases");
+    let ip = |number: usize| runtime.here(&format!("{net}.{}", number + 1));
+    // The lease leaves a busy machine twelve seconds for a restart.
+    let text = r#"{"lease_voters": ["a", "b", "c"], "lease_time": "20s", "duties": [{"name": "x",
+        "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
+    std::fs::write(dir.path("agent.json"), text).expect("the directory can be written");
+    let ours = OsStr::new(Program::Villein.path());
+    let programs = [ours, third.as_ref(), second.as_ref(), first.as_ref(), OsStr::new(Program::Serf.path())];
+    let start = |at: usize| {
+        let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
+        let mut command = Command::new(programs[at]);
+        command.args(["agent", "-node", name, "-bind", &ip(at), "-rpc-addr", &rpc, "-snapshot", name]);
+        command.args(["-retry-join", &ip(0), "-retry-interval=1s"]);
+        command.args((at == 0).then(|| runtime.flag())).args((at < 3).then_some("-config-file=agent.json"));
+        command.current_dir(dir.root()).env("RUNTIME_DIRECTORY", dir.root());
+        let agent = Agent::spawn(command, &rpc);
+        agent.wait_for("agent: Serf agent starting");
+        agent
+    };
+    let ask = |at: usize, args: &[&str]| {
+        run(Command::new(programs[at]).args(args).env("SERF_RPC_ADDR", format!("{}:7373", ip(at)))).stdout
+    };
+    let wait = |at, args: &[&str], text: &str| {
+        wait_until(text, || ask(at, args).contains(text), || ask(at, args));
+    };
+    let has_begun = |text: &str| wait_until(text, || dir.read("journal") == text, || dir.read("journal"));
+    // Each is drained while the voters still abstain, so that a gets the duty.
+    let mut agents = vec![start(0)];
+    for at in [1, 2] {
+        agents.push(start(at));
+        ask(at, &["drain"]);
+    }
+    agents.extend([3, 4].map(start));
+    has_begun("on.a\n");
+    wait(0, &["duties"], "Voters: a, b, c\n");
+    ask(2, &["drain", "-off"]);
+    wait(2, &["duties"], "waiting: c");
+    // The old voter forgets its grants, so it comes last.
+    for together in [&[0][..], &[1], &[0, 1], &[0, 1, 2, 3, 4]] {
+        for at in together {
+            agents[*at].signal("TERM");
+        }
+        for at in together {
+            agents[*at].wait();
+            agents[*at] = start(*at);
+        }
+        wait(0, &["info"], "x = held, lease");
+        assert_eq!(dir.read("journal"), "on.a\n", "{together:?}");
+    }
+    wait(2, &["duties"], "waiting: c");
+    ask(0, &["drain"]);
+    has_begun("on.a\non.c\n");
+    wait(1, &["duties"], "x  c  for ");
+}

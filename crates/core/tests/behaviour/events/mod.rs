@@ -1,0 +1,8 @@
+//! User events: delivery, order and size.
+
+mod backpressure;
+mod delivery;
+mod large_events;
+mod ordering;
+mod queue_overflow;
+mod replay;

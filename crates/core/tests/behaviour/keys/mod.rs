@@ -1,0 +1,5 @@
+//! Encryption and key rotation.
+
+mod enable_encryption;
+mod handover;
+mod rotation;

@@ -1,0 +1,6 @@
+//! Queries and their responses.
+
+mod completion;
+mod coverage;
+mod responses;
+mod truncation;

@@ -1,0 +1,11 @@
+//! The snapshot file, and what a node restores from it.
+
+mod corruption;
+mod delivered_events;
+mod failed_members_and_seeds;
+mod failure_reports;
+mod full_disk;
+mod leave;
+mod rejoin;
+mod restored_members;
+mod writing;

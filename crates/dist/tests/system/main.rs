@@ -1,0 +1,3 @@
+//! Tests that need other programs: `cargo xtask test --system`.
+
+mod packaging;

@@ -1,0 +1,5 @@
+//! The codec and the client, through the public interface.
+
+mod captures;
+mod client;
+mod framing;

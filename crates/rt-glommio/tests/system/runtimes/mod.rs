@@ -1,0 +1,5 @@
+//! The event loop over io_uring.
+
+mod conformance;
+mod fairness;
+mod limits;

@@ -1,0 +1,11 @@
+//! The example of an agent inside another program runs to its end.
+
+#[path = "../../examples/embed.rs"]
+mod embed;
+
+use villein_host::internal::testing::alone;
+
+#[test]
+fn embed_example_runs() {
+    alone(|| embed::main().expect("it starts, answers and leaves"));
+}

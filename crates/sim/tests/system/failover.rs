@@ -1,0 +1,33 @@
+//! Worlds with leases: the rules hold, and they find each planted bug.
+
+use villein_sim::internal::leases::{PlantedBug, violation_with};
+use villein_sim::leases::run;
+use villein_sim::seed::Seed;
+
+#[test]
+fn lease_rules_hold() {
+    assert!(run(&Seed::new("leases"), 50, false));
+}
+
+fn is_found(bug: PlantedBug, rule: &str) -> bool {
+    (0..1000).any(|number| {
+        violation_with(bug, &Seed::new(format!("mistake/{number}"))).is_some_and(|what| what.contains(rule))
+    })
+}
+
+#[test]
+fn planted_lease_bugs_are_found() {
+    for bug in
+        [PlantedBug::VoteAtOnce, PlantedBug::CountFromAnswer, PlantedBug::AnyList, PlantedBug::WrongClocks]
+    {
+        assert!(is_found(bug, "no more holders"), "{bug:?}");
+    }
+}
+
+#[test]
+fn planted_guard_bugs_are_found() {
+    use PlantedBug::{DropLease, ForgetGrants, FreeWithoutWord, LeaveRest, ShortLease, TrustStop};
+    for bug in [TrustStop, FreeWithoutWord, LeaveRest, DropLease, ShortLease, ForgetGrants] {
+        assert!(is_found(bug, "never two at work"), "{bug:?}");
+    }
+}

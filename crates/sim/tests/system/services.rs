@@ -1,0 +1,294 @@
+//! Worlds of whole agents with handwritten plans: one that breaks each rule, and the overlaps that once broke one.
+
+use villein_core::time::Duration;
+use villein_sim::internal::agents::Operation::{self, *};
+use villein_sim::internal::agents::handwritten::{CHECKED, LISTENER, PROXY, TAGGED, WEB, host, plan, secs};
+use villein_sim::internal::agents::{
+    Fault, Plan, ReaderRole, Rule, Scope, Service, run_plan, run_rollout, shrink,
+};
+use villein_sim::seed::Seed;
+
+/// Checks that the operations break the rule with the fault, and none without it.
+#[track_caller]
+fn breaks(rule: Rule, fault: Fault, steps: &[(u64, u32, Operation)]) {
+    let violation = |planted| {
+        run_plan(&Plan { planted, has_duty: fault == Fault::DeafJob, ..plan(steps) }, false).violation
+    };
+    let (with, without) = (violation(Some(fault)), violation(None));
+    assert_eq!(
+        (with.as_ref().map(|broken| broken.rule), without.is_none()),
+        (Some(rule), true),
+        "{with:?} {without:?}"
+    );
+}
+
+#[track_caller]
+fn holds(steps: &[(u64, u32, Operation)]) {
+    if let Some(violation) = run_plan(&plan(steps), false).violation {
+        panic!("{violation}");
+    }
+}
+
+#[test]
+fn traffic_rules_can_fail() {
+    let drain = (0, CHECKED, Drain(Scope::Host, 0));
+    breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[drain]);
+    breaks(Rule::OutcomeIsTrue, Fault::DrainNotStored, &[drain, (5000, CHECKED, Kill(secs(1)))]);
+    breaks(Rule::UnhealthyIsOut, Fault::OldResult, &[(0, CHECKED, Outage(WEB, secs(30)))]);
+    breaks(Rule::Converges, Fault::EarlyConfirmation, &[(0, CHECKED, Stop(secs(1))), (0, 4, Retire(false))]);
+    let restarted = [(0, PROXY, Restart(secs(1))), (3000, CHECKED, ToggleService(Service::Web))];
+    breaks(Rule::BalancersFollow, Fault::SnapshotOverridesCluster, &restarted);
+    let violation = run_plan(&plan(&[(0, PROXY, BadReload(secs(1000)))]), false).violation;
+    assert_eq!(violation.map(|violation| violation.rule), Some(Rule::DrainSucceeds));
+}
+
+#[test]
+fn process_rules_can_fail() {
+    breaks(Rule::TimeoutsHold, Fault::DeafChildren, &[(0, CHECKED, Hang(secs(20)))]);
+    breaks(Rule::KeepsRunning, Fault::StraySignal, &[(0, CHECKED, Tag(1))]);
+    let kills = [CHECKED, TAGGED, LISTENER].map(|host| (200, host, Kill(secs(1))));
+    breaks(Rule::KeepHolds, Fault::LostRunIsOver, &[&[(0, PROXY, Exec(3))], &kills[..]].concat());
+    let isolations = [0, 1, 2].map(|host| (u64::from(host) * 20_000, host, Isolate(secs(15))));
+    breaks(Rule::NoDutyTwice, Fault::DeafJob, &isolations);
+}
+
+#[test]
+fn listener_rules_can_fail() {
+    let removed = [
+        (0, LISTENER, Restart(secs(4))),
+        (2500, CHECKED, ToggleService(Service::Web)),
+        (2500, 4, Retire(true)),
+    ];
+    breaks(Rule::StreamsAddUp, Fault::ForgottenListeners, &removed);
+    breaks(
+        Rule::NoEventTwice,
+        Fault::ForgottenEvents,
+        &[(0, CHECKED, Event(false)), (100, LISTENER, Kill(secs(1)))],
+    );
+    // Both events have the same Lamport time.
+    let split = [
+        (0, 4, Isolate(secs(5))),
+        (100, 4, Event(false)),
+        (100, CHECKED, Event(false)),
+        (600, LISTENER, Restart(secs(0))),
+    ];
+    breaks(Rule::NoEventLost, Fault::OnlyEventClock, &split);
+}
+
+#[test]
+fn instance_rules_can_fail() {
+    let without_docker = [(0, CHECKED, DockerOutage(secs(30))), (100, CHECKED, Kill(secs(1)))];
+    breaks(Rule::InstancesStay, Fault::ForgottenContainers, &without_docker);
+    breaks(Rule::StoppedIsOut, Fault::LostDockerEvents, &[(0, CHECKED, StopContainer(0, secs(9)))]);
+    breaks(Rule::DrainedGetsNoTraffic, Fault::EarlyConfirmation, &[(0, CHECKED, DrainInstance(0, true))]);
+}
+
+/// The same plan with a client of the Consul API on the load balancer.
+fn with_reader(interval: Option<Duration>, steps: &[(u64, u32, Operation)]) -> Plan {
+    let mut plan = plan(steps);
+    plan.roles[PROXY as usize].readers.push(ReaderRole { service: "web", interval });
+    plan
+}
+
+#[test]
+fn reader_rules_can_fail() {
+    let drained = with_reader(Some(secs(15)), &[(10_000, CHECKED, Drain(WEB, 0))]);
+    let removed =
+        with_reader(None, &[(0, PROXY, Kill(secs(5))), (100, CHECKED, ToggleService(Service::Web))]);
+    for (rule, fault, plan) in [
+        (Rule::DrainsReachReaders, Fault::UnseenReaders, drained),
+        (Rule::ReadersConverge, Fault::ReusedIndex, removed),
+    ] {
+        let [with, without] =
+            [Some(fault), None].map(|planted| run_plan(&Plan { planted, ..plan.clone() }, false).violation);
+        assert_eq!(
+            (with.as_ref().map(|broken| broken.rule), without.is_none()),
+            (Some(rule), true),
+            "{with:?} {without:?}"
+        );
+    }
+}
+
+#[test]
+fn drain_names_slow_poller() {
+    let outcome = run_plan(&with_reader(Some(secs(40)), &[(35_000, CHECKED, Drain(WEB, 0))]), false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert!(outcome.coverage.contains_key("drain confirmed with a note"), "{:?}", outcome.coverage);
+}
+
+#[test]
+fn rolling_deployment_avoids_down_servers() {
+    let summary = run_rollout(&Seed::new("small"), 16, 12, false).expect("it succeeds");
+    assert!(summary.contains("at least 10 of them"), "{summary}");
+}
+
+#[test]
+fn coalescing_event_survives_kill() {
+    holds(&[(0, CHECKED, Event(true)), (500, LISTENER, Kill(secs(1)))]);
+}
+
+#[test]
+fn copied_disk_inherits_no_drains_or_events() {
+    for original in [TAGGED, LISTENER] {
+        let before = [
+            (0, original, Drain(Scope::Host, 0)),
+            (0, original, Drain(WEB, 0)),
+            (100, original, Event(false)),
+        ];
+        let copied = [(50_000, 4, Clone(host(original), secs(1))), (55_000, 4, Kill(secs(1)))];
+        holds(&[&before[..], &copied].concat());
+        holds(&[&before[..], &[(5000, TAGGED, Clone(host(original), secs(1)))]].concat());
+    }
+}
+
+#[test]
+fn service_drain_ignores_unrelated_file() {
+    let mut plan = plan(&[
+        (0, CHECKED, Outage(Scope::Service(Service::Db), secs(60))),
+        (20_000, CHECKED, Drain(WEB, 0)),
+    ]);
+    plan.roles[CHECKED as usize].services.push(Service::Db);
+    let outcome = run_plan(&Plan { at_least: 1, ..plan }, false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    assert_eq!(outcome.coverage.get("drain confirmed"), Some(&1));
+}
+
+/// Random worlds that have shown a fault: a stream that began between two changes of a member, a service that was removed just
+/// before its host failed, an agent that never saw the last instance of a service, a snapshot that a power failure set back,
+/// and a member that joined as leaving.
+#[test]
+fn regression_worlds_pass() {
+    for seed in ["1/191", "1/322", "1/858", "1/1332", "1/1388", "1/73"] {
+        let mut plan = Plan::draw(Seed::new(seed));
+        // These faults depend on the timing of drains, which readers change.
+        plan.roles.iter_mut().for_each(|role| role.readers.clear());
+        if let Some(violation) = run_plan(&plan, false).violation {
+            panic!("{seed}: {violation}");
+        }
+    }
+}
+
+#[test]
+fn failing_plan_shrinks() {
+    let steps = [(0, TAGGED, Tag(1)), (100, CHECKED, Outage(WEB, secs(30))), (200, PROXY, Restart(secs(1)))];
+    let shrunk = shrink(Plan { planted: Some(Fault::OldResult), ..plan(&steps) }, Rule::UnhealthyIsOut);
+    assert_eq!(shrunk.steps.iter().map(|step| step.number).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn equal_seeds_make_equal_runs() {
+    let [first, second] = [(); 2].map(|()| run_plan(&Plan::draw(Seed::new("twice")), false));
+    assert_eq!((first.inputs, first.coverage), (second.inputs, second.coverage));
+}
+
+#[test]
+fn corrected_reload_command_is_not_undone() {
+    // The old command works again by the time of its rollback, so the load balancer would load the old file.
+    let broken = (0, PROXY, BadReload(Duration::from_millis(250)));
+    holds(&[broken, (100, CHECKED, Drain(Scope::Host, 0)), (300, PROXY, ChangeReload)]);
+}
+
+#[test]
+fn drain_waits_for_proxy_in_snapshot() {
+    holds(&[
+        (0, PROXY, Restart(secs(15))),
+        (3000, CHECKED, Restart(secs(0))),
+        (6000, CHECKED, Drain(WEB, 0)),
+    ]);
+}
+
+#[test]
+fn drain_waits_for_returning_proxy() {
+    let broken = [(0, PROXY, BadReload(secs(60))), (0, PROXY, Kill(secs(10)))];
+    holds(&[broken[0], broken[1], (9500, CHECKED, Drain(Scope::Host, 0))]);
+}
+
+#[test]
+fn drain_waits_for_file_with_removed_service() {
+    let removed = (0, CHECKED, ToggleService(Service::Web));
+    holds(&[(0, PROXY, BadReload(secs(60))), removed, (2000, CHECKED, Drain(Scope::Host, 0))]);
+}
+
+#[test]
+fn drain_is_not_confirmed_when_partitioned() {
+    let outcome =
+        run_plan(&plan(&[(0, CHECKED, Isolate(secs(130))), (90_000, CHECKED, Drain(Scope::Host, 0))]), false);
+    assert!(outcome.violation.is_none(), "{:?}", outcome.violation);
+    // The load balancer has dropped the host as failed, so only the command's outcome shows the difference.
+    assert_eq!(outcome.coverage.get("drain in force, but not confirmed"), Some(&1));
+}
+
+#[test]
+fn drain_refused_during_leave_is_not_stored() {
+    for at in [100, 300, 600, 900] {
+        holds(&[
+            (0, CHECKED, Restart(secs(1))),
+            (at, CHECKED, Drain(Scope::Host, 0)),
+            (at, CHECKED, Drain(WEB, 0)),
+        ]);
+    }
+}
+
+#[test]
+fn drain_is_confirmed_only_once_stored() {
+    for host in [CHECKED, TAGGED] {
+        holds(&[
+            (0, host, FullDisk(secs(20))),
+            (100, host, Drain(Scope::Host, 0)),
+            (9000, host, Kill(secs(1))),
+        ]);
+        holds(&[
+            (0, host, Drain(WEB, 0)),
+            (100, host, Drain(Scope::Host, 0)),
+            (3000, host, PowerLoss(secs(1))),
+        ]);
+    }
+}
+
+#[test]
+fn failed_check_does_not_wait_for_tags_file() {
+    holds(&[(0, TAGGED, FullDisk(secs(60))), (100, TAGGED, Outage(WEB, secs(60)))]);
+}
+
+#[test]
+fn expired_drain_waits_for_checks() {
+    for scope in [Scope::Host, WEB] {
+        holds(&[(0, CHECKED, Drain(scope, 6)), (2000, CHECKED, Outage(WEB, secs(30)))]);
+    }
+}
+
+#[test]
+fn stored_success_expires_for_dead_service() {
+    for end in [Stop(secs(20)), Kill(secs(20))] {
+        holds(&[(0, CHECKED, end), (5000, CHECKED, Outage(WEB, secs(60)))]);
+    }
+}
+
+#[test]
+fn reload_keeps_check_state_and_process() {
+    let reloads = (0..4).map(|round| (20_500 + round * 1000, CHECKED, ChangeTimeout));
+    holds(&[(0, CHECKED, Hang(secs(60)))].into_iter().chain(reloads).collect::<Vec<_>>());
+}
+
+#[test]
+fn drain_expired_during_leave_is_not_restored() {
+    for leave in [6500, 7000, 7500] {
+        holds(&[(0, TAGGED, Drain(WEB, 8)), (leave, TAGGED, Restart(secs(2)))]);
+    }
+}
+
+#[test]
+fn reload_stays_due_after_proxy_boot() {
+    let drain = (100, CHECKED, Drain(WEB, 3));
+    holds(&[(0, PROXY, BadReload(secs(40))), drain, (300, PROXY, PowerLoss(secs(10)))]);
+}
+
+#[test]
+fn failed_rollback_leaves_file_stale() {
+    let faults =
+        [(0, PROXY, BadReload(secs(25))), (100, CHECKED, Drain(WEB, 0)), (300, PROXY, FullDisk(secs(25)))];
+    // Each change fails again, until the next attempt is later than the periodic look.
+    let changes = (0..4).map(|round| (7000 + round * 4000, TAGGED, Tag(round as u8)));
+    let steps = faults.into_iter().chain([(6500, CHECKED, Undrain(WEB))]).chain(changes);
+    holds(&steps.collect::<Vec<_>>());
+}

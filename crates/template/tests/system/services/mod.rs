@@ -1,0 +1,4 @@
+//! Templates for generated files.
+
+mod ansible;
+mod large_cluster;

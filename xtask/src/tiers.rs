@@ -1,0 +1,149 @@
+//! `cargo xtask test`: runs one tier of the tests.
+//!
+//! The everyday tier is `cargo test --workspace`. It leaves out the tests that are marked as slow. The other tiers are the
+//! test targets named `system` and `extended`, which have `test = false`. Their top-level modules are areas.
+//! Invariant: a test outside all areas fails every run of its tier.
+
+use crate::cargo;
+use std::fmt::Write as _;
+use std::fs;
+
+/// The top-level modules of the system and extended tests.
+const AREAS: [(&str, &str); 10] = [
+    ("serf", "clusters with Serf agents, and comparisons with its commands"),
+    ("upgrade", "files and binaries of earlier releases"),
+    ("network", "namespaces, partitions, changing addresses and hostile peers"),
+    ("services", "DNS, load balancers, templates and monitoring"),
+    ("consul", "the Consul API and its clients"),
+    ("docker", "containers as services, and the image"),
+    ("failover", "duties and floating addresses"),
+    ("packaging", "the Debian package, systemd and other C libraries"),
+    ("ui", "the web UI in a browser, and the demo"),
+    ("runtimes", "io_uring, and the agent under limits, other users and full disks"),
+];
+
+/// The areas with tests that install the output of `cargo xtask dist`.
+const AREAS_WITH_DIST: [&str; 2] = ["docker", "packaging"];
+
+/// Kills a test binary that hangs; by then it has printed which tests are still running. `--foreground` lets Ctrl-C reach
+/// the tests.
+const TIMEOUT: &str = "--config=target.'cfg(unix)'.runner='timeout --foreground --verbose 30m'";
+
+/// Cargo's arguments for the everyday tier.
+pub(crate) const EVERYDAY: [&str; 3] = ["test", "--workspace", TIMEOUT];
+
+/// The same for the tests with `#[ignore = "slow"]`, which need nothing but seconds of CPU time each.
+pub(crate) const SLOW: [&str; 6] = ["test", "--workspace", "--tests", TIMEOUT, "--", "--ignored"];
+
+/// Runs the tests of the targets named `tier`: all of them, or those below `paths`, which are areas or modules in them.
+pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
+    check_areas(paths)?;
+    if !exists(tier) {
+        println!("There are no {tier} tests.");
+        return Ok(());
+    }
+    let target = ["test", "--workspace", "--test", tier];
+    let listing = cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())?;
+    let tests = select(&listing, paths)?;
+    if tests.iter().any(|test| AREAS_WITH_DIST.contains(&area(test))) && !crate::release::binary().exists() {
+        eprintln!(
+            "\nSome of these tests need the release build, and are skipped. Run `cargo xtask dist` first."
+        );
+    }
+    // A plain filter matches anywhere in a path, so `serf::` would also select `upgrade::serf::`.
+    let mut command = cargo::announced(&[&target[..], &["--no-fail-fast", TIMEOUT]].concat());
+    eprintln!("Selected {} tests.", tests.len());
+    let passed = cargo::succeeds(command.args(["--", "--exact"]).args(tests));
+    passed.then_some(()).ok_or_else(|| format!("{tier} tests have failed"))
+}
+
+/// Whether any package has a test target named `tier`.
+pub(crate) fn exists(tier: &str) -> bool {
+    let (root, line) = (crate::root(), format!("name = \"{tier}\""));
+    let crates = fs::read_dir(root.join("crates")).expect("the workspace can be read");
+    let packages = crates.flatten().map(|entry| entry.path()).chain([root.join("xtask")]);
+    let mut manifests = packages.filter_map(|package| fs::read_to_string(package.join("Cargo.toml")).ok());
+    manifests.any(|manifest| manifest.lines().any(|found| found.starts_with(&line)))
+}
+
+/// The areas, as a section of a help text.
+pub(crate) fn help() -> String {
+    AREAS.iter().fold("Areas:".to_owned(), |mut text, (name, about)| {
+        let _ = write!(text, "\n    {name:<12}{about}");
+        text
+    })
+}
+
+fn area(path: &str) -> &str {
+    path.split_once("::").map_or(path, |(area, _)| area)
+}
+
+fn is_in_an_area(path: &str) -> bool {
+    AREAS.iter().any(|(name, _)| *name == area(path))
+}
+
+fn check_areas(paths: &[&str]) -> Result<(), String> {
+    match paths.iter().find(|path| !is_in_an_area(path)) {
+        Some(path) => Err(format!("unknown area '{}'\n\n{}", area(path), help())),
+        None => Ok(()),
+    }
+}
+
+/// The tests in libtest's `listing` that are below one of `paths`, or all if there are none.
+fn select<'a>(listing: &'a str, paths: &[&str]) -> Result<Vec<&'a str>, String> {
+    let mut tests: Vec<&str> = listing.lines().filter_map(|line| line.strip_suffix(": test")).collect();
+    let outside: Vec<&str> = tests.iter().copied().filter(|test| !is_in_an_area(test)).collect();
+    if !outside.is_empty() {
+        return Err(format!("these tests are in no area: {}\n\n{}", outside.join(", "), help()));
+    }
+    let is_below = |test: &str, path: &str| {
+        test.strip_prefix(path.trim_end_matches(':'))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    };
+    if let Some(path) = paths.iter().find(|path| !tests.iter().any(|test| is_below(test, path))) {
+        return Err(format!("there is no test in {path}"));
+    }
+    tests.retain(|test| paths.is_empty() || paths.iter().any(|path| is_below(test, path)));
+    Ok(tests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LISTING: &str =
+        "serf::keys::rotate: test\nserf::keys_file::load: test\nupgrade::serf::join: test\n";
+
+    #[test]
+    fn selection_matches_whole_segments_from_the_start() {
+        let selected = |paths| select(LISTING, paths).expect("there are such tests");
+        assert_eq!(selected(&["serf"]), ["serf::keys::rotate", "serf::keys_file::load"]);
+        assert_eq!(selected(&["serf::keys", "upgrade::"]), ["serf::keys::rotate", "upgrade::serf::join"]);
+        assert_eq!(selected(&["serf::keys::rotate"]), ["serf::keys::rotate"]);
+        assert_eq!(selected(&[]).len(), 3);
+    }
+
+    #[test]
+    fn selection_without_tests_fails() {
+        assert_eq!(select(LISTING, &["serf", "serf::key"]), Err("there is no test in serf::key".to_owned()));
+    }
+
+    #[test]
+    fn test_outside_all_areas_fails_any_selection() {
+        let listing = format!("{LISTING}support::serf::starts: test\n");
+        let error = select(&listing, &["serf"]).expect_err("support is no area");
+        assert!(error.starts_with("these tests are in no area: support::serf::starts\n"), "{error}");
+    }
+
+    #[test]
+    fn unknown_area_lists_the_areas() {
+        assert_eq!(check_areas(&["serf", "ui::demo"]), Ok(()));
+        let error = check_areas(&["serf", "dns::srv"]).expect_err("dns is no area");
+        assert!(error.starts_with("unknown area 'dns'") && error.contains("services    DNS"), "{error}");
+    }
+
+    #[test]
+    fn tier_exists_if_a_manifest_names_it() {
+        assert_eq!([exists("system"), exists("unheard-of")], [true, false]);
+    }
+}

@@ -1,0 +1,5 @@
+//! System tests of the development tasks: `cargo xtask test --system`.
+
+mod ui {
+    mod demo;
+}
