@@ -6,9 +6,11 @@
 pub(crate) mod changes;
 pub(crate) mod endpoint;
 pub(crate) mod instance;
+mod name;
 mod tag;
 pub(crate) mod terms;
 
+pub use self::name::ServiceName;
 pub use self::tag::{SERVICES, Service, State, is_name, read, write};
 
 use crate::model::drain::is_drain;
