@@ -2,7 +2,7 @@
 
 use super::{checks, connectivity, duties, instances};
 use crate::cx::Cx;
-use crate::cx::faults::{Fault, StateFile};
+use crate::cx::faults::{FailedFile, Fault};
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
 use crate::features::files::{FileState, HoldReason};
 use crate::limits::{HANDLER_STILL_RUNNING, PROBLEM_NAMES, WRITABLE_RETRY};
@@ -127,10 +127,10 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
         }
         Fault::WriteFailed(file, why) => {
             let file = match file {
-                StateFile::Events => "the events file",
-                StateFile::Keyring => "the keyring file",
-                StateFile::Snapshot => "the snapshot",
-                StateFile::Tags => "the tags file",
+                FailedFile::Events => "the events file",
+                FailedFile::Keyring => "the keyring file",
+                FailedFile::Snapshot => "the snapshot",
+                FailedFile::Tags => "the tags file",
             };
             let remedy = "check free disk space and file permissions";
             Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", remedy)
