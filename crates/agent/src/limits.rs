@@ -314,7 +314,7 @@ pub(crate) const CHECK_RESPONSE: usize = 1 << 20;
 /// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
 pub(crate) const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause after which generated files that were not writable are tested again.
+/// Pause after which generated files and state files that were not writable are tried again.
 pub(crate) const WRITABLE_RETRY: Duration = Duration::from_secs(10);
 
 /// Shortest pause between two runs of a check, and its shortest time limit. Each run is a process.

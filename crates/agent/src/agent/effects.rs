@@ -4,6 +4,7 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
+use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, handlers, health, instances};
 use crate::io::Outbox;
 use crate::model::shutdown::Ending;
@@ -112,6 +113,7 @@ impl Agent {
             self.ops.handle(ops::Input::Exit, &mut self.features, cx);
             self.http.close_all(cx);
             self.consul.close_all(cx);
+            StateFiles::on_exit(cx);
         });
         self.telemetry.take_values(&mut self.node, self.clock);
         self.telemetry.flush(out);

@@ -20,6 +20,7 @@ use crate::cx::faults::Faults;
 use crate::cx::ids::Ids;
 use crate::cx::log::Log;
 use crate::cx::member_cache::MemberCache;
+use crate::cx::state_file::StateFiles;
 use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, LifecycleState};
@@ -56,6 +57,7 @@ pub struct Agent {
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
+    state_files: StateFiles,
     ids: Ids,
     log: Log,
     telemetry: Telemetry,
@@ -104,6 +106,7 @@ macro_rules! with_cx {
             member_cache: &mut $agent.member_cache,
             counters: &mut $agent.counters,
             faults: &mut $agent.faults,
+            state_files: &mut $agent.state_files,
             ids: &mut $agent.ids,
             log: &mut $agent.log,
             telemetry: &mut $agent.telemetry,
@@ -180,6 +183,7 @@ impl Agent {
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
+            state_files: StateFiles::default(),
             ids: Ids::default(),
             log: Log::new(&settings),
             telemetry: Telemetry::new(&settings),

@@ -52,12 +52,13 @@ impl Agent {
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
-                for (owner, version, list) in self.ops.catalog_watch.on_file(id, &result) {
+                let lists = with_cx!(self, out, |cx| self.ops.catalog_watch.on_file(id, &result, cx));
+                for (owner, version, list) in lists {
                     self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
                 }
             }
-            FileOwner::Readers => self.ops.discovery.on_file(id, &result, self.clock.now),
-            FileOwner::CatchUp => self.ops.catch_up.on_file(id, &result),
+            FileOwner::Readers => with_cx!(self, out, |cx| self.ops.discovery.on_file(id, &result, cx)),
+            FileOwner::CatchUp => with_cx!(self, out, |cx| self.ops.catch_up.on_file(id, &result, cx)),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),

@@ -3,6 +3,7 @@
 //! Features do not know each other, so the agent watches their reports and turns a change into an input.
 
 use super::Agent;
+use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
@@ -40,6 +41,7 @@ impl Agent {
             self.http.deadline(),
             self.consul.deadline(&self.ops.discovery, [self.node.changes(), self.catalog.lists().changes()]),
             self.rpc.deadline(),
+            self.state_files.deadline(),
         ])
     }
 
@@ -68,6 +70,7 @@ impl Agent {
             self.ops.handle(ops::Input::Tick, &mut self.features, cx);
             self.http.on_tick(cx);
             self.rpc.on_tick(cx);
+            StateFiles::on_tick(cx);
         });
     }
 

@@ -13,6 +13,7 @@ pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;
 pub(crate) mod request;
+pub(crate) mod state_file;
 pub(crate) mod telemetry;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -23,6 +24,7 @@ use self::effect::{Effect, ReplyTo};
 use self::ids::Ids;
 use self::log::Log;
 use self::member_cache::MemberCache;
+use self::state_file::StateFiles;
 use self::telemetry::Telemetry;
 use crate::config::{LogFormat, Settings};
 use crate::cx::faults::Faults;
@@ -57,6 +59,7 @@ pub(crate) struct Cx<'a> {
     pub(crate) member_cache: &'a mut MemberCache,
     pub(crate) counters: &'a mut Counters,
     pub(crate) faults: &'a mut Faults,
+    pub(crate) state_files: &'a mut StateFiles,
     pub(crate) ids: &'a mut Ids,
     pub(crate) log: &'a mut Log,
     pub(crate) telemetry: &'a mut Telemetry,

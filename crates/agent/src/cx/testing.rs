@@ -8,6 +8,7 @@ use super::ids::Ids;
 use super::log::Log;
 use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
+use super::state_file::StateFiles;
 use super::telemetry::Telemetry;
 use crate::config::decoder::decode;
 use crate::config::entry::{check, entries, service};
@@ -31,6 +32,7 @@ pub(crate) struct TestCx {
     pub(crate) clock: Clock,
     pub(crate) settings: Settings,
     pub(crate) counters: Counters,
+    pub(crate) state_files: StateFiles,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) out: Outbox,
     pub(crate) lists: Lists,
@@ -66,6 +68,7 @@ impl TestCx {
             lists: Lists::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
+            state_files: StateFiles::default(),
             ids: Ids::default(),
             log,
             telemetry: Telemetry::new(&settings),
@@ -84,6 +87,7 @@ impl TestCx {
             member_cache: &mut self.member_cache,
             counters: &mut self.counters,
             faults: &mut self.faults,
+            state_files: &mut self.state_files,
             ids: &mut self.ids,
             log: &mut self.log,
             telemetry: &mut self.telemetry,

@@ -7,8 +7,8 @@
 
 use super::status::history::History;
 use crate::cx::Cx;
-use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
 use crate::limits::{CATALOG_REPORTED, CATALOG_WRITE_DELAY, CATALOG_WRITE_RATE};
 use crate::model::records;
 use crate::model::service::endpoint::Endpoint;
@@ -34,8 +34,6 @@ pub(crate) struct CatalogWatch {
     backlog: BTreeSet<Text>,
     /// Whether everything that was there at the start has been reported.
     has_caught_up: bool,
-    /// The operation on the file that is under way, and whether that reads it.
-    busy: Option<FileId>,
     is_reading: bool,
     /// When the file should be written, if it lacks a change, and the earliest time that its size allows.
     due: Option<Instant>,
@@ -75,37 +73,31 @@ impl CatalogWatch {
         }
     }
 
-    /// Begins to read the file. One that was copied from another host is removed instead.
     fn start(&mut self, cx: &mut Cx<'_>) {
         let has_room = cx.settings.catalog_room != Size::default();
-        let Some(path) = cx.settings.state_file("catalog").filter(|_| has_room) else {
-            return;
-        };
-        let id = cx.ids.new_file(FileOwner::Catalog);
-        cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
-        (self.busy, self.is_reading) = (Some(id), true);
+        self.is_reading = StateFile::Catalog.open(has_room, cx);
     }
 
     pub(crate) fn is_read(&self) -> bool {
         !self.is_reading
     }
 
-    /// Returns the lists in the file, if it has just been read. A failed write is not repeated before the next change.
+    /// Returns the lists in the file, if it has just been read.
     pub(crate) fn on_file(
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
     ) -> Vec<(Text, u64, List)> {
-        let was_reading =
-            self.busy.take_if(|busy| *busy == id).is_some() && std::mem::take(&mut self.is_reading);
-        let (true, Ok(Some(FileContents(file)))) = (was_reading, result) else { return Vec::new() };
+        let Some(Outcome::Read(file)) = StateFile::Catalog.on_file(id, result, cx) else { return Vec::new() };
+        self.is_reading = false;
         let inherit = |(name, addr, version, list): (Text, Vec<u8>, u64, List)| {
             let member = Member { name: name.clone(), addr, status: "alive".into(), ..Member::default() };
             self.seen.insert(name.clone(), Seen { member, list: Arc::new(list.clone()), is_inherited: true });
             self.backlog.insert(name.clone());
             (name, version, list)
         };
-        decode(file).into_iter().map(inherit).collect()
+        decode(file.unwrap_or_default()).into_iter().map(inherit).collect()
     }
 
     pub(crate) fn on_changed(&mut self, owners: BTreeSet<Text>) {
@@ -125,7 +117,7 @@ impl CatalogWatch {
     }
 
     fn write_time(&self) -> Option<Instant> {
-        self.due.filter(|_| self.busy.is_none()).map(|due| due.max(self.next_write))
+        self.due.filter(|_| !self.is_reading).map(|due| due.max(self.next_write))
     }
 
     /// Returns the next changes, and writes the file when there are no more.
@@ -211,8 +203,9 @@ impl CatalogWatch {
 
     /// Writes the file if it lacks a change.
     fn flush(&mut self, cx: &mut Cx<'_>) {
-        let is_outdated = self.due.take().is_some();
-        let Some(path) = cx.settings.state_file("catalog").filter(|_| is_outdated) else { return };
+        if self.due.take().is_none() || StateFile::Catalog.path(cx.settings).is_none() {
+            return;
+        }
         // The version must be that of these very instances.
         let version =
             |name: &Text, list| if cx.lists.get(name) == Some(list) { cx.lists.version(name) } else { 1 };
@@ -222,11 +215,9 @@ impl CatalogWatch {
             .map(|(name, Seen { member, list, .. })| (name, &member.addr, version(name, list), &**list));
         let mut file = MAGIC.to_vec();
         native::append(&hosts.collect::<Vec<_>>(), &mut file);
-        let id = cx.ids.new_file(FileOwner::Catalog);
-        cx.out.file(id, path, FileOp::Keep(Contents(&file)));
-        self.busy = Some(id);
         self.next_write =
             cx.clock.now + Duration::from_millis(250) * (file.len() * 4 / CATALOG_WRITE_RATE) as u32;
+        StateFile::Catalog.write(file, cx);
     }
 }
 

@@ -6,8 +6,8 @@
 //! Invariant: applying the events of all runs in order yields the present members and services.
 
 use crate::cx::Cx;
-use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::cx::state_file::{Outcome, StateFile};
+use crate::io::{FileContents, FileId};
 use crate::model::records;
 use crate::model::service::SERVICES;
 use crate::model::service::changes::{self, Changes};
@@ -26,8 +26,6 @@ const MAGIC: &[u8] = b"villein members 1\n";
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// The operation on the file that is under way.
-    busy: Option<FileId>,
     is_reading: bool,
     /// Whether the present input is the start of the agent.
     is_starting: bool,
@@ -88,7 +86,9 @@ impl CatchUp {
     /// Begins to read the file. The node has restored the members of its snapshot.
     fn start(&mut self, cx: &mut Cx<'_>) {
         self.is_starting = true;
-        let Some(path) = cx.settings.state_file("members") else { return };
+        if StateFile::Members.path(cx.settings).is_none() {
+            return;
+        }
         if cx.settings.answers_http {
             let restored = cx
                 .node
@@ -99,11 +99,7 @@ impl CatchUp {
             };
             self.inherited = restored.map(inherit).collect();
         }
-        if cx.settings.is_state_copied || cx.settings.answers_http || handlers_keep_lists(cx) {
-            let id = cx.ids.new_file(FileOwner::CatchUp);
-            cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
-            (self.busy, self.is_reading) = (Some(id), true);
-        }
+        self.is_reading = StateFile::Members.open(cx.settings.answers_http || handlers_keep_lists(cx), cx);
     }
 
     /// Whether reports must wait for the next input. That brings the events that the previous agent has left queued, which
@@ -112,13 +108,15 @@ impl CatchUp {
         std::mem::take(&mut self.is_starting)
     }
 
-    /// A file that cannot be read counts as empty. A failed write is not repeated before the next change.
-    pub(crate) fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>) {
-        if self.busy.take_if(|busy| *busy == id).is_some()
-            && std::mem::take(&mut self.is_reading)
-            && let Ok(Some(FileContents(file))) = result
-        {
-            for member in decode(file) {
+    pub(crate) fn on_file(
+        &mut self,
+        id: FileId,
+        result: &Result<Option<FileContents>, &str>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(Outcome::Read(file)) = StateFile::Members.on_file(id, result, cx) {
+            self.is_reading = false;
+            for member in decode(file.unwrap_or_default()) {
                 let restored = self.inherited.remove(&member.name).map(|inherited| inherited.member);
                 self.inherited
                     .insert(member.name.clone(), Inherited { member, is_known_to_handlers: true, restored });
@@ -163,7 +161,7 @@ impl CatchUp {
                 missed = self.compare(changes, cx);
             }
         }
-        if self.busy.is_none() && (self.has_early_change || is_settled && self.is_outdated) {
+        if (self.has_early_change || is_settled && self.is_outdated) && !StateFile::Members.is_busy(cx) {
             (self.has_early_change, self.is_outdated) = (false, false);
             // Without handlers, the write at the exit is enough: after a crash, clients of `/v1/events` start anew.
             if handlers_keep_lists(cx) {
@@ -211,7 +209,9 @@ impl CatchUp {
     }
 
     fn write(&mut self, cx: &mut Cx<'_>) {
-        let Some(path) = cx.settings.state_file("members") else { return };
+        if StateFile::Members.path(cx.settings).is_none() {
+            return;
+        }
         let is_reported = |member: &Member| member.status != Status::Left && !cx.node.awaits(&member.name);
         let mut known: BTreeMap<Text, Member> =
             cx.node.members().filter(is_reported).map(|member| (member.name.clone(), member)).collect();
@@ -231,9 +231,7 @@ impl CatchUp {
                 *old = [&old[..], b";", &tag].concat().into();
             }
         }
-        let id = cx.ids.new_file(FileOwner::CatchUp);
-        cx.out.file(id, path, FileOp::Keep(Contents(&encode(known.into_values()))));
-        self.busy = Some(id);
+        StateFile::Members.write(encode(known.into_values()), cx);
     }
 }
 

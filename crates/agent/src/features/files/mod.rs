@@ -238,8 +238,8 @@ impl Files {
 
     /// Handles the end of an operation on a file.
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.manifest.on_file(id, &result, cx);
+        let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.groups.advance(|group| group.on_file(id, &result, &mut self.manifest, cx));
     }
 }

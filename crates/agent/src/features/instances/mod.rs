@@ -17,14 +17,12 @@ use self::saved::Saved;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::ids::FileOwner;
 use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
-use crate::io::{Contents, FileContents, FileId, FileOp};
-use crate::limits::{DOCKER_START, WRITABLE_RETRY};
+use crate::cx::state_file::{Outcome, StateFile, Version};
+use crate::io::{FileContents, FileId};
+use crate::limits::DOCKER_START;
 use crate::model::service::terms::{Heartbeat, Terms};
-use crate::text::escape;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -42,14 +40,17 @@ pub(crate) struct Instances {
     is_dirty: bool,
     /// Requests that have come before the file was read.
     early: Vec<(RequestId, InstanceChange)>,
-    file: File,
+    /// Whether the state file may lack a change.
+    is_unsaved: bool,
+    /// Clients that wait for a version of the state file.
+    waiting: Vec<(Version, RequestId)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
     New,
-    Reading(FileId),
+    Reading,
     /// Docker's first answer is awaited until this time. With the containers of the previous run, a failure ends that too.
     Discovering {
         until: Instant,
@@ -58,20 +59,6 @@ enum Phase {
     Running,
     /// The host shuts down, and nothing is to be restored.
     Ended,
-}
-
-/// The state file, and the clients that wait for it.
-#[derive(Debug, Default)]
-struct File {
-    path: Option<PathBuf>,
-    /// What it holds, or is being written.
-    contents: Vec<u8>,
-    writing: Option<(FileId, Vec<RequestId>)>,
-    waiting: Vec<RequestId>,
-    /// Whether the contents may have changed.
-    is_dirty: bool,
-    /// The last error, and the time of the next attempt.
-    failure: Option<(String, Instant)>,
 }
 
 /// Inputs of [`Instances`].
@@ -98,8 +85,6 @@ pub(crate) struct Report<'a> {
     /// Instances that are not announced.
     pub(crate) rejected: &'a [Rejection],
     pub(crate) docker: &'a Docker,
-    /// Why the state file cannot be written.
-    pub(crate) write_failure: Option<&'a str>,
 }
 
 impl Instances {
@@ -115,18 +100,18 @@ impl Instances {
             Input::Tick => self.on_tick(cx),
             Input::HostShutsDown => {
                 self.phase = Phase::Ended;
-                if let Some(path) = self.file.path.take().filter(|_| !self.file.contents.is_empty()) {
+                if StateFile::Instances.exists(cx) {
                     let rest = Saved { images: self.docker.saved_images(), ..Saved::default() }.encode("");
-                    cx.out.file(cx.ids.new_file(FileOwner::Instances), path, FileOp::Keep(Contents(&rest)));
+                    StateFile::Instances.write(rest, cx);
                 }
             }
             Input::Request(client, change)
-                if matches!(self.phase, Phase::Reading(_) | Phase::Discovering { .. }) =>
+                if matches!(self.phase, Phase::Reading | Phase::Discovering { .. }) =>
             {
                 self.early.push((client, change));
             }
             Input::Request(client, change) => self.on_request(client, change, cx),
-            Input::File(id, result) => self.on_file(id, result, cx),
+            Input::File(id, result) => self.on_file(id, &result, cx),
             Input::DockerData(id, bytes) => self.docker.on_data(id, bytes, cx),
             Input::DockerEnd(id, error) => self.docker.on_end(id, error, cx),
         }
@@ -136,15 +121,13 @@ impl Instances {
         let own = match self.phase {
             Phase::Discovering { until, .. } => Some(until),
             Phase::Running => self.registrations.values().filter_map(Registration::deadline).min(),
-            Phase::New | Phase::Reading(_) | Phase::Ended => return None,
+            Phase::New | Phase::Reading | Phase::Ended => return None,
         };
-        let retry = self.file.failure.as_ref().filter(|_| self.file.writing.is_none()).map(|(_, at)| *at);
-        [own, retry, self.docker.deadline()].into_iter().flatten().min()
+        [own, self.docker.deadline()].into_iter().flatten().min()
     }
 
     pub(crate) fn report(&self) -> Report<'_> {
-        let write_failure = self.file.failure.as_ref().map(|(why, _)| why.as_str());
-        Report { rejected: &self.admission.rejected, docker: &self.docker, write_failure }
+        Report { rejected: &self.admission.rejected, docker: &self.docker }
     }
 
     fn is_read(&self) -> bool {
@@ -152,20 +135,16 @@ impl Instances {
     }
 
     fn start(&mut self, cx: &mut Cx<'_>) {
-        let run_files = &cx.settings.process_env.run_files;
-        let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.instances").into());
-        self.file.path = cx.settings.state_file("instances").or_else(in_run_dir);
-        let Some(path) = self.file.path.clone() else { return self.restore(None, cx) };
-        let id = cx.ids.new_file(FileOwner::Instances);
-        cx.out.file(id, path, if cx.settings.is_state_copied { FileOp::Remove } else { FileOp::Read });
-        self.phase = Phase::Reading(id);
+        self.phase = Phase::Reading;
+        if !StateFile::Instances.open(true, cx) {
+            self.restore(None, cx);
+        }
     }
 
     /// Takes over what the previous agent has stored. Each TTL begins anew.
-    fn restore(&mut self, file: Option<Vec<u8>>, cx: &mut Cx<'_>) {
-        let saved = file.as_deref().and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
+    fn restore(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
+        let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
-        self.file.contents = file.unwrap_or_default();
         let Saved { registrations, containers, images } = saved.unwrap_or_default();
         let parsed = registrations
             .into_iter()
@@ -203,7 +182,7 @@ impl Instances {
             self.phase = Phase::Running;
             self.admission = Admission::first(self.candidates(cx), cx);
             cx.emit(Effect::Discovered(self.admission.admitted.clone()));
-            self.file.is_dirty = true;
+            self.is_unsaved = true;
             for (client, change) in std::mem::take(&mut self.early) {
                 self.on_request(client, change, cx);
             }
@@ -224,7 +203,7 @@ impl Instances {
         if admission.admitted != self.admission.admitted {
             cx.emit(Effect::Discovered(admission.admitted.clone()));
         }
-        (self.admission, self.file.is_dirty) = (admission, true);
+        (self.admission, self.is_unsaved) = (admission, true);
     }
 
     fn on_request(&mut self, client: RequestId, change: InstanceChange, cx: &mut Cx<'_>) {
@@ -238,8 +217,11 @@ impl Instances {
         };
         match result {
             Ok(()) => {
-                self.file.waiting.push(client);
                 self.store(cx);
+                match StateFile::Instances.sync(cx) {
+                    Some(version) => self.waiting.push((version, client)),
+                    None => cx.respond(client, Response::Done(Ok(()))),
+                }
             }
             Err((error, why)) => cx.respond(client, Response::Unregistered(error, why)),
         }
@@ -271,7 +253,7 @@ impl Instances {
                 return Ok(());
             }
         }
-        if self.file.path.is_none() && self.registrations.is_empty() {
+        if self.registrations.is_empty() && StateFile::Instances.path(cx.settings).is_none() {
             cx.log(
                 Level::Warn,
                 "agent",
@@ -331,58 +313,40 @@ impl Instances {
         })
     }
 
-    /// Writes the file if it is behind, and answers the clients whose change it holds.
+    /// Writes the file if it lacks a change.
     fn store(&mut self, cx: &mut Cx<'_>) {
-        let is_due = self
-            .file
-            .failure
-            .as_ref()
-            .is_some_and(|(_, at)| *at <= cx.clock.now || !self.file.waiting.is_empty());
-        if self.file.writing.is_some() || !is_due && !self.file.is_dirty && self.file.waiting.is_empty() {
+        if !std::mem::take(&mut self.is_unsaved) {
             return;
         }
-        let clients = std::mem::take(&mut self.file.waiting);
-        if std::mem::take(&mut self.file.is_dirty) || is_due {
-            let registrations =
-                self.registrations.values().map(|one| (one.request.clone(), one.terms.clone())).collect();
-            let saved =
-                Saved { registrations, containers: self.docker.saved(), images: self.docker.saved_images() };
-            let is_needless = saved.registrations.is_empty() && cx.settings.dynamic.docker.is_none();
-            let contents = if is_needless { Vec::new() } else { saved.encode(&cx.settings.process_env.boot) };
-            if let Some(path) = self.file.path.clone().filter(|_| is_due || contents != self.file.contents) {
-                let id = cx.ids.new_file(FileOwner::Instances);
-                cx.out.file(
-                    id,
-                    path,
-                    if is_needless { FileOp::Remove } else { FileOp::Keep(Contents(&contents)) },
-                );
-                (self.file.contents, self.file.writing) = (contents, Some((id, clients)));
-                return;
-            }
+        if self.registrations.is_empty() && cx.settings.dynamic.docker.is_none() {
+            return StateFile::Instances.remove(cx);
         }
-        for client in clients {
-            cx.respond(client, Response::Done(Ok(())));
-        }
+        let registrations =
+            self.registrations.values().map(|one| (one.request.clone(), one.terms.clone())).collect();
+        let saved =
+            Saved { registrations, containers: self.docker.saved(), images: self.docker.saved_images() };
+        StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
     }
 
-    fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        if self.phase == Phase::Reading(id) {
-            return self.restore(result.ok().flatten().map(|file| file.0), cx);
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
+        match StateFile::Instances.on_file(id, result, cx) {
+            Some(Outcome::Read(file)) if self.phase == Phase::Reading => self.restore(file, cx),
+            Some(Outcome::Written(written, result)) => {
+                for (_, client) in self.waiting.extract_if(.., |(version, _)| *version <= written) {
+                    let response = match &result {
+                        Ok(()) => Response::Done(Ok(())),
+                        Err(why) => Response::Unregistered(
+                            RegisterError::NotStored,
+                            format!(
+                                "the change is in force, but a restart of the agent would undo it: {why}"
+                            ),
+                        ),
+                    };
+                    cx.respond(client, response);
+                }
+            }
+            _ => {}
         }
-        let Some((_, clients)) = self.file.writing.take_if(|(awaited, _)| *awaited == id) else { return };
-        let why = result.err().map(|why| escape::line(why.as_bytes()).into_owned());
-        if let Some(why) = why.as_ref().filter(|_| self.file.failure.is_none()) {
-            cx.log(Level::Warn, "agent", &format!("cannot store this host's instances: {why}"));
-        }
-        for client in clients {
-            let unstored =
-                |why| format!("the change is in force, but a restart of the agent would undo it: {why}");
-            let failure =
-                why.as_ref().map(|why| Response::Unregistered(RegisterError::NotStored, unstored(why)));
-            cx.respond(client, failure.unwrap_or(Response::Done(Ok(()))));
-        }
-        self.file.failure = why.map(|why| (why, cx.clock.now + WRITABLE_RETRY));
-        self.store(cx);
     }
 }
 

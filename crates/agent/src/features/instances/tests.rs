@@ -3,8 +3,9 @@
 use super::*;
 use crate::config::Settings;
 use crate::config::entry::service::ServiceRule;
+use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
-use crate::io::Action;
+use crate::io::{Action, FileOp};
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::time::Duration;
 
@@ -36,6 +37,7 @@ impl Host {
         let done = self.test.out.actions().count();
         self.feature.handle(input, &mut self.test.cx());
         self.feature.handle(Input::Tick, &mut self.test.cx());
+        StateFiles::on_tick(&mut self.test.cx());
         let mut results = Vec::new();
         for action in self.test.out.actions().skip(done) {
             let Action::File { id, op, .. } = action else { continue };
@@ -176,9 +178,9 @@ fn unstored_registration_is_reported_as_active() {
     for _ in 0..2 {
         assert_eq!((host.register("a", 80, |_| {}), &*host.ids()), (Err(RegisterError::NotStored), "a"));
     }
-    assert!(host.feature.report().write_failure.is_some());
+    assert!(host.test.state_files.failures().next().is_some());
     host.is_disk_full = false;
     host.pass(10);
-    assert!(host.feature.report().write_failure.is_none());
+    assert!(host.test.state_files.failures().next().is_none());
     assert_eq!(Host::start("{}", "1", host.file).ids(), "a");
 }

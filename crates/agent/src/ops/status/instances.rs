@@ -39,15 +39,6 @@ pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         };
         problem.of(format!("container {}", line(name)))
     }));
-    all.extend(report.write_failure.map(|why| {
-        let problem = Problem::new(
-            Severity::Warning,
-            kind::WRITE,
-            "cannot be written",
-            "check its disk and its permissions",
-        );
-        problem.of("the file of registrations and containers").because(why)
-    }));
     let dropped: Vec<Text> = cx.lists.dropped().cloned().collect();
     all.extend((!dropped.is_empty()).then(|| {
         let what = format!("the catalog is full, and lacks the instances of {}", listed(&dropped));
