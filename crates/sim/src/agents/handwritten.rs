@@ -48,5 +48,6 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
         deploy_drains: false,
         steps,
         planted: None,
+        only_rule: None,
     }
 }

@@ -3,9 +3,11 @@
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
 use super::planted::Fault;
+use super::rules::Rule;
 use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
@@ -22,7 +24,7 @@ pub(super) const APP: &str = "app";
 /// Containers, and registrations, that a host may have.
 pub(super) const SLOTS: u8 = 3;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub seed: Seed,
     pub roles: Vec<Role>,
@@ -33,12 +35,18 @@ pub struct Plan {
     pub has_instances: bool,
     /// Whether the script of `exec` drains and restarts the web service. Otherwise it only takes time.
     pub deploy_drains: bool,
+    #[serde(skip)]
     pub steps: Vec<Step>,
+    #[serde(skip)]
     pub planted: Option<Fault>,
+    /// The only rule that is checked, so that no other one can hide it; `None` for all.
+    #[serde(skip)]
+    pub only_rule: Option<Rule>,
 }
 
 /// What a host is configured for.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Role {
     pub is_proxy: bool,
     pub services: Vec<Service>,
@@ -51,29 +59,33 @@ pub struct Role {
     pub readers: Vec<ReaderRole>,
 }
 
+/// Without the alias, serde would borrow the name from its input.
+pub(super) type ServiceName = &'static str;
+
 /// A client of the Consul API on a load balancer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ReaderRole {
     /// `web` or [`APP`].
-    pub service: &'static str,
+    #[serde(deserialize_with = "super::saved::service_name")]
+    pub service: ServiceName,
     /// Time between the requests of a poller; `None` for a watcher.
     pub interval: Option<Duration>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Service {
     Web,
     Db,
 }
 
 /// A host as a whole, or one of its services.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Scope {
     Host,
     Service(Service),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Step {
     /// Position in the plan before it was shrunk, from 1.
     pub number: usize,
@@ -86,7 +98,7 @@ pub struct Step {
 macro_rules! operations {
     ($($(#[doc = $doc:literal])+ $name:ident$(($($field:ty),+))?,)+) => {
         /// Something that happens to a host. A duration says for how long.
-        #[derive(Clone, Copy, Debug)]
+        #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
         pub enum Operation {
             $($(#[doc = $doc])+ $name$(($($field),+))?,)+
         }
@@ -270,6 +282,7 @@ impl Plan {
             deploy_drains: false,
             steps,
             planted: None,
+            only_rule: None,
         };
         plan.draw_instances(proxies);
         plan.draw_readers(proxies);

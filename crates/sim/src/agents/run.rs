@@ -35,7 +35,7 @@ pub struct Outcome {
 }
 
 pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
-    let mut run = Run { world: SiteWorld::of(plan, is_traced), oracle: Oracle::default() };
+    let mut run = Run { world: SiteWorld::of(plan, is_traced), oracle: Oracle::new(plan.only_rule) };
     let result = catch_unwind(AssertUnwindSafe(|| run.live())).unwrap_or_else(|panic| {
         let text =
             panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
@@ -125,8 +125,8 @@ impl Run<'_> {
     }
 
     fn conclude(&mut self, rule: Rule, difference: Option<String>) -> Result<(), Violation> {
-        self.oracle.apply(rule);
-        difference.map_or(Ok(()), |what| Err(self.violation(rule, what)))
+        let verdict = self.oracle.require(rule, difference.is_none(), || difference.unwrap_or_default());
+        verdict.map_err(|(rule, what)| self.violation(rule, what))
     }
 
     fn drain(&mut self, seconds: Option<u64>) -> Result<(), Violation> {

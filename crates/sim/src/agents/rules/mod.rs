@@ -25,7 +25,8 @@ const SLACK: Duration = Duration::from_secs(1);
 /// Time in which a load balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
 const FOLLOW: Duration = Duration::from_secs(16);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "verbatim")]
 pub enum Rule {
     /// After a successful drain, no live load balancer has the host.
     DrainedGetsNoTraffic,
@@ -118,6 +119,8 @@ impl fmt::Display for Violation {
 /// Checks the rules that must always hold.
 #[derive(Default)]
 pub(super) struct Oracle {
+    /// The only rule that counts; `None` for all.
+    only: Option<Rule>,
     /// Rules that have had something to decide.
     pub(super) applied: Vec<Rule>,
     /// Subjects that a run of an agent announces as in service, and since when.
@@ -130,6 +133,10 @@ pub(super) struct Oracle {
 type Verdict = Result<(), (Rule, String)>;
 
 impl Oracle {
+    pub(super) fn new(only: Option<Rule>) -> Oracle {
+        Oracle { only, ..Oracle::default() }
+    }
+
     pub(super) fn check(&mut self, world: &SiteWorld<'_>) -> Result<(), Violation> {
         self.check_all(world).map_err(|(rule, what)| Violation { rule, at: world.now, what })
     }
@@ -222,15 +229,11 @@ impl Oracle {
         Ok(())
     }
 
-    pub(super) fn apply(&mut self, rule: Rule) {
+    pub(super) fn require(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) -> Verdict {
         if !self.applied.contains(&rule) {
             self.applied.push(rule);
         }
-    }
-
-    fn require(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) -> Verdict {
-        self.apply(rule);
-        if holds { Ok(()) } else { Err((rule, what())) }
+        if holds || self.only.is_some_and(|only| only != rule) { Ok(()) } else { Err((rule, what())) }
     }
 
     fn traffic(&mut self, world: &SiteWorld<'_>, host: HostId, scope: Scope) -> Verdict {
