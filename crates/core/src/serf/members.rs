@@ -392,6 +392,11 @@ impl Members {
         });
     }
 
+    /// Handles a member that another node has seen leave, whichever intent about it came last.
+    pub(super) fn vanish_as_left(&mut self, name: &[u8], now: Instant) {
+        self.update(name, now, |entry| (entry.plain, entry.memory) = (Status::Left, Memory::Found));
+    }
+
     /// Replaces the identity of a node that has changed; its status stays the same.
     pub(super) fn change(&mut self, identity: Identity) {
         if let Some(entry) = self.table.remove(&identity) {
