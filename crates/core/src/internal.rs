@@ -66,6 +66,11 @@ pub fn membership(node: &Node) -> (u64, usize, u64) {
     (node.changes(), node.awaited(), node.incarnations())
 }
 
+/// Whether the member with this name has failed or left.
+pub fn is_gone(node: &Node, name: &[u8]) -> bool {
+    node.serf.gone_for(name, Instant::ORIGIN).is_some()
+}
+
 /// The replicated lists of service instances.
 pub mod catalog {
     pub use crate::catalog::*;

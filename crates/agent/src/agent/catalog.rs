@@ -10,7 +10,7 @@ use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::internal::catalog::{Action, Input, Peer, RequestId};
-use villein_core::internal::{earliest, membership};
+use villein_core::internal::{earliest, is_gone, membership};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
@@ -70,12 +70,18 @@ impl Agent {
         if !self.capabilities.catalog || !self.has_started {
             return None;
         }
-        // An agent that has just joined must not wait for its first comparison.
-        let pause = if self.catalog.is_syncing() { self.clock.now } else { self.link.next_glance };
-        let glance = (self.link.members != Some(membership(&self.node))).then_some(pause);
+        let glance = (self.link.members != Some(membership(&self.node))).then(|| self.glance_time());
         let watch = self.ops.catalog_watch.deadline(self.knows_instances());
         let all_known = self.must_announce_complete().then_some(self.clock.now);
         earliest([glance, all_known, watch, self.catalog.deadline()])
+    }
+
+    /// When the catalog must hear that the members have changed. An agent that has just joined must not wait for its first
+    /// comparison, and nobody may see a returned member with its old list.
+    fn glance_time(&self) -> Instant {
+        let is_urgent = self.catalog.is_syncing()
+            || self.catalog.failed_owners().any(|owner| !is_gone(&self.node, owner));
+        if is_urgent { self.clock.now } else { self.link.next_glance }
     }
 
     fn must_announce_complete(&self) -> bool {

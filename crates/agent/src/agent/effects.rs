@@ -37,6 +37,10 @@ impl Agent {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
                     self.drive_catalog(catalog::Input::Publish { list, unix_seconds }, out);
                 }
+                Effect::WithdrawInstances => {
+                    let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
+                    self.drive_catalog(catalog::Input::Withdraw { unix_seconds }, out);
+                }
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);

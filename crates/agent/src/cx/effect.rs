@@ -41,6 +41,8 @@ pub(crate) enum Effect {
     Discovered(Vec<ServiceRule>),
     /// These are this host's instances in the catalog now.
     PublishInstances(List),
+    /// The instances that other hosts know of this one have ended with the previous boot.
+    WithdrawInstances,
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.

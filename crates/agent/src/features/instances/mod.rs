@@ -143,6 +143,12 @@ impl Instances {
 
     /// Takes over what the previous agent has stored. Each TTL begins anew.
     fn restore(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
+        // Others may not have noticed the boot, and Docker may take seconds to answer.
+        if cx.settings.dynamic.docker.is_some()
+            && file.is_some_and(|file| Saved::is_of_another_boot(file, &cx.settings.process_env.boot))
+        {
+            cx.emit(Effect::WithdrawInstances);
+        }
         let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
         let Saved { registrations, containers, images } = saved.unwrap_or_default();

@@ -51,6 +51,11 @@ impl Saved {
         serde_json::to_vec(&file).expect("keys are strings")
     }
 
+    /// Whether the file proves that the host has booted since it was written.
+    pub(super) fn is_of_another_boot(bytes: &[u8], boot: &str) -> bool {
+        serde_json::from_slice::<File>(bytes).is_ok_and(|file| file.boot != boot)
+    }
+
     /// `None` if the file is damaged. One from another boot has no instances.
     pub(super) fn decode(bytes: &[u8], boot: &str) -> Option<Saved> {
         let file = serde_json::from_slice::<File>(bytes).ok().filter(|file| file.format == FORMAT)?;

@@ -95,6 +95,19 @@ impl Host {
 }
 
 #[test]
+fn start_that_waits_for_docker_withdraws_instances_only_after_a_boot() {
+    let mut host = Host::start("{}", "1", None);
+    assert_eq!(host.register("a", 80, |_| {}), Ok(()));
+    for (boot, file, withdraws) in [("1", &host.file, false), ("2", &None, false), ("2", &host.file, true)] {
+        let next = Host::start(r#"{"docker": "/run/docker.sock"}"#, boot, file.clone());
+        assert_eq!(
+            next.test.effects.iter().any(|effect| matches!(effect, Effect::WithdrawInstances)),
+            withdraws
+        );
+    }
+}
+
+#[test]
 fn a_registration_survives_a_restart_and_ends_with_the_boot() {
     let mut host = Host::start("{}", "1", None);
     assert_eq!((host.discovered.clone(), host.writes), (Some(Vec::new()), 0));
