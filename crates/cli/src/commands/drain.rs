@@ -54,9 +54,13 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     }
     let is_whole_host = targets == [Target::Host];
     let mut client = connect(&args.rpc)?;
-    // A shutdown must not wait for anything else.
+    // A shutdown must not wait for the catalog.
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
-    let agent = agent.unwrap_or_else(|| Agent { host: "this host".to_owned(), has_notes: false });
+    let agent = agent.unwrap_or_else(|| Agent {
+        host: "this host".to_owned(),
+        has_notes: args.shutdown
+            && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
+    });
     let mut unconfirmed = Vec::new();
     for target in targets {
         let order = Order { target, off: args.off, seconds, timeout_ns: timeout };
@@ -125,6 +129,21 @@ fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
     }
 }
 
+/// Names every member that the barrier has not asked.
+fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
+    for (members, heading) in [
+        (failed, "Warning: not confirmed by failed members"),
+        (left, "Note: not confirmed by members that have left"),
+        (unsupported, "Note: not confirmed by members that run Serf or a Villein before 0.3"),
+    ] {
+        let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
+        names.sort();
+        if !names.is_empty() {
+            warn(&format!("{heading}: {}. A load balancer there may still send traffic.", names.join(", ")));
+        }
+    }
+}
+
 /// Warns of duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
 fn warn_of_duties(args: &DrainArgs) {
     let duties = connect_quietly(&args.rpc).and_then(|mut client| client.duties().ok()).unwrap_or_default();
@@ -159,12 +178,9 @@ fn drain_one(
     };
     let line = |Finding { node, what, .. }| format!("\n  {}: {}", escape::line(&node), escape::line(&what));
     match perform(client, order, *has_notes, context)? {
-        drain::Outcome::Confirmed { passed_over, late } => {
-            if !passed_over.is_empty() && !is_off {
-                warn(&format!(
-                    "Warning: not confirmed by failed members: {}. A load balancer there may still send traffic.",
-                    listed(&passed_over)
-                ));
+        drain::Outcome::Confirmed { passed_over, left, unsupported, late } => {
+            if !is_off {
+                warn_of_unasked(&passed_over, &left, &unsupported);
             }
             if late.is_empty() {
                 writeln!(out, "{done}. It is {state} on all live members.")?;

@@ -304,7 +304,7 @@ impl SiteWorld<'_> {
         // The session knows only the released requests, and the successor has the same kind of reply.
         if let Request::Heed(barrier) = request {
             bytes.clear();
-            AnyRequest::AwaitDrain(barrier).encode(seq, &mut bytes);
+            AnyRequest::AwaitDrain(barrier.into()).encode(seq, &mut bytes);
         }
         let pause = if is_first { Duration::ZERO } else { self.hosts[client.host.index()].command_pause };
         self.post(client.host, pause, Message::Data(Conn::Rpc(conn), bytes));
