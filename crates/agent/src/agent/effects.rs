@@ -32,6 +32,7 @@ impl Agent {
                 Effect::ChangeInstance(client, change) => {
                     self.send(instances::Input::Request(client, change), out);
                 }
+                Effect::Removed(removal) => self.send(health::Input::Removed(&removal), out),
                 Effect::Discovered(rules) => self.send(health::Input::Discovered(&rules), out),
                 Effect::PublishInstances(list) => {
                     let unix_seconds = u64::try_from(self.clock.unix_seconds).unwrap_or(0);
@@ -88,6 +89,7 @@ impl Agent {
                     self.send(dns::Input::Restart, out);
                 } else {
                     self.send(health::Input::StopsForGood, out);
+                    self.send(instances::Input::StopsForGood, out);
                 }
                 if departure.ending == Ending::Shutdown {
                     self.send(instances::Input::HostShutsDown, out);
@@ -111,6 +113,7 @@ impl Agent {
         self.deliver_events(out);
         self.log.finish(self.clock, out);
         self.send(handlers::Input::Close, out);
+        self.send(instances::Input::Close, out);
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);

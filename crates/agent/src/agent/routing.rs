@@ -50,6 +50,7 @@ impl Agent {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
             FileOwner::Guards => self.send(duties::Input::GuardFile(id, &result), out),
+            FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
                 let lists = with_cx!(self, out, |cx| self.ops.catalog_watch.on_file(id, &result, cx));

@@ -10,7 +10,7 @@ use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
 use crate::ops;
 use villein_core::internal::{earliest, has_unmerged_events};
-use villein_core::time::{Duration, Instant};
+use villein_core::time::Instant;
 
 /// State that crosses between features, as it was last passed on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,7 +35,6 @@ impl Agent {
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
             .then_some(self.clock.now),
             (self.has_started && has_unmerged_events(&self.node)).then_some(self.clock.now),
-            self.drain_expiry(),
             self.ops.deadline(),
             self.fan_outs.deadline(),
             self.http.deadline(),
@@ -49,7 +48,7 @@ impl Agent {
     pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
         let now = self.clock.now;
         self.send_to_ops(ops::Input::BeforeTicks, out);
-        if self.drain_expiry().is_some_and(|due| due <= now) {
+        if self.features.health.report().has_clock_stepped(self.clock) {
             self.features.wake(Feature::Health);
         }
         if self.features.cluster.report().silence_limit.is_some_and(|due| due <= now) {
@@ -72,12 +71,6 @@ impl Agent {
             self.rpc.on_tick(cx);
             StateFiles::on_tick(cx);
         });
-    }
-
-    /// Time at which the next drain expires. It is a time of day, and that clock may jump, so it is converted anew each time.
-    fn drain_expiry(&self) -> Option<Instant> {
-        let seconds = self.features.health.report().next_drain_expiry()? - self.clock.unix_seconds;
-        Some(self.clock.now + Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
     }
 
     /// Passes on what has changed in [`Shared`].

@@ -3,6 +3,7 @@
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
 use crate::model::drain::INSTANCE_MARK;
+use crate::model::service::ServiceName;
 use crate::model::service::instance::{self, Instance, state};
 use villein_rpc::Text;
 use villein_rpc::internal::unasked;
@@ -35,7 +36,7 @@ impl Target {
     /// Whether it takes this instance of the agent's host out of service.
     pub fn covers(&self, one: &Instance) -> bool {
         match self {
-            Target::Service(name) => *name == *one.service,
+            Target::Service(name) => ServiceName(name).is(&one.service),
             Target::Instance(id) => *id == *instance::id(one),
             Target::Host | Target::Shutdown => true,
         }
@@ -196,7 +197,7 @@ impl DrainClient {
 pub fn last_healthy(all: &[Instance], host: &Text, targets: &[Target]) -> Vec<String> {
     let healthy: Vec<&Instance> = all.iter().filter(|one| one.state == state::WELL).collect();
     let is_meant = |one: &&Instance| one.host == *host && targets.iter().any(|target| target.covers(one));
-    let services = healthy.chunk_by(|one, other| one.service == other.service);
+    let services = healthy.chunk_by(|one, other| ServiceName(&one.service).is(&other.service));
     services
         .filter(|instances| instances.iter().all(is_meant))
         .map(|instances| instances[0].service.clone())
@@ -275,7 +276,7 @@ mod tests {
             member("b", &[("api", State::Ill), ("web", State::Well)]),
         ];
         assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &[Target::Host]), ["api", "db"]);
-        let some = ["db", "web"].map(|name| Target::Service(name.into()));
+        let some = ["DB", "web"].map(|name| Target::Service(name.into()));
         assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &some), ["db"]);
         assert_eq!(last_healthy(&instance::of(&members), &"b".into(), &[Target::Host]), [""; 0]);
     }

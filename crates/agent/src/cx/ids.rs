@@ -30,6 +30,7 @@ pub(crate) enum FileOwner {
     Instances,
     Catalog,
     Readers,
+    Drains,
 }
 
 /// Part that talks in calls.
@@ -103,6 +104,7 @@ impl FileOwner {
             FileOwner::Instances,
             FileOwner::Catalog,
             FileOwner::Readers,
+            FileOwner::Drains,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

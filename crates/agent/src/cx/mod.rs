@@ -43,6 +43,7 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::Command;
 use villein_core::note::Level;
+use villein_core::time::{Duration, Instant};
 
 /// Context of a part while it handles something.
 pub(crate) struct Cx<'a> {
@@ -108,6 +109,17 @@ impl Cx<'_> {
             let text = format!("Invalid token from {from} ({total} so far)");
             self.log(Level::Warn, "agent.ipc", &text);
         }
+    }
+
+    /// Measured time since the host has booted, including any sleep.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.clock.now.since(Instant::ORIGIN).saturating_add(self.settings.uptime_ahead.unwrap_or_default())
+    }
+
+    /// ID of the boot from which [`uptime`](Cx::uptime) counts; `None` if its values mean nothing to the next agent.
+    pub(crate) fn uptime_origin(&self) -> Option<&str> {
+        Some(&*self.settings.process_env.boot)
+            .filter(|boot| !boot.is_empty() && self.settings.uptime_ahead.is_some())
     }
 
     /// Prints a state or an error: `==> text` (agent.md 1.1), with control characters escaped.

@@ -20,6 +20,7 @@ use villein_core::time::Instant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StateFile {
     Catalog,
+    Drains,
     Files,
     History,
     Instances,
@@ -82,6 +83,7 @@ impl StateFile {
     fn row(self) -> (&'static str, FileOwner) {
         match self {
             StateFile::Catalog => ("catalog", FileOwner::Catalog),
+            StateFile::Drains => ("drains", FileOwner::Drains),
             StateFile::Files => ("files", FileOwner::Files),
             StateFile::History => ("history", FileOwner::History),
             StateFile::Instances => ("instances", FileOwner::Instances),

@@ -32,6 +32,8 @@ pub(crate) enum Source {
     /// A registration with a TTL check.
     Heartbeats(ReportedState),
     Container {
+        /// Fingerprint of the container's ID, and the index among its instances. A restart or a new name changes neither.
+        identity: (u64, usize),
         /// Differs for each start of the container.
         run: String,
         state: ReportedState,

@@ -4,6 +4,7 @@
 //! announces them. Invariant: it says nothing until all sources have been read, so a restart never announces an empty list.
 
 mod admission;
+mod countdown;
 pub(crate) mod docker;
 mod registration;
 mod saved;
@@ -11,6 +12,7 @@ mod saved;
 pub(crate) use self::admission::Rejection;
 
 use self::admission::{Admission, Candidate};
+use self::countdown::Countdown;
 use self::docker::Docker;
 use self::registration::{Lapse, Registration};
 use self::saved::Saved;
@@ -20,13 +22,14 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::io::{FileContents, FileId};
-use crate::limits::DOCKER_START;
+use crate::limits::{DOCKER_START, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK};
+use crate::model::drain::Removal;
 use crate::model::service::terms::{Heartbeat, Terms};
 use std::collections::BTreeMap;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::Register;
 
 /// The instances feature.
@@ -42,6 +45,14 @@ pub(crate) struct Instances {
     early: Vec<(RequestId, InstanceChange)>,
     /// Whether the state file may lack a change.
     is_unsaved: bool,
+    /// Whether the disk may lack more than renewals. Only then does a client wait for it.
+    is_unconfirmed: bool,
+    /// Whether the state file lacks a renewal, and the earliest time to write it for that alone.
+    is_renewed: bool,
+    next_write: Instant,
+    /// The next tick while a time limit runs, on the agent's clock and as an uptime. A late one reveals a stall.
+    next_tick: Option<(Instant, Duration)>,
+    stops_for_good: bool,
     /// Clients that wait for a version of the state file.
     waiting: Vec<(Version, RequestId)>,
 }
@@ -71,6 +82,10 @@ pub(crate) enum Input<'a> {
     ProcessStarted,
     /// The boot ID would not reveal a soft reboot, or the restart of a container.
     HostShutsDown,
+    /// The agent is about to end, and not for a restart.
+    StopsForGood,
+    /// The process is about to exit.
+    Close,
     Request(RequestId, InstanceChange),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// Bytes of the response of Docker with this number.
@@ -89,6 +104,7 @@ pub(crate) struct Report<'a> {
 
 impl Instances {
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
+        self.discount_stall(cx);
         match input {
             Input::Start | Input::Stop => {}
             Input::ProcessStarted => self.start(cx),
@@ -98,6 +114,15 @@ impl Instances {
             }
             Input::Reload => {}
             Input::Tick => self.on_tick(cx),
+            Input::StopsForGood => {
+                self.stops_for_good = true;
+                self.write(cx);
+            }
+            Input::Close => {
+                if self.is_renewed {
+                    self.write(cx);
+                }
+            }
             Input::HostShutsDown => {
                 self.phase = Phase::Ended;
                 if StateFile::Instances.exists(cx) {
@@ -120,7 +145,7 @@ impl Instances {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let own = match self.phase {
             Phase::Discovering { until, .. } => Some(until),
-            Phase::Running => self.registrations.values().filter_map(Registration::deadline).min(),
+            Phase::Running => self.next_tick.map(|(at, _)| at),
             Phase::New | Phase::Reading | Phase::Ended => return None,
         };
         [own, self.docker.deadline()].into_iter().flatten().min()
@@ -141,7 +166,7 @@ impl Instances {
         }
     }
 
-    /// Takes over what the previous agent has stored. Each TTL begins anew.
+    /// Takes over what the previous agent has stored.
     fn restore(&mut self, file: Option<&[u8]>, cx: &mut Cx<'_>) {
         // Others may not have noticed the boot, and Docker may take seconds to answer.
         if cx.settings.dynamic.docker.is_some()
@@ -151,11 +176,16 @@ impl Instances {
         }
         let saved = file.and_then(|file| Saved::decode(file, &cx.settings.process_env.boot));
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
-        let Saved { registrations, containers, images } = saved.unwrap_or_default();
+        let Saved { registrations, containers, images, deadlines, has_left } = saved.unwrap_or_default();
         let parsed = registrations
             .into_iter()
             .filter_map(|(request, terms)| Registration::parse(request, terms, cx).ok());
         self.registrations = parsed.map(|one| (one.rule.endpoint.id.clone(), one)).collect();
+        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
+        for (id, one) in &mut self.registrations {
+            let stored = deadlines.get(id).filter(|_| cx.uptime_origin().is_some());
+            one.restore(stored.copied().unwrap_or_default(), grace);
+        }
         self.docker.configure(cx);
         self.docker.restore(containers, images, cx.clock.now);
         self.advance(cx);
@@ -166,6 +196,32 @@ impl Instances {
             return;
         }
         self.docker.on_tick(cx);
+        if self.phase == Phase::Running {
+            self.expire(cx);
+        }
+        self.advance(cx);
+        let (ends, uptime) = (self.countdowns().map(|countdown| countdown.end), cx.uptime());
+        let pause = ends.min().map(|end| end.saturating_sub(uptime).min(TTL_TICK));
+        self.next_tick = pause
+            .filter(|_| self.phase == Phase::Running)
+            .map(|pause| (cx.clock.now + pause, uptime.saturating_add(pause)));
+    }
+
+    fn countdowns(&mut self) -> impl Iterator<Item = &mut Countdown> {
+        self.registrations.values_mut().flat_map(Registration::countdowns)
+    }
+
+    /// Renewals may be waiting after a stall of the agent, so it does not count against any time limit.
+    fn discount_stall(&mut self, cx: &Cx<'_>) {
+        if let Some((_, due)) =
+            self.next_tick.take_if(|(_, due)| cx.uptime().saturating_sub(*due) > TTL_STALL)
+        {
+            self.countdowns().for_each(|countdown| countdown.on_stall(cx.uptime().saturating_sub(due)));
+            self.is_renewed = true;
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>) {
         self.registrations.retain(|id, one| {
             let lapse = one.on_tick(cx);
             self.is_dirty |= lapse.is_some();
@@ -173,7 +229,6 @@ impl Instances {
             cx.log(Level::Warn, "agent", &format!("instance '{id}' {why}"));
             false
         });
-        self.advance(cx);
     }
 
     /// Passes on what has changed, and stores it.
@@ -186,6 +241,8 @@ impl Instances {
                 return;
             }
             self.phase = Phase::Running;
+            self.countdowns().for_each(|countdown| countdown.resume(cx.uptime()));
+            self.expire(cx);
             self.admission = Admission::first(self.candidates(cx), cx);
             cx.emit(Effect::Discovered(self.admission.admitted.clone()));
             self.is_unsaved = true;
@@ -195,6 +252,9 @@ impl Instances {
         }
         if std::mem::take(&mut self.is_dirty) | self.docker.take_changed() || self.admission.awaits_room() {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+        }
+        for removal in self.docker.removed.drain(..) {
+            cx.emit(Effect::Removed(removal));
         }
         self.store(cx);
     }
@@ -223,8 +283,11 @@ impl Instances {
         };
         match result {
             Ok(()) => {
+                self.is_renewed = true;
                 self.store(cx);
-                match StateFile::Instances.sync(cx) {
+                let version = if self.is_unconfirmed { StateFile::Instances.sync(cx) } else { None };
+                self.is_unconfirmed = version.is_some();
+                match version {
                     Some(version) => self.waiting.push((version, client)),
                     None => cx.respond(client, Response::Done(Ok(()))),
                 }
@@ -251,7 +314,7 @@ impl Instances {
             ));
         }
         if let Some(known) = self.registrations.get_mut(&id) {
-            new.inherit(known, cx.clock.now);
+            new.inherit(known, cx.uptime());
             if self.admission.admitted.contains(&new.rule)
                 && (&known.request, &known.terms) == (&new.request, &new.terms)
             {
@@ -295,7 +358,7 @@ impl Instances {
             )
         };
         let one = self.registrations.values_mut().find(|one| one.has_check(check)).ok_or_else(unknown)?;
-        if one.on_heartbeat(heartbeat, cx.clock.now) {
+        if one.on_heartbeat(heartbeat, cx.uptime()) {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
         }
         Ok(())
@@ -304,6 +367,7 @@ impl Instances {
     fn deregister(&mut self, id: &Text, cx: &mut Cx<'_>) -> Result<(), (RegisterError, String)> {
         if self.registrations.remove(&id.to_string()).is_some() {
             self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+            cx.emit(Effect::Removed(Removal::Registration(id.to_string())));
             return Ok(());
         }
         let mut others = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
@@ -321,16 +385,35 @@ impl Instances {
 
     /// Writes the file if it lacks a change.
     fn store(&mut self, cx: &mut Cx<'_>) {
-        if !std::mem::take(&mut self.is_unsaved) {
+        self.is_unconfirmed |= self.is_unsaved;
+        if self.is_unsaved || self.is_renewed && self.next_write <= cx.clock.now {
+            self.write(cx);
+        }
+    }
+
+    fn write(&mut self, cx: &mut Cx<'_>) {
+        if !self.is_read() {
             return;
         }
+        (self.is_unsaved, self.is_renewed, self.next_write) = (false, false, cx.clock.now + TTL_STORE_PAUSE);
         if self.registrations.is_empty() && cx.settings.dynamic.docker.is_none() {
             return StateFile::Instances.remove(cx);
         }
-        let registrations =
-            self.registrations.values().map(|one| (one.request.clone(), one.terms.clone())).collect();
-        let saved =
-            Saved { registrations, containers: self.docker.saved(), images: self.docker.saved_images() };
+        let registrations = self
+            .registrations
+            .values()
+            .map(|one| (one.request.clone(), one.saved_terms(self.stops_for_good)))
+            .collect();
+        let timed = self.registrations.iter().filter(|_| cx.uptime_origin().is_some());
+        let deadlines: BTreeMap<_, _> =
+            timed.filter_map(|(id, one)| Some((id.clone(), one.deadlines()?))).collect();
+        let saved = Saved {
+            registrations,
+            containers: self.docker.saved(),
+            images: self.docker.saved_images(),
+            has_left: self.stops_for_good && !deadlines.is_empty(),
+            deadlines,
+        };
         StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
     }
 
@@ -338,6 +421,7 @@ impl Instances {
         match StateFile::Instances.on_file(id, result, cx) {
             Some(Outcome::Read(file)) if self.phase == Phase::Reading => self.restore(file, cx),
             Some(Outcome::Written(written, result)) => {
+                self.is_unconfirmed &= result.is_err() || StateFile::Instances.is_busy(cx);
                 for (_, client) in self.waiting.extract_if(.., |(version, _)| *version <= written) {
                     let response = match &result {
                         Ok(()) => Response::Done(Ok(())),

@@ -86,7 +86,7 @@ pub(super) fn drained_for(view: View<'_>, cx: &Cx<'_>) -> Option<u64> {
 /// The drained services of this host, each with the seconds since then.
 pub(super) fn drained_services(view: View<'_>, cx: &Cx<'_>) -> Vec<(String, u64)> {
     let services = view.features.health.report().drained_services();
-    services.map(|(name, at)| (name.to_owned(), seconds_since(at, cx))).collect()
+    services.map(|(name, at)| (name, seconds_since(at, cx))).collect()
 }
 
 fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
