@@ -86,6 +86,7 @@ impl Agent {
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
                 if departure.ending == Ending::Restart {
+                    self.is_restarting = true;
                     self.send(dns::Input::Restart, out);
                 } else {
                     self.send(health::Input::StopsForGood, out);

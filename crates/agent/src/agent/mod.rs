@@ -28,7 +28,7 @@ use crate::features::{self, Features, Seeds};
 use crate::io::inner::Input;
 use crate::io::{Clock, Outbox};
 use crate::model::records;
-use crate::model::service::changes::Changes;
+use crate::model::service::Services;
 use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::Node;
@@ -54,6 +54,7 @@ pub struct Agent {
     clock: Clock,
     node: Node,
     catalog: Catalog,
+    services: Services,
     member_cache: MemberCache,
     counters: Counters,
     faults: Faults,
@@ -79,7 +80,6 @@ pub struct Agent {
     undelivered_events: VecDeque<Event>,
     fan_outs: FanOuts,
     shared: Shared,
-    service_changes: Changes,
     link: catalog::Link,
     reloader: Reloader,
     overflow: Throttle,
@@ -87,6 +87,8 @@ pub struct Agent {
     /// Set only in a replay.
     observer: Option<Observer>,
     has_started: bool,
+    /// Whether this agent is exiting, and another one will follow.
+    is_restarting: bool,
     pub(crate) capabilities: Capabilities,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
@@ -101,6 +103,8 @@ macro_rules! with_cx {
             settings: &$agent.settings,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
+            incomplete: $agent.features.cluster.report().incomplete,
+            services: &$agent.services,
             lists: $agent.catalog.lists(),
             knows_instances: $agent.knows_instances(),
             member_cache: &mut $agent.member_cache,
@@ -144,6 +148,7 @@ mod reload;
 mod requests;
 mod routing;
 mod sd_notify;
+mod services;
 mod ticks;
 
 impl Agent {
@@ -180,6 +185,7 @@ impl Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
+            services: Services::default(),
             member_cache: MemberCache::default(),
             counters: Counters::default(),
             faults: Faults::default(),
@@ -199,13 +205,13 @@ impl Agent {
             undelivered_events: VecDeque::new(),
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
-            service_changes: Changes::default(),
             link: catalog::Link::default(),
             reloader,
             overflow: Throttle::default(),
             notifier,
             observer: None,
             has_started: false,
+            is_restarting: false,
             capabilities,
             is_tick: false,
             settings,

@@ -53,13 +53,23 @@ impl Agent {
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
-                let lists = with_cx!(self, out, |cx| self.ops.catalog_watch.on_file(id, &result, cx));
+                let lists = with_cx!(self, out, |cx| self.ops.catalog_file.on_file(
+                    id,
+                    &result,
+                    &mut self.ops.service_events,
+                    cx
+                ));
                 for (owner, version, list) in lists {
                     self.drive_catalog(catalog::Input::Restore(owner, version, list), out);
                 }
             }
             FileOwner::Readers => with_cx!(self, out, |cx| self.ops.discovery.on_file(id, &result, cx)),
-            FileOwner::CatchUp => with_cx!(self, out, |cx| self.ops.catch_up.on_file(id, &result, cx)),
+            FileOwner::CatchUp => with_cx!(self, out, |cx| self.ops.catch_up.on_file(
+                id,
+                &result,
+                &mut self.ops.service_events,
+                cx
+            )),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),

@@ -18,7 +18,7 @@ pub(super) struct Shared {
     member_changes: u64,
     catalog_changes: u64,
     is_partitioned: bool,
-    stale_for_files: Option<StaleReason>,
+    stale_services: Option<StaleReason>,
     knows_members: bool,
     knows_instances: bool,
     is_awaited: bool,
@@ -38,7 +38,7 @@ impl Agent {
             self.ops.deadline(),
             self.fan_outs.deadline(),
             self.http.deadline(),
-            self.consul.deadline(&self.ops.discovery, [self.node.changes(), self.catalog.lists().changes()]),
+            self.consul.deadline(&self.ops.discovery),
             self.rpc.deadline(),
             self.state_files.deadline(),
         ])
@@ -56,6 +56,7 @@ impl Agent {
         }
         self.tick_catalog(out);
         self.propagate(out);
+        self.report_services(out);
         for &feature in Feature::ALL {
             if self.features.needs_tick(feature, now) {
                 with_cx!(self, out, |cx| self.features.tick(feature, cx));
@@ -82,16 +83,16 @@ impl Agent {
             knows_members: cluster.is_complete,
             knows_instances: self.knows_instances(),
             is_partitioned: cluster.partitioned_since.is_some(),
-            stale_for_files: cluster.stale_for_files,
+            stale_services: with_cx!(self, out, |cx| cx.stale_services()),
             is_awaited: self.ops.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
         };
         let before = std::mem::replace(&mut self.shared, now);
         if (now.catalog_changes, now.knows_instances) != (before.catalog_changes, before.knows_instances) {
-            self.send(files::Input::KnowsInstances(now.knows_instances), out);
+            self.features.wake(Feature::Files);
             self.features.wake(Feature::Instances);
         }
-        if (now.knows_members, now.knows_instances) != (before.knows_members, before.knows_instances) {
+        if (now.knows_members, now.stale_services) != (before.knows_members, before.stale_services) {
             self.send(dns::Input::Knowledge { is_complete: now.knows_members }, out);
         }
         if now.member_changes != before.member_changes {
@@ -103,8 +104,11 @@ impl Agent {
             let contact = if now.is_partitioned { Contact::Partitioned } else { Contact::Reconnected };
             self.send(handlers::Input::Contact(contact), out);
         }
-        if now.stale_for_files != before.stale_for_files {
-            self.send(files::Input::Stale(now.stale_for_files), out);
+        if now.stale_services != before.stale_services {
+            self.send(files::Input::Stale(now.stale_services), out);
+        }
+        if now.stale_services.is_none() {
+            self.ops.service_events.on_ready(&self.services);
         }
         if now.is_awaited != before.is_awaited {
             self.send(health::Input::Awaited(now.is_awaited), out);

@@ -3,8 +3,7 @@
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
 use crate::model::drain::INSTANCE_MARK;
-use crate::model::service::ServiceName;
-use crate::model::service::instance::{self, Instance, state};
+use crate::model::service::Instance;
 use villein_rpc::Text;
 use villein_rpc::internal::unasked;
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter, Request};
@@ -34,10 +33,10 @@ impl Target {
     }
 
     /// Whether it takes this instance of the agent's host out of service.
-    pub fn covers(&self, one: &Instance) -> bool {
+    pub fn covers(&self, one: &Instance<'_>) -> bool {
         match self {
-            Target::Service(name) => ServiceName(name).is(&one.service),
-            Target::Instance(id) => *id == *instance::id(one),
+            Target::Service(name) => one.service().is(name),
+            Target::Instance(id) => *id == *one.id(),
             Target::Host | Target::Shutdown => true,
         }
     }
@@ -194,13 +193,14 @@ impl DrainClient {
 }
 
 /// The services whose healthy instances are all on this host, and among the targets. `all` is sorted by service.
-pub fn last_healthy(all: &[Instance], host: &Text, targets: &[Target]) -> Vec<String> {
-    let healthy: Vec<&Instance> = all.iter().filter(|one| one.state == state::WELL).collect();
-    let is_meant = |one: &&Instance| one.host == *host && targets.iter().any(|target| target.covers(one));
-    let services = healthy.chunk_by(|one, other| ServiceName(&one.service).is(&other.service));
+pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target]) -> Vec<String> {
+    let healthy: Vec<_> = all.iter().filter(|one| one.health.gets_traffic()).collect();
+    let is_meant =
+        |one: &&Instance<'_>| one.host().name == *host && targets.iter().any(|target| target.covers(one));
+    let services = healthy.chunk_by(|one, other| one.service() == other.service());
     services
         .filter(|instances| instances.iter().all(is_meant))
-        .map(|instances| instances[0].service.clone())
+        .map(|instances| instances[0].service().to_string())
         .collect()
 }
 
@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn only_the_last_healthy_instance_is_worth_a_warning() {
-        use crate::model::service::{SERVICES, Service, State, write};
+        use crate::model::service::{SERVICES, Service, Services, State, write};
+        use villein_core::internal::catalog::Lists;
         let member = |name: &str, services: &[(&str, State)]| {
             let service = |&(name, state): &(&str, State)| Service {
                 name: name.to_owned(),
@@ -275,10 +276,11 @@ mod tests {
             member("a", &[("api", State::Well), ("db", State::Well), ("web", State::Well)]),
             member("b", &[("api", State::Ill), ("web", State::Well)]),
         ];
-        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &[Target::Host]), ["api", "db"]);
+        let services = Services::of_records(&members, &Lists::default());
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &[Target::Host]), ["api", "db"]);
         let some = ["DB", "web"].map(|name| Target::Service(name.into()));
-        assert_eq!(last_healthy(&instance::of(&members), &"a".into(), &some), ["db"]);
-        assert_eq!(last_healthy(&instance::of(&members), &"b".into(), &[Target::Host]), [""; 0]);
+        assert_eq!(last_healthy(&services.of(&[]), &"a".into(), &some), ["db"]);
+        assert_eq!(last_healthy(&services.of(&[]), &"b".into(), &[Target::Host]), [""; 0]);
     }
 
     #[test]

@@ -34,6 +34,7 @@ use crate::io::{Clock, Outbox};
 use crate::limits::ORDINARY_INTERVAL;
 use crate::model::contact::StaleReason;
 use crate::model::peer::PeerMessage;
+use crate::model::service::Services;
 use villein_core::internal::catalog::Lists;
 use villein_core::io::StreamId;
 
@@ -52,7 +53,11 @@ pub(crate) struct Cx<'a> {
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,
-    /// The instances that the tags of the members do not carry.
+    /// Why members or their tags may be missing. One that is only awaited is not: it keeps its place from the snapshot.
+    pub(crate) incomplete: Option<StaleReason>,
+    /// The instances of all hosts.
+    pub(crate) services: &'a Services,
+    /// The catalog's part of them, for its versions and sizes.
     pub(crate) lists: &'a Lists,
     /// Whether none of them is missing because this agent has just started.
     pub(crate) knows_instances: bool,
@@ -74,9 +79,9 @@ impl Cx<'_> {
         self.node.changes() + self.lists.changes()
     }
 
-    /// Why the instances of services may be wrong.
+    /// Why the instances of services may be wrong. Files, DNS, HTTP and the Consul API all wait for this one condition.
     pub(crate) fn stale_services(&self) -> Option<StaleReason> {
-        self.stale.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))
+        self.incomplete.or((!self.knows_instances).then_some(StaleReason::AwaitingInstances))
     }
 
     /// Appends a line to the log. The caller escapes the parts of `text` that come from outside.

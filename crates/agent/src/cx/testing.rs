@@ -15,6 +15,7 @@ use crate::config::entry::{check, entries, service};
 use crate::config::setup::Setup;
 use crate::config::{Config, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
+use crate::model::service::Services;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::Node;
@@ -36,6 +37,7 @@ pub(crate) struct TestCx {
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) out: Outbox,
     pub(crate) lists: Lists,
+    services: Services,
     node: Node,
     member_cache: MemberCache,
     faults: Faults,
@@ -66,6 +68,7 @@ impl TestCx {
             out,
             node: Node::new(settings.node.clone(), [1; 32], Restored::default(), Instant::ORIGIN),
             lists: Lists::default(),
+            services: Services::default(),
             member_cache: MemberCache::default(),
             faults: Faults::default(),
             state_files: StateFiles::default(),
@@ -82,6 +85,8 @@ impl TestCx {
             settings: &self.settings,
             node: &self.node,
             stale: None,
+            incomplete: None,
+            services: &self.services,
             lists: &self.lists,
             knows_instances: true,
             member_cache: &mut self.member_cache,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::service::instance::{self, Instance};
+use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::response::Finding;
@@ -80,8 +80,8 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, targets: &[Target]) -> Resu
         // If this fails, so does the drain itself, with a better message.
         let Ok(catalog) = Catalog::fetch(client, &[]) else { return Ok(None) };
         let Some(host) = catalog.stat("agent", "name") else { return Ok(None) };
-        let all = instance::among(&catalog.members, &catalog.lists, |_| true);
-        let is_there = |target: &Target| all.iter().any(|one| one.host == *host && target.covers(one));
+        let all = catalog.services.of(&[]);
+        let is_there = |target: &Target| all.iter().any(|one| one.host().name == *host && target.covers(one));
         let unknown = targets.iter().find_map(|target| described(target).filter(|_| !is_there(target)));
         let has_docker = catalog.stat("catalog", "docker").is_some_and(|state| *state == "connected");
         if unknown.is_some() && has_docker && began.elapsed() < DISCOVERY {
@@ -113,13 +113,12 @@ fn described(target: &Target) -> Option<String> {
 
 /// Names the older agents, if a target has an instance that is not in the host's tag.
 fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
-    let own = catalog.members.iter().filter(|member| member.name == *host);
-    let (all, tagged) = (instance::among(own.clone(), &catalog.lists, |_| true), instance::of(own));
-    let is_hidden = |one: &&Instance| {
-        !tagged.iter().any(|other| (&other.service, other.addr) == (&one.service, one.addr))
-    };
-    let hidden = all.iter().filter(is_hidden).filter(|one| targets.iter().any(|target| target.covers(one)));
-    let hidden: Vec<Text> = hidden.map(|one| instance::id(one).into()).collect();
+    let Some(own) = catalog.services.provider(host) else { return };
+    let tagged = own.without_list();
+    let is_hidden = |one: &Instance<'_>| !tagged.instances().any(|other| other.is_at(*one));
+    let hidden =
+        own.instances().filter(is_hidden).filter(|one| targets.iter().any(|target| target.covers(one)));
+    let hidden: Vec<Text> = hidden.map(|one| one.id().into()).collect();
     if !hidden.is_empty() && !catalog.unaware.is_empty() {
         let (hosts, hidden) = (listed(&catalog.unaware), listed(&hidden));
         warn(&format!(

@@ -165,7 +165,7 @@ impl Announcement {
         let blocker = features
             .files
             .report()
-            .blocker(&member, &self.service, known, cx.lists)
+            .blocker(&member, &self.service, known, cx.services)
             .filter(|_| !cx.settings.dynamic.files.is_empty())?;
         Some(match blocker {
             files::Blocker::NotRunning => "its agent is starting or stopping".to_owned(),

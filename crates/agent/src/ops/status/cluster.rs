@@ -21,12 +21,17 @@ use villein_core::time::Duration;
 pub(crate) const GONE_FOR_GOOD: &str = "if it is gone for good, remove it with 'villein force-leave'";
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
-pub(super) fn assess(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> (Vec<Placed>, Services) {
+pub(super) fn assess<'a>(
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'a>,
+) -> (Vec<Placed>, Services<'a>) {
     let (mut problems, mut services) = (of_hosts(gathered, view, cx), Services::new(view, cx));
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed));
     problems.extend(services.problems().map(|problem| (cx.node.name().into(), problem)));
-    problems.extend(super::instances::of_unaware(cx).map(|problem| (cx.node.name().into(), problem)));
+    let notes = super::instances::of_unaware(cx).into_iter().chain(super::instances::of_spellings(cx));
+    problems.extend(notes.map(|problem| (cx.node.name().into(), problem)));
     (problems, services)
 }
 

@@ -9,7 +9,7 @@ use crate::limits::{FAILED_APART, FAILED_TOGETHER, HISTORY_SHOWN, HISTORY_TOGETH
 use crate::model::contact::StaleReason;
 use crate::model::drain::{DRAINED, is_drain};
 use crate::model::problem::{Age, Placed, Problem, Severity, counted, folded, kind, listed};
-use crate::model::service::{self, endpoint, instance};
+use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::tags::{UNAVAILABLE_TAG, is_reserved};
 use crate::ops::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -274,18 +274,17 @@ fn drained_services(
         gathered.and_then(of_report).unwrap_or_default()
     };
     // A drained service is one line, however many instances it has, and also while it has none.
-    let all = endpoint::outline(&host.name, &host.tags, cx.lists);
-    let drained = all.iter().filter(|one| one.service.state == service::State::Drained);
-    let mut names: BTreeSet<String> =
-        drained
-            .map(|one| {
-                if reported.contains_key(&one.service.name) { one.service.name.clone() } else { one.label() }
-            })
-            .collect();
+    let all = cx.services.on(&host.name).collect::<Vec<_>>();
+    let drained = all.iter().filter(|one| one.state() == service::State::Drained);
+    let mut names: BTreeSet<String> = drained
+        .map(|one| {
+            reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
+        })
+        .collect();
     names.extend(
         reported
             .keys()
-            .filter(|name| !all.iter().any(|one| one.service.name == endpoint::service_of(name)))
+            .filter(|name| !all.iter().any(|one| one.service().is(endpoint::service_of(name))))
             .cloned(),
     );
     let line = |name: &String| {
@@ -294,11 +293,8 @@ fn drained_services(
     names.iter().filter(|_| host.status == State::Alive).map(line).collect()
 }
 
-fn service_item((name, service): (&String, &Service)) -> StatusItem {
-    item(
-        name.as_str(),
-        format!("{}/{} healthy", service.count(instance::state::WELL), service.instances.len()),
-    )
+fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> StatusItem {
+    item(name.as_str(), format!("{}/{} healthy", service.count(Health::Healthy), service.instances.len()))
 }
 
 /// Adds the age of a drain to the value of a host's tag, which begins with the drain.

@@ -95,11 +95,7 @@ impl Handlers {
     }
 
     /// Gives changes of services to the handlers that name them.
-    pub(super) fn on_services(
-        &mut self,
-        changes: &[crate::model::service::instance::Instance],
-        cx: &mut Cx<'_>,
-    ) {
+    pub(super) fn on_services(&mut self, changes: &[crate::model::service::Instance<'_>], cx: &mut Cx<'_>) {
         let wanted = self.queues_for(EventFilter::names_services);
         if !wanted.is_empty() {
             self.begin(wanted, &Job::of_services(crate::model::service::changes::lines(changes)), cx);
