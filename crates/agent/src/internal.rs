@@ -181,6 +181,10 @@ pub mod ops {
         pub use crate::ops::catch_up::decode;
     }
 
+    pub mod departures {
+        pub use crate::ops::status::departures::rewrite;
+    }
+
     pub mod history_file {
         pub use crate::ops::history_file::rewrite;
     }

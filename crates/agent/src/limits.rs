@@ -4,11 +4,13 @@ mod consul;
 mod dns;
 mod http;
 mod instances;
+mod outages;
 
 pub(crate) use self::consul::*;
 pub(crate) use self::dns::*;
 pub use self::http::*;
 pub(crate) use self::instances::*;
+pub(crate) use self::outages::*;
 
 use villein_core::time::Duration;
 

@@ -102,6 +102,7 @@ impl Agent {
             | Event::QueryDone { .. } => None,
         };
         with_cx!(self, out, |cx| self.ops.history.on_event(event, cx));
+        with_cx!(self, out, |cx| self.ops.departures.on_event(event, cx));
         if let Event::Members { kind, members } = event {
             self.send(duties::Input::Members(*kind, members), out);
         }

@@ -70,6 +70,7 @@ impl Agent {
                 &mut self.ops.service_events,
                 cx
             )),
+            FileOwner::Departures => with_cx!(self, out, |cx| self.ops.departures.on_file(id, &result, cx)),
             FileOwner::History => with_cx!(self, out, |cx| {
                 self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
             }),
@@ -174,7 +175,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::AwaitDrain { .. }) => CallOwner::Drain,
         Some(PeerMessage::Catalog(_)) => CallOwner::Catalog,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
-        Some(PeerMessage::Report { .. }) => CallOwner::Status,
+        Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.
         _ => CallOwner::Exec,
     }

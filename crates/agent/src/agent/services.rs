@@ -6,8 +6,8 @@ use super::Agent;
 use crate::api::http::records;
 use crate::features::{files, handlers};
 use crate::io::Outbox;
-use crate::model::service::Provider;
 use crate::model::service::changes::Change;
+use crate::model::service::{Health, Provider};
 use crate::ops::service_events::{Audience, Update};
 use std::sync::Arc;
 use villein_core::internal::take_changed_member;
@@ -57,6 +57,9 @@ impl Agent {
         let updates = with_cx!(self, out, |cx| self.ops.service_events.take_updates(cx));
         let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
         for (event, audience) in updates.iter().flat_map(Update::events) {
+            if event.health == Health::Gone {
+                self.ops.departures.on_gone(event.service().0, self.clock.now);
+            }
             events.push(event);
             for_handlers.extend((audience == Audience::All).then_some(event));
         }
@@ -64,7 +67,6 @@ impl Agent {
             self.send(handlers::Input::Services(&for_handlers), out);
         }
         if !events.is_empty() {
-            self.ops.departures.on_changes(&events, self.clock.now);
             with_cx!(self, out, |cx| {
                 self.rpc.watch_services(&events, cx);
                 self.http.publish(|cx| Some(records::services(&events, cx.clock)), cx);

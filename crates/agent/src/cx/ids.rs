@@ -31,6 +31,7 @@ pub(crate) enum FileOwner {
     Catalog,
     Readers,
     Drains,
+    Departures,
 }
 
 /// Part that talks in calls.
@@ -105,6 +106,7 @@ impl FileOwner {
             FileOwner::Catalog,
             FileOwner::Readers,
             FileOwner::Drains,
+            FileOwner::Departures,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -21,6 +21,7 @@ use villein_core::time::Instant;
 pub(crate) enum StateFile {
     Catalog,
     Drains,
+    Departures,
     Files,
     History,
     Instances,
@@ -84,6 +85,7 @@ impl StateFile {
         match self {
             StateFile::Catalog => ("catalog", FileOwner::Catalog),
             StateFile::Drains => ("drains", FileOwner::Drains),
+            StateFile::Departures => ("departures", FileOwner::Departures),
             StateFile::Files => ("files", FileOwner::Files),
             StateFile::History => ("history", FileOwner::History),
             StateFile::Instances => ("instances", FileOwner::Instances),

@@ -21,8 +21,8 @@ use self::doctor::Doctor;
 use self::drain::{DrainBarrier, Parts};
 use self::history_file::HistoryFile;
 use self::service_events::ServiceEvents;
+use self::status::departures::Departures;
 use self::status::history::History;
-use self::status::services::Departures;
 use self::status::{LocalState, StatusCollector};
 use self::why::Why;
 use self::why::journal::Journal;
@@ -61,6 +61,7 @@ pub(crate) struct Ops {
     pub(crate) discovery: Discovery,
     pub(crate) local: LocalState,
     pub(crate) drain: DrainBarrier,
+    pub(crate) departures: Departures,
 
     // These only answer requests, or record what they are given.
     pub(crate) status: StatusCollector,
@@ -68,7 +69,6 @@ pub(crate) struct Ops {
     pub(crate) service_events: ServiceEvents,
     pub(crate) history: History,
     pub(crate) journal: Journal,
-    pub(crate) departures: Departures,
 }
 
 /// Seeds for the operations that need randomness.
@@ -134,6 +134,7 @@ impl Ops {
         self.history_file.handle(input, &self.history, &self.journal, cx);
         self.discovery.handle(input, cx);
         self.local.handle(input, cx);
+        self.departures.handle(input, cx);
         self.drain.handle(input, &mut Parts { features, discovery: &mut self.discovery }, cx);
     }
 
@@ -162,6 +163,7 @@ impl Ops {
             self.doctor.deadline(),
             self.history_file.deadline(&self.history),
             self.local.deadline(),
+            self.departures.deadline(),
             self.drain.deadline(),
         ])
     }

@@ -34,6 +34,8 @@ pub(super) fn of_cluster(
         .members()
         .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
         .collect();
+    let gathered = gathered.filter(|_| cx.stale.is_none());
+    let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
     let (failed, others): (Vec<Placed>, Vec<Placed>) =
         findings.into_iter().partition(|(_, finding)| finding.kind == kind::FAILED);
@@ -56,14 +58,13 @@ pub(super) fn of_cluster(
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
         None => (
             if lines.is_empty() { verdict::WELL } else { verdict::FAULTS },
-            format!("{problems} {}", alive_of(alive, hosts.len())),
+            format!("{problems} {}", alive_of(alive, total)),
         ),
     };
     let notes = notes
         .into_iter()
         .map(|(hosts, finding)| line(hosts, &finding))
         .map(|line| item(line.subject, line.text.to_string()));
-    let gathered = gathered.filter(|_| cx.stale.is_none());
     let changes = changes(history, cx);
     let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
     last.extend(
@@ -83,7 +84,7 @@ pub(super) fn of_cluster(
         ("Last", last),
         (title::CHANGES, changes),
     ];
-    Status { alive: alive as u64, hosts: hosts.len() as u64, ..status(verdict, &headline, lines, lists, cx) }
+    Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, lines, lists, cx) }
 }
 
 fn alive_of(alive: usize, hosts: usize) -> String {
@@ -294,7 +295,7 @@ fn drained_services(
 }
 
 fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> StatusItem {
-    item(name.as_str(), format!("{}/{} healthy", service.count(Health::Healthy), service.instances.len()))
+    item(name.as_str(), format!("{}/{} healthy", service.count(Health::Healthy), service.total()))
 }
 
 /// Adds the age of a drain to the value of a host's tag, which begins with the drain.

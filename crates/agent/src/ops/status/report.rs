@@ -2,6 +2,7 @@
 //!
 //! Invariant: what another agent reports costs a bounded amount of memory here.
 
+use super::outages::ReportedOutages;
 use super::services::Services;
 use super::{details, local, title};
 use crate::cx::Cx;
@@ -112,6 +113,7 @@ pub(crate) struct Gathered {
     pub(super) window: (i64, i64),
     pub(super) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
     pub(super) summary: Summary,
+    pub(super) outages: ReportedOutages,
 }
 
 impl Gathered {
@@ -128,6 +130,7 @@ impl Gathered {
                 .map(|(name, answer)| (name.clone(), HostReport::read(answer).map(brief)))
                 .collect(),
             summary: listing.merged(answers, cx),
+            outages: ReportedOutages::default(),
         }
     }
 }

@@ -3,30 +3,15 @@
 //! A service counts while a member offers it, for a while after its last instance has gone, and while a generated file names
 //! it. Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
 
+use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::limits::{SERVICE_MISSED, SERVICES_MISSED};
 use crate::model::problem::{Age, Placed, Problem, Severity, kind, listed};
 use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::ops::View;
 use crate::text::suggest::nearest;
 use std::collections::BTreeMap;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-
-/// The time at which an instance of each service has last gone.
-#[derive(Debug, Default)]
-pub(crate) struct Departures(BTreeMap<String, Instant>);
-
-impl Departures {
-    pub(crate) fn on_changes(&mut self, changes: &[Instance<'_>], now: Instant) {
-        self.0.retain(|_, time| now.since(*time) < SERVICE_MISSED);
-        for gone in changes.iter().filter(|one| one.health == Health::Gone) {
-            if self.0.len() < SERVICES_MISSED || self.0.contains_key(gone.service().0) {
-                self.0.insert(gone.service().0.to_owned(), now);
-            }
-        }
-    }
-}
+use villein_core::time::Duration;
 
 /// All services that count for this agent, by name.
 pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);
@@ -34,6 +19,8 @@ pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);
 #[derive(Default)]
 pub(crate) struct Service<'a> {
     pub(crate) instances: Vec<Instance<'a>>,
+    /// Further instances, on failed hosts that only other agents know of.
+    reported_failed: usize,
     /// Seconds since an instance has last gone, if that was recently.
     gone_for: Option<u64>,
     /// Hosts with a generated file that names it.
@@ -42,7 +29,12 @@ pub(crate) struct Service<'a> {
 
 impl Service<'_> {
     pub(crate) fn count(&self, health: Health) -> usize {
-        self.instances.iter().filter(|one| one.health == health).count()
+        let reported = if health == Health::Failed { self.reported_failed } else { 0 };
+        self.instances.iter().filter(|one| one.health == health).count() + reported
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.instances.len() + self.reported_failed
     }
 
     pub(crate) fn is_available(&self) -> bool {
@@ -60,14 +52,31 @@ impl<'a> Services<'a> {
         for one in cx.services.all() {
             ServiceName(one.service().0.to_owned()).entry(&mut all).instances.push(one);
         }
-        let ages = view.departures.0.iter().map(|(name, time)| (name, cx.clock.now.since(*time)));
-        for (name, age) in ages.filter(|(_, age)| *age < SERVICE_MISSED) {
-            all.entry(ServiceName(name.clone())).or_default().gone_for = Some(age.as_secs());
-        }
         for name in cx.settings.dynamic.files.iter().filter_map(|rule| rule.choice.service()) {
             all.entry(ServiceName(name.to_string())).or_default().wanted_by = vec![cx.node.name().into()];
         }
-        Services(all)
+        let mut services = Services(all);
+        services.add_departed(view.departures.services(cx.clock.now));
+        services
+    }
+
+    /// Adds the instances on failed hosts, and the departures, that only other agents know of.
+    pub(super) fn add_outages(&mut self, outages: &ReportedOutages, cx: &Cx<'_>) {
+        for name in outages.failed(cx).flat_map(|(host, _)| &host.services) {
+            self.entry(name).reported_failed += 1;
+        }
+        self.add_departed(outages.departed(cx.clock.now));
+    }
+
+    fn add_departed<'n>(&mut self, departed: impl Iterator<Item = (&'n str, Duration)>) {
+        for (name, age) in departed {
+            let gone_for = self.entry(name).gone_for.get_or_insert(u64::MAX);
+            *gone_for = age.as_secs().min(*gone_for);
+        }
+    }
+
+    fn entry(&mut self, name: &str) -> &mut Service<'a> {
+        self.0.entry(ServiceName(name.to_owned())).or_default()
     }
 
     /// The problems that only this host can know: its files name a service that is down. Another agent may never have seen
@@ -116,13 +125,13 @@ impl<'a> Services<'a> {
         let problem = |what: &str, remedy: &str| {
             Problem::new(Severity::Critical, kind::UNAVAILABLE, what, remedy).of(name)
         };
-        if !service.instances.is_empty() {
+        if service.total() > 0 {
             let counts = Health::PRESENT
                 .iter()
                 .map(|health| (service.count(*health), health.word()))
                 .filter(|(count, _)| *count > 0);
             let counts: Vec<String> = counts.map(|(count, word)| format!("{count} {word}")).collect();
-            let remedy = if service.count(Health::Drained) == service.instances.len() {
+            let remedy = if service.count(Health::Drained) == service.total() {
                 "run 'villein drain -off' on one of its hosts; add -service if only the service was drained"
                     .to_owned()
             } else {
