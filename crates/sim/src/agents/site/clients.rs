@@ -332,8 +332,8 @@ impl SiteWorld<'_> {
         self.count(format!("drain {name}"));
         let is_confirmed = matches!(outcome, Some(Outcome::Confirmed { .. }));
         let mut proxies = Vec::new();
-        if let Some(Outcome::Confirmed { passed_over, .. }) = outcome {
-            let named = passed_over.iter().filter(|_| !self.has(Fault::SilentDrain));
+        if let Some(Outcome::Confirmed { passed_over, left, .. }) = outcome {
+            let named = passed_over.iter().chain(left).filter(|_| !self.has(Fault::SilentDrain));
             let named: Vec<HostId> = named.map(|name| host_named(&name.to_string())).collect();
             proxies = self.on_confirmed(host, barrier_since, &asked.unwrap_or_default(), &named);
         }
