@@ -13,6 +13,8 @@ pub(crate) enum FailedFile {
     Keyring,
     Snapshot,
     Tags,
+    FencingTokens,
+    LongestLease,
 }
 
 /// One fault.

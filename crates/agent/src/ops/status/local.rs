@@ -134,6 +134,8 @@ fn of_fault(fault: &Fault, age: Duration) -> Problem {
                 FailedFile::Keyring => "the keyring file",
                 FailedFile::Snapshot => "the snapshot",
                 FailedFile::Tags => "the tags file",
+                FailedFile::FencingTokens => "the voter's fencing tokens",
+                FailedFile::LongestLease => "the voter's lease duration",
             };
             Problem::new(Severity::Warning, kind::WRITE, "not saved, last attempt", WRITE_REMEDY)
                 .of(file)

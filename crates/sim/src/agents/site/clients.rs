@@ -274,10 +274,11 @@ impl SiteWorld<'_> {
                 self.hosts[host.index()].status = Some(status);
             }
             Command::FileStatus(path) if self.now < self.hosts[host.index()].unwritable.1 => {
+                let subject = if path.contains(".leases") { "the voter's" } else { &**path };
                 let is_named = decode::<Status>(body)
                     .faults
                     .iter()
-                    .any(|fault| format!("{} {}", fault.subject, fault.text).contains(&**path));
+                    .any(|fault| fault.subject.to_string().starts_with(subject));
                 let is_named = is_named && self.env.plan.planted != Some(Fault::SilentStatus);
                 self.env.truth.unwritable_files.push((*host, path.clone(), is_named));
             }
