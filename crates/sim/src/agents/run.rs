@@ -80,8 +80,9 @@ impl Run<'_> {
         }
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
-            // The end of a drain rightly waits for a container that has crashed during it.
+            // The end of a drain rightly waits for a container or an application that has crashed during it.
             self.world.restart_crashed(HostId(2));
+            self.world.restart_reporting(HostId(2));
             for seconds in [Some(0), None] {
                 self.drain(seconds)?;
             }

@@ -38,6 +38,11 @@ impl Oracle {
             memory
                 .dropped
                 .retain(|instance, at| *at > host.history.forgot_at && !excluded[instance].is_empty());
+            // A blank disk ends the drain of a host at once, and its old list only when the sources have been read.
+            memory.dropped.retain(|(owner, _), _| {
+                let owner = &world.hosts[owner.index()];
+                !owner.history.has_blank_disk || world.now > owner.reveals_loss_at(host) + SLACK
+            });
             let lists = host.consumers();
             if world.working(host.id).is_some() {
                 self.readiness(host, &lists, &memory, world.now)?;
@@ -182,9 +187,9 @@ fn known_at(world: &SiteWorld<'_>, host: &SiteHost, owner: HostId, exclusion: &E
                 exclusion.noticed.max(host.run.frozen_until).max(world.env.truth.settled_at()) + GIVE_UP;
             told.fold(alone, Instant::min)
         }
-        _ => {
-            world.working(owner).map_or(world.now, |owner| world.contact(host, owner).max(exclusion.noticed))
-        }
+        _ => world.working(owner).map_or(world.now, |owner| {
+            world.contact(host, owner).max(exclusion.noticed).max(owner.reveals_loss_at(host))
+        }),
     };
     source.max(host.answers.refused_at) + SPREAD
 }

@@ -7,7 +7,7 @@ use crate::agents::plan::{BATCH, REPORTING, Scope, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::history::End;
-use crate::agents::truth::instances::service_at;
+use crate::agents::truth::instances::{Target, service_at};
 use crate::network::HostId;
 use std::collections::BTreeSet;
 use villein_agent::internal::model::service::State;
@@ -32,7 +32,8 @@ fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
             let is_running =
                 |(id, run): &(HostId, u64)| world.running(*id).is_some_and(|one| one.run.number == *run);
             let all_know = witnesses.iter().filter(|one| remembers(one)).count() == present(world).count();
-            (all_know || witnesses.iter().any(is_running)).then_some(false)
+            // In Serf's dialect, a leave looks like a failure to those that have missed its intent.
+            (all_know || !host.role.speaks_serf && witnesses.iter().any(is_running)).then_some(false)
         }
         _ => None,
     }
@@ -59,10 +60,6 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
     let has_drain =
         |host: &&SiteHost| Scope::ALL.iter().any(|scope| is_drained(&tags_of(host), *scope) == Some(true));
     present(world).find_map(|host| {
-        let is_drained = |other: &&SiteHost| {
-            has_drain(other) || seen_by(other, other.id).into_values().any(|state| state == State::Drained)
-        };
-        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
         let Some(status) = &host.status else {
             return Some(format!("status on {} did not respond", name(host.id)));
         };
@@ -83,6 +80,14 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
             .flat_map(|list| &list.items);
         let items = items.filter(|item| item.text.to_string().contains("drained"));
         let reported_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
+        // The drain of a registered service lasts without an instance, and is then not announced.
+        let is_drained = |other: &&SiteHost| {
+            has_drain(other)
+                || seen_by(other, other.id).into_values().any(|state| state == State::Drained)
+                || reported_drained.contains(&name(other.id))
+                    && world.env.truth.instances.may_be_drained(other, Target::App)
+        };
+        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
         let (reported, wanted) = (
             (status.alive as usize, reported_failed, &reported_drained),
             (present(world).count(), failed, &drained),

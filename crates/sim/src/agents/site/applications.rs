@@ -2,7 +2,7 @@
 //! the Consul API. Neither deregisters when it dies.
 
 use super::{Event, SiteWorld};
-use crate::agents::plan::{APP, RENEWING};
+use crate::agents::plan::{APP, RENEWING, REPORTING};
 use crate::agents::truth::instances::registered_port;
 use crate::network::HostId;
 use serde_json::json;
@@ -21,6 +21,13 @@ impl SiteWorld<'_> {
             let number = self.new_number();
             self.hosts[id.index()].applications.insert(slot, number);
             self.renew(id, slot, number);
+        }
+    }
+
+    /// Starts the application with the TTL check if it has died and left its instance behind.
+    pub(in crate::agents) fn restart_reporting(&mut self, id: HostId) {
+        if self.env.truth.instances.is_registered(&self.hosts[id.index()], REPORTING).is_none() {
+            self.run_application(id, REPORTING);
         }
     }
 

@@ -235,7 +235,9 @@ impl<'a> SiteWorld<'a> {
             host.docker.boot(self.now);
             self.env.truth.on_boot(host, self.now);
         }
-        host.history.on_start();
+        let has_instances = host.files.contains_key(&format!("{}.instances", machine::SNAPSHOT))
+            && host.image().was_written_by(id);
+        host.history.on_start(!has_instances);
         host.docker.waiting.clear();
         if std::mem::take(&mut host.is_rolled_back) {
             host.rewrite_snapshot_as_0_3();

@@ -29,6 +29,10 @@ pub(in crate::agents) struct History {
     /// The last time at which an agent has ended with state that was not on the disk.
     pub(in crate::agents) forgot_at: Instant,
     pub(super) powered_off_at: Instant,
+    /// Hosts that must have noticed that it was down before its present agent.
+    pub(super) missed_by: Vec<HostId>,
+    /// Whether its agent has found no instances of its own on the disk, and so cannot tell a boot from a restart.
+    pub(in crate::agents) has_blank_disk: bool,
     /// The last time at which it was not a member by its own will; `NEVER` while it is not.
     left_until: Instant,
     /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
@@ -60,8 +64,14 @@ impl Absence {
 }
 
 impl History {
-    pub(in crate::agents) fn on_start(&mut self) {
-        self.absence = None;
+    pub(in crate::agents) fn on_start(&mut self, has_blank_disk: bool) {
+        let witnesses = self
+            .absence
+            .take()
+            .filter(|absence| absence.end != End::Restart)
+            .and_then(|absence| absence.witnesses);
+        self.missed_by = witnesses.into_iter().flatten().map(|(id, _)| id).collect();
+        self.has_blank_disk = has_blank_disk;
         self.heard.clear();
     }
 

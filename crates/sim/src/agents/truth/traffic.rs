@@ -56,12 +56,25 @@ impl SiteHost {
             .max(self.slow_until + SLACK * 5)
     }
 
-    /// Time by which its agent has read the stored instances, and has an answer from Docker or has given up.
-    pub(in crate::agents) fn has_sources_at(&self) -> Instant {
-        let started = self.run.started;
-        let read = if self.slow_until > started { started + SLACK * 10 } else { started };
-        read.max(self.run.frozen_until)
-            + if self.docker.down_until > started { DOCKER_START } else { Duration::ZERO }
+    /// Time by which its agent has read its state files.
+    fn has_files_at(&self) -> Instant {
+        self.run.frozen_until + if self.slow_until > self.run.started { SLACK * 10 } else { Duration::ZERO }
+    }
+
+    /// Time by which it also has an answer from Docker, or has given up.
+    fn has_sources_at(&self) -> Instant {
+        self.has_files_at()
+            + if self.docker.down_until > self.run.started { DOCKER_START } else { Duration::ZERO }
+    }
+
+    /// Time from which another host can know that an instance has ended while no agent ran here. If it has not seen this host
+    /// go down, it depends on the new agent.
+    pub(in crate::agents) fn reveals_loss_at(&self, other: &SiteHost) -> Instant {
+        match () {
+            () if self.history.missed_by.contains(&other.id) => Instant::ORIGIN,
+            () if self.history.has_blank_disk => self.has_sources_at(),
+            () => self.has_files_at(),
+        }
     }
 }
 
