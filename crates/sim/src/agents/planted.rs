@@ -43,7 +43,7 @@ pub enum Fault {
     ReusedIndex,
     /// DNS never drops a record.
     CachedDns,
-    /// An agent takes the results of checks from before a boot for current.
+    /// An agent takes its instances and results from before a boot for current.
     UnnoticedBoot,
     /// The Consul API refuses after a restart.
     LateConsulApi,
@@ -87,6 +87,9 @@ impl Fault {
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
             Fault::ForgottenContainers => &[Kind::Kill],
             Fault::ReusedIndex => &[Kind::Kill, Kind::ToggleService],
+            Fault::UnseenReaders => &[Kind::Drain, Kind::Tag],
+            Fault::UnnoticedBoot => &[Kind::PowerLoss, Kind::Tag, Kind::Tag, Kind::Tag],
+            Fault::SilentStatus => &[Kind::Retire, Kind::Tag],
             _ => &[],
         }
     }

@@ -233,7 +233,7 @@ impl<'a> SiteWorld<'a> {
             host.boot = if plan.planted == Some(Fault::UnnoticedBoot) { id.0.into() } else { number };
             host.boot_up();
             host.docker.boot(self.now);
-            self.env.truth.on_boot(host, self.now);
+            self.env.truth.on_timers_lost(host, self.now);
         }
         let has_instances = host.files.contains_key(&format!("{}.instances", machine::SNAPSHOT))
             && host.image().was_written_by(id);
@@ -241,6 +241,8 @@ impl<'a> SiteWorld<'a> {
         host.docker.waiting.clear();
         if std::mem::take(&mut host.is_rolled_back) {
             host.rewrite_snapshot_as_0_3();
+            host.history.has_rolled_back = true;
+            self.env.truth.on_timers_lost(host, self.now);
         }
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), host.tags_file()), seed, self.now);

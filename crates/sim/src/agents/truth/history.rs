@@ -37,8 +37,10 @@ pub(in crate::agents) struct History {
     left_until: Instant,
     /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
     pub(super) is_fresh: bool,
+    /// Whether these operations have ever happened to it.
     pub(in crate::agents) has_stepped_clock: bool,
     pub(in crate::agents) has_frozen: bool,
+    pub(in crate::agents) has_rolled_back: bool,
     pub(in crate::agents) has_respelled: bool,
     /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
     heard: BTreeMap<HostId, (u64, Instant)>,

@@ -62,6 +62,8 @@ pub(in crate::agents) struct Drain {
     pub(super) confirmed: Option<Instant>,
     /// Load balancers for which its success speaks.
     pub(in crate::agents) proxies: Vec<HostId>,
+    /// Hosts that have got another disk since it began.
+    excused: Vec<HostId>,
 }
 
 impl Target {
@@ -141,6 +143,7 @@ impl Instances {
         let drain = self.drains.values_mut().flatten().find(|drain| drain.conn == conn);
         if let Some(drain) = drain.filter(|drain| state == State::Confirmed && drain.generation.is_some()) {
             (drain.confirmed, drain.proxies) = (Some(now), proxies);
+            drain.proxies.retain(|proxy| !drain.excused.contains(proxy));
         }
     }
 
@@ -163,6 +166,7 @@ impl Instances {
         for ((owner, _), drains) in &mut self.drains {
             for drain in &mut *drains {
                 drain.proxies.retain(|proxy| *proxy != host);
+                drain.excused.push(host);
             }
             if *owner == host {
                 drains.push(Drain { confirmed: Some(now), ..Drain::default() });
