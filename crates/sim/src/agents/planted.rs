@@ -98,7 +98,10 @@ impl Fault {
     pub(super) fn before_start(self, host: &mut SiteHost) {
         let lost: &[&str] = match self {
             Fault::DrainNotStored => &["# drained:"],
-            Fault::ForgottenEvents => &["event-clock:", "# delivered"],
+            Fault::ForgottenEvents => {
+                host.events.clear();
+                &["event-clock:", "# delivered"]
+            }
             Fault::OnlyEventClock => &["# delivered"],
             Fault::ForgottenContainers => return drop(host.files.remove(&format!("{SNAPSHOT}.instances"))),
             Fault::ForgottenListeners => return drop(host.files.remove(&format!("{SNAPSHOT}.members"))),
