@@ -44,10 +44,10 @@ impl CatalogFile {
         }
         match input {
             Input::Restore => {
-                self.is_reading = StateFile::Catalog.open(cx.settings.catalog_room != Size::default(), cx)
+                self.is_reading = StateFile::Catalog.open(cx.settings.catalog_room != Size::default(), cx);
             }
             Input::Tick if self.deadline().is_some_and(|at| at <= cx.clock.now) && !events.has_backlog() => {
-                self.write(events, cx)
+                self.write(events, cx);
             }
             Input::Exit => self.write(events, cx),
             _ => {}

@@ -258,7 +258,7 @@ impl Catalog {
                 self.catch_up(peer, owners, is_synced, out);
             }
             (Purpose::Confirm, Some(Response::Lists { lists, .. })) if lists.is_empty() => {
-                self.on_first_hand(&peer, None)
+                self.on_first_hand(&peer, None);
             }
             (Purpose::Fetch(_) | Purpose::Confirm, Some(Response::Lists { lists, .. })) => {
                 self.store_fetched(&peer, lists, true, out);

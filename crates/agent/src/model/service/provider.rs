@@ -28,6 +28,7 @@ impl Provider {
     }
 
     /// What the tag alone says. The list contributes only IDs, so that no instance changes its identity later.
+    #[must_use]
     pub fn without_list(&self) -> Provider {
         let identify = |entry: catalog::Instance| match listed_as(&entry, self.list.as_deref()) {
             Some(listed) => catalog::Instance { id: listed.id.clone(), ..entry },

@@ -91,7 +91,7 @@ enum Stage {
     /// All agents were asked for their reports, at this time of day.
     Reports(i64, Listing),
     /// Some were then asked for the outages that they know.
-    Outages(Gathered, Witnesses),
+    Outages(Box<Gathered>, Witnesses),
 }
 
 #[derive(Debug)]
@@ -182,7 +182,7 @@ impl StatusCollector {
                         FanOutOwner::Status,
                         members.into_iter().map(|member| (member, PeerMessage::ListOutages)),
                     );
-                    self.round = Some(Round { stage: Stage::Outages(gathered, witnesses), waiting });
+                    self.round = Some(Round { stage: Stage::Outages(gathered.into(), witnesses), waiting });
                     return;
                 }
                 gathered
@@ -191,7 +191,7 @@ impl StatusCollector {
                 // Otherwise a witness that falls silent now would hide its outages without a trace.
                 let silent = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
                 gathered.reports.extend(silent.map(|(name, why)| (name.clone(), Err(why.clone()))));
-                Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..gathered }
+                Gathered { outages: ReportedOutages::merge(&witnesses, answers, view, cx), ..*gathered }
             }
         };
         (self.gathered, self.cached) = (Some(gathered), None);

@@ -168,14 +168,13 @@ pub(super) fn render_with(
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
-    let mut names = BTreeMap::<_, ()>::new();
-    for (name, _) in services {
-        ServiceName(name.as_str()).entry(&mut names);
+    let mut lists = BTreeMap::<_, Vec<&Host>>::new();
+    for (name, host) in services {
+        ServiceName(name.as_str()).entry(&mut lists).push(host);
     }
     let scope =
-        Scope { me: seen(me), offered: names.keys().map(|name| name.0).collect(), ..Scope::default() };
-    let spelling = |name| names.get_key_value(&ServiceName(name)).map(|(name, ())| name.0);
-    let services = services.iter().map(|(name, host)| (spelling(name.as_str()), host));
+        Scope { me: seen(me), offered: lists.keys().map(|name| name.0).collect(), ..Scope::default() };
+    let services = lists.iter().flat_map(|(name, hosts)| hosts.iter().map(|host| (Some(name.0), *host)));
     let (odd, kept): (Vec<_>, Vec<_>) = (members.iter().map(|host| (None, host)).chain(services))
         .filter(|(_, host)| host.takes_work())
         .partition(|(_, host)| host.has_control_characters() || host.ip().is_none());

@@ -65,7 +65,7 @@ impl Site {
     }
 
     fn crash(&mut self, hosts: &[u8]) {
-        kill(&mut self.cluster, &Vec::from_iter(hosts.iter().map(|host| self.agents[host])));
+        kill(&mut self.cluster, &hosts.iter().map(|host| self.agents[host]).collect::<Vec<_>>());
         self.pass(40);
     }
 

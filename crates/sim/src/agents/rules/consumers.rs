@@ -94,7 +94,7 @@ impl Oracle {
                 continue;
             };
             let describe = |verb: &str| {
-                let (instance, noticed, host) = (label(instance), time(cause.noticed), name(host.id));
+                let (instance, noticed, host) = (label(*instance), time(cause.noticed), name(host.id));
                 format!(
                     "{instance} is out since {noticed} ({:?}), but {consumer:?} on {host} {verb}",
                     cause.cause
@@ -112,7 +112,7 @@ impl Oracle {
                 Consumer::Handlers | Consumer::Stream => SLACK * 3,
                 Consumer::Reader(at) => host.role.readers[at].interval.unwrap_or_default() + SLACK,
             };
-            let held = if consumer == Consumer::Files { memory.held_at(instance) } else { Instant::ORIGIN };
+            let held = if consumer == Consumer::Files { memory.held_at(*instance) } else { Instant::ORIGIN };
             self.require(Rule::OutInTime, world.now <= known.max(able).max(held) + lag, || {
                 describe("still has it")
             })?;
@@ -146,8 +146,8 @@ impl Memory {
         }
     }
 
-    fn held_at(&self, (_, port): &Instance) -> Instant {
-        self.held.get(service_at(*port)).copied().unwrap_or_default()
+    fn held_at(&self, (_, port): Instance) -> Instant {
+        self.held.get(service_at(port)).copied().unwrap_or_default()
     }
 }
 

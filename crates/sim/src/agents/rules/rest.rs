@@ -159,8 +159,12 @@ pub(in crate::agents) fn consumers(world: &mut SiteWorld<'_>) -> Option<String> 
                 (Consumer::Handlers, _) => !host.handled.doubts(**instance),
                 _ => true,
             };
-            let wrong: Vec<String> =
-                all.symmetric_difference(&listed.into_iter().collect()).filter(follows).map(label).collect();
+            let wrong: Vec<String> = all
+                .symmetric_difference(&listed.into_iter().collect())
+                .filter(follows)
+                .copied()
+                .map(label)
+                .collect();
             (!wrong.is_empty()).then(|| format!("{consumer:?} on {} is wrong about {wrong:?}", name(id)))
         })
     })

@@ -137,6 +137,7 @@ impl SiteWorld<'_> {
                     "HTTP {:?}",
                     http.as_ref().map(|states| healthy(states)
                         .iter()
+                        .copied()
                         .map(label)
                         .collect::<Vec<_>>()
                         .join(" "))

@@ -115,7 +115,7 @@ impl Environment for Site<'_> {
             // A site has no users, so only a write can show that it is denied.
             Action::CheckWritable(_) => {}
             Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
-                world.on_single_response(host, conn, op)
+                world.on_single_response(host, conn, op);
             }
             Action::Conn { conn: Conn::Rpc(conn), op } => world.on_client(host, conn, op),
             Action::Conn { conn: Conn::Http(conn), op } if conn & CONSUL_CONN != 0 => {

@@ -122,7 +122,7 @@ impl SiteWorld<'_> {
                 self.cut_power(id, pause);
             }
             Operation::StepClock(seconds) => {
-                (host.clock_ahead, host.history.has_stepped_clock) = (seconds, true)
+                (host.clock_ahead, host.history.has_stepped_clock) = (seconds, true);
             }
             Operation::Unwritable(time) => {
                 host.unwritable = (format!("{SNAPSHOT}."), host.unwritable.1.max(now + time));
@@ -151,7 +151,7 @@ impl SiteWorld<'_> {
             Operation::Deregister(slot) => self.register(id, slot, None),
             Operation::DrainInstance(slot, is_on) => self.drain_instances(id, Target::Container(slot), is_on),
             Operation::DrainRegistration(slot, is_on) => {
-                self.drain_instances(id, Target::Registration(slot), is_on)
+                self.drain_instances(id, Target::Registration(slot), is_on);
             }
             Operation::DrainApp(is_on) => self.drain_instances(id, Target::App, is_on),
             Operation::RegisterBatch => self.register(id, BATCH_SLOT, Some(0)),
@@ -173,7 +173,7 @@ impl SiteWorld<'_> {
                 }
             }
             Operation::Respell => {
-                (host.uses_capitals, host.history.has_respelled) = (!host.uses_capitals, true)
+                (host.uses_capitals, host.history.has_respelled) = (!host.uses_capitals, true);
             }
             Operation::ChangeReload => host.reload_version += 1,
             _ => host.timeout_version += 1,

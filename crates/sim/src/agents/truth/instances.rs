@@ -24,8 +24,8 @@ pub(in crate::agents) fn service_at(port: u16) -> &'static str {
     Service::ALL.into_iter().find(|service| service.port() == port).map_or(other, Service::name)
 }
 
-pub(in crate::agents) fn label((host, port): &Instance) -> String {
-    format!("{}:{port}", name(*host))
+pub(in crate::agents) fn label((host, port): Instance) -> String {
+    format!("{}:{port}", name(host))
 }
 
 #[derive(Default)]
