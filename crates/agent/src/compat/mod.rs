@@ -2,4 +2,3 @@
 
 mod driving;
 pub(crate) mod paths;
-mod services;

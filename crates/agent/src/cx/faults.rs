@@ -6,15 +6,13 @@ use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
 use std::collections::BTreeMap;
 use villein_core::time::{Duration, Instant};
 
-/// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
+/// A file in which the agent stores its own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FailedFile {
+pub(crate) enum StateFile {
     Events,
     Keyring,
     Snapshot,
     Tags,
-    FencingTokens,
-    LongestLease,
 }
 
 /// One fault.
@@ -25,7 +23,7 @@ pub(crate) enum Fault {
     /// Datagrams arrived faster than the agent handled them.
     Overflow,
     /// A write has failed with this error.
-    WriteFailed(FailedFile, String),
+    WriteFailed(StateFile, String),
 }
 
 /// The last fault of each kind, with its time.
@@ -36,7 +34,7 @@ pub(crate) struct Faults(BTreeMap<Key, (Instant, Fault)>);
 enum Key {
     Stalled,
     Overflow,
-    Write(FailedFile),
+    Write(StateFile),
 }
 
 impl Faults {
@@ -50,14 +48,14 @@ impl Faults {
     }
 
     /// Forgets a failed write, because a later one has succeeded.
-    pub(crate) fn on_written(&mut self, file: FailedFile) {
+    pub(crate) fn on_written(&mut self, file: StateFile) {
         self.0.remove(&Key::Write(file));
     }
 
     /// The faults that still count, each with its age.
     pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = (Duration, &Fault)> {
         let memory = |fault: &Fault| match fault {
-            Fault::WriteFailed(FailedFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
+            Fault::WriteFailed(StateFile::Snapshot, _) => SNAPSHOT_FAULT_MEMORY,
             _ => FAULT_MEMORY,
         };
         let all = self.0.values().map(move |(at, fault)| (now.since(*at), fault));

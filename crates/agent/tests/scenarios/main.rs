@@ -21,6 +21,5 @@ mod replay;
 mod rpc_sessions;
 mod rpc_transcripts;
 mod send_failures;
-mod service_view;
 mod services;
 mod status;

@@ -6,7 +6,6 @@
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
-use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{cluster_limit, host_limit};
 use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +40,7 @@ struct Taken {
     size: Size,
     /// The subject that has each ID, and each address of a service.
     ids: BTreeMap<String, String>,
-    places: BTreeMap<(ServiceName, SocketAddr), String>,
+    places: BTreeMap<(String, SocketAddr), String>,
 }
 
 fn subject(rule: &ServiceRule) -> String {
@@ -53,10 +52,10 @@ fn subject(rule: &ServiceRule) -> String {
     format!("{kind} {}", rule.endpoint.id)
 }
 
-fn place(rule: &ServiceRule, cx: &Cx<'_>) -> (ServiceName, SocketAddr) {
+fn place(rule: &ServiceRule, cx: &Cx<'_>) -> (String, SocketAddr) {
     let (address, service) =
         (rule.endpoint.address.unwrap_or(cx.settings.node.addr.ip()), &rule.endpoint.service);
-    (ServiceName(service.name.clone()), SocketAddr::new(address, service.port))
+    (service.name.to_ascii_lowercase(), SocketAddr::new(address, service.port))
 }
 
 impl Admission {

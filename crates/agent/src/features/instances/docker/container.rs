@@ -11,7 +11,6 @@ use crate::config::entry::service::{ReportedState, Source};
 use crate::cx::request::RegisterError;
 use crate::features::instances::admission::{Candidate, Rejection};
 use crate::limits::{DOCKER_LISTING, DOCKER_STOPPING};
-use crate::model::drain::fingerprint;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::IpAddr;
@@ -220,8 +219,8 @@ impl Container {
         self.has_crashed
     }
 
-    /// Its instances, on the host with the address `own`. `id` is what Docker calls it.
-    pub(super) fn instances(&self, id: &str, own: IpAddr) -> Vec<Candidate> {
+    /// Its instances, on the host with the address `own`.
+    pub(super) fn instances(&self, own: IpAddr) -> Vec<Candidate> {
         let reject = |why| Rejection {
             subject: format!("container {}", self.name),
             error: RegisterError::Invalid,
@@ -231,10 +230,8 @@ impl Container {
             Some(_) => ReportedState::Unhealthy("the container was killed".to_owned()),
             None => self.state.clone(),
         };
-        let parse = |(index, request): (usize, &Register)| {
-            // The labels of a container never change, so neither does the order of its instances.
-            let identity = (fingerprint(id), index);
-            let source = Source::Container { identity, run: self.run.clone(), state: state.clone() };
+        let parse = |request: &Register| {
+            let source = Source::Container { run: self.run.clone(), state: state.clone() };
             let parsed = registration::parse(request, source, own);
             parsed
                 .map(|(rule, _)| rule)
@@ -244,7 +241,6 @@ impl Container {
         let all = self
             .requests
             .iter()
-            .enumerate()
             .map(parse)
             .chain(self.error.clone().or_else(unreadable).map(reject).map(Err));
         all.filter(|_| !self.is_stopped).collect()
